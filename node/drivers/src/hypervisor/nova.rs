@@ -4,6 +4,8 @@
 //! [`Evacuator::look`] reads back what became of a call whose answer was lost.
 
 pub mod clouds;
+pub mod credential;
+pub mod examination;
 mod http;
 mod messages;
 mod session;
@@ -51,6 +53,18 @@ pub struct User {
     pub name: String,
     /// Whether it has the role `admin` where it logged in.
     pub is_admin: bool,
+}
+
+impl From<Whose> for User {
+    fn from(found: Whose) -> Self {
+        Self {
+            name: match found.user.domain {
+                Some(domain) => format!("{}@{}", found.user.name, domain.name),
+                None => found.user.name,
+            },
+            is_admin: found.roles.iter().any(|role| role.name == "admin"),
+        }
+    }
 }
 
 impl fmt::Debug for Nova {
@@ -106,14 +120,7 @@ impl Nova {
             }
             Err(_) => return Outcome::Unknown(Doubt::Timeout),
         };
-        let user = |found: Whose| User {
-            name: match found.user.domain {
-                Some(domain) => format!("{}@{}", found.user.name, domain.name),
-                None => found.user.name,
-            },
-            is_admin: found.roles.iter().any(|role| role.name == "admin"),
-        };
-        Outcome::Observed(found.map(user))
+        Outcome::Observed(found.map(User::from))
     }
 
     async fn try_evacuate(&self, work: &EvacuateWork, leave: &Leave) -> Result<(), Error> {

@@ -94,7 +94,8 @@ pub enum EvacuationStage {
 }
 
 impl Evacuee {
-    fn of(instance: &NovaInstance, platform: Platform) -> Self {
+    /// Returns what would become of an instance if its host were fenced now, in a segment whose instances are of that platform.
+    pub fn of(instance: &NovaInstance, platform: Platform) -> Self {
         let is_lost = instance.has_local_disk && platform != Platform::NovaSharedDisks;
         let stage = match instance.state {
             NovaState::Other => EvacuationStage::Stays(Stay::State),

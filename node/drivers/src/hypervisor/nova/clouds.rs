@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use yaml_rust2::{Yaml, YamlLoader};
 
+use super::credential::Credential;
 use super::http::Wire;
 use crate::secret::Secret;
 
@@ -126,6 +127,29 @@ impl Cloud {
         })
     }
 
+    /// Returns a `clouds.yaml` of this cloud alone, where a credential logs in. It holds the secret in the clear.
+    pub fn described_with(&self, credential: &Credential, name: &str) -> String {
+        // What is a text in JSON is the same in YAML, whatever stands in it.
+        let text = |value: &str| serde_json::Value::from(value).to_string();
+        let authorities = self.authorities.as_ref().map(|path| path.to_string_lossy());
+        let secret = String::from_utf8_lossy(credential.secret.expose());
+        let auth = [
+            ("auth_url", self.auth_url.as_str()),
+            ("application_credential_id", &credential.id),
+            ("application_credential_secret", &secret),
+        ];
+        let others = [
+            ("region_name", self.region.as_deref()),
+            ("interface", self.interface.as_deref()),
+            ("compute_endpoint_override", self.compute.as_deref()),
+            ("cacert", authorities.as_deref()),
+        ];
+        let auth = auth.map(|(key, value)| format!("      {key}: {}\n", text(value))).concat();
+        let others = others.into_iter().filter_map(|(key, value)| Some(format!("    {key}: {}\n", text(value?))));
+        let others: String = others.collect();
+        format!("clouds:\n  {}:\n    auth_type: v3applicationcredential\n    auth:\n{auth}{others}", text(name))
+    }
+
     /// Reads the authorities, as a login does.
     pub fn check_authorities(&self) -> io::Result<()> {
         Wire::new(self.authorities.as_deref()).map(drop)
@@ -196,6 +220,15 @@ mod tests {
         let south = Cloud { auth_url, login, region: None, authorities: None, ..north };
         assert_eq!(Cloud::parse(CLOUDS, "south"), Ok(south.clone()));
         assert!(!format!("{south:?}").contains("s3cret"));
+    }
+
+    #[test]
+    fn a_cloud_with_another_login_is_written_as_it_is_read() {
+        let north = Cloud::parse(CLOUDS, "north").expect("it is there");
+        let credential = Credential { id: "ac1".into(), secret: Secret::new("a \"quote\": {and} more") };
+        let login = Login::Credential { id: credential.id.clone(), secret: credential.secret.clone() };
+        let written = north.described_with(&credential, "no");
+        assert_eq!(Cloud::parse(&written, "no"), Ok(Cloud { login, ..north }), "{written}");
     }
 
     #[test]

@@ -114,6 +114,8 @@ pub(super) struct Whose {
 /// A user, with its domain, or a role.
 #[derive(Deserialize)]
 pub(super) struct NamedOnly {
+    #[serde(default)]
+    pub(super) id: String,
     pub(super) name: String,
     #[serde(default)]
     pub(super) domain: Option<Domained>,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
-use hyper::{Method, Request, Response, StatusCode};
+use hyper::{Method, Request, Response, StatusCode, Uri};
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,6 +17,7 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::clouds::Cloud;
+use super::credential::{Made, Wanted};
 use super::http::{self, Wire};
 use super::messages::{Catalogued, Explained, LoginRequest, TokenBody, Tokened, Versioned, Whose};
 use crate::order::Leave;
@@ -90,6 +91,12 @@ impl Error {
         }
     }
 
+    /// Returns it with all its causes, for a line.
+    pub(super) fn in_full(&self) -> String {
+        let causes = std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
+        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
+    }
+
     /// Returns whether Nova knows no such thing.
     pub(super) fn is_not_found(&self) -> bool {
         matches!(self, Self::Status { status: StatusCode::NOT_FOUND, why, .. } if why.name == "itemNotFound")
@@ -139,6 +146,13 @@ impl Pass {
         let request = request.header("X-Auth-Token", &self.token).header("OpenStack-API-Version", version);
         request.header(CONTENT_TYPE, "application/json").body(Full::new(body)).map_err(|_| Error::Catalog)
     }
+
+    /// Returns the question to Keystone whose token this is.
+    fn question(&self, token: &HeaderValue) -> Result<Request<Full<Bytes>>, Error> {
+        let request = Request::get(format!("{}/auth/tokens?nocatalog", self.keystone));
+        let request = request.header("X-Auth-Token", &self.token).header("X-Subject-Token", token);
+        request.body(Full::default()).map_err(|_| Error::Catalog)
+    }
 }
 
 impl Session {
@@ -174,16 +188,41 @@ impl Session {
     pub(super) async fn whose(&self, token: &str) -> Result<Option<Whose>, Error> {
         let Ok(mut shown) = HeaderValue::try_from(token) else { return Ok(None) };
         shown.set_sensitive(true);
-        let answer = self.ask(|pass| {
-            let request = Request::get(format!("{}/auth/tokens?nocatalog", pass.keystone));
-            let request = request.header("X-Auth-Token", &pass.token).header("X-Subject-Token", &shown);
-            request.body(Full::default()).map_err(|_| Error::Catalog)
-        });
-        match answer.await {
+        match self.ask(|pass| pass.question(&shown)).await {
             Ok(answer) => parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| Some(body.token)),
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Asks Keystone who is logged in.
+    pub(super) async fn own(&self) -> Result<Whose, Error> {
+        let question = |pass: &Pass| {
+            let mut question = pass.question(&pass.token)?;
+            // Keystone tells of a credential with access rules only whoever says that it knows them. It is our own.
+            question.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
+            Ok(question)
+        };
+        let answer = self.ask(question).await?;
+        parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| body.token)
+    }
+
+    /// Has Keystone make an application credential for whoever is logged in.
+    pub(super) async fn make_credential(&self, wanted: &Wanted<'_>) -> Result<Made, Error> {
+        let (user, body) = (self.own().await?.user.id, encode(wanted));
+        let answer = self.ask(|pass| {
+            let request = Request::post(format!("{}/users/{user}/application_credentials", pass.keystone));
+            let request = request.header("X-Auth-Token", &pass.token).header(CONTENT_TYPE, "application/json");
+            request.body(Full::new(body.clone())).map_err(|_| Error::Catalog)
+        });
+        parse("/application_credentials", answer.await?.body())
+    }
+
+    /// Returns the path of Nova's URL.
+    pub(super) async fn path_of_nova(&self) -> Result<String, Error> {
+        let pass = self.pass(None).await.map_err(|error| Error::Login(Box::new(error)))?;
+        let url: Uri = pass.endpoint.parse().map_err(|_| Error::Catalog)?;
+        Ok(url.path().trim_end_matches('/').into())
     }
 
     /// A token that is not taken was not acted on, so the request goes again under a new one, once.

@@ -1,0 +1,123 @@
+//! What a login may do, and what Nova has on each host: found out before a host dies, and without changing anything.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use hyper::Method;
+use quorumfence_machine::NovaInstance;
+use tokio::time::timeout;
+
+use super::messages::{Evacuate, Groups, MarkDown, Migrations, Nothing, OneServer, Servers, Services};
+use super::session::Error;
+use super::{Nova, User, instance};
+use crate::order::Leave;
+
+/// A service and a server that no cloud has. Nova asks whether a request may be made before it looks for what it names.
+const NOBODY: &str = "00000000-0000-0000-0000-000000000000";
+
+/// A list of a large cloud takes seconds.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// What was found out.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Examination {
+    /// Who logged in; `None` where nobody could.
+    pub user: Option<User>,
+    /// Everything that a controller asks when a host is dead.
+    pub trials: Vec<Trial>,
+    /// The hosts with a compute service, as far as Nova lists them.
+    pub hosts: Vec<ComputeHost>,
+}
+
+/// One question, and whether it would be answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Trial {
+    /// What is asked for.
+    pub what: &'static str,
+    /// Why it would not be done; `None` where it would.
+    pub why_not: Option<String>,
+}
+
+/// A host with a compute service.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ComputeHost {
+    /// Its name, as Nova writes it.
+    pub name: String,
+    /// Whether Nova may place servers there.
+    pub is_enabled: bool,
+    /// What Nova has there.
+    pub instances: Vec<NovaInstance>,
+}
+
+impl Nova {
+    /// Asks everything that a controller asks when a host is dead. What changes something is asked of a service and a server that do
+    /// not exist.
+    pub async fn examine(&self) -> Examination {
+        let mut trials = Vec::new();
+        let login = self.session.own();
+        let Some(user) = judged(&mut trials, "log in", login).await.map(User::from) else {
+            return Examination { user: None, trials, hosts: Vec::new() };
+        };
+        let services = self.session.get::<Services>("/os-services?binary=nova-compute");
+        let services = judged(&mut trials, "list the compute services", services).await;
+        let servers = self.list::<Servers>("/servers/detail?all_tenants=1");
+        let servers = judged(&mut trials, "list the servers of all projects", servers).await;
+        let server = async { about_nobody(self.session.get::<OneServer>(&format!("/servers/{NOBODY}")).await) };
+        judged(&mut trials, "read a server", server).await;
+        let evacuations = self.session.get::<Migrations>("/os-migrations?migration_type=evacuation&limit=1");
+        judged(&mut trials, "list evacuations", evacuations).await;
+        let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
+        judged(&mut trials, "list server groups", groups).await;
+        judged(&mut trials, "take a compute service for down", self.take_nobody_down()).await;
+        judged(&mut trials, "evacuate a server", self.evacuate_nobody()).await;
+
+        let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
+        for server in servers.iter().flatten() {
+            let known = server.host.as_ref().zip(instance(server, None, std::iter::empty()));
+            if let Some((host, instance)) = known {
+                on.entry(host.clone()).or_default().push(instance);
+            }
+        }
+        let hosts = services.into_iter().flat_map(|listed| listed.services).map(|service| ComputeHost {
+            instances: on.remove(&service.host).unwrap_or_default(),
+            is_enabled: service.status == "enabled",
+            name: service.host,
+        });
+        Examination { user: Some(user), trials, hosts: hosts.collect() }
+    }
+
+    async fn take_nobody_down(&self) -> Result<(), Error> {
+        let mark = MarkDown { status: None, disabled_reason: None, forced_down: true };
+        let path = format!("/os-services/{NOBODY}");
+        about_nobody(self.session.change((&Method::PUT, &path), None, &mark, &Leave::new(|| true)).await)
+    }
+
+    async fn evacuate_nobody(&self) -> Result<(), Error> {
+        let (path, order) = (format!("/servers/{NOBODY}/action"), Evacuate { evacuate: Nothing {} });
+        about_nobody(self.session.change((&Method::POST, &path), None, &order, &Leave::new(|| true)).await)
+    }
+}
+
+/// Takes for an answer that there is no such thing.
+fn about_nobody<T>(answer: Result<T, Error>) -> Result<(), Error> {
+    match answer {
+        Ok(_) => Ok(()),
+        Err(error) if error.is_not_found() => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+/// Waits for an answer, and writes down whether there was one.
+async fn judged<T>(
+    trials: &mut Vec<Trial>,
+    what: &'static str,
+    answer: impl Future<Output = Result<T, Error>>,
+) -> Option<T> {
+    let (answer, why_not) = match timeout(PATIENCE, answer).await {
+        Ok(Ok(answer)) => (Some(answer), None),
+        Ok(Err(error)) => (None, Some(error.in_full())),
+        Err(_) => (None, Some(format!("no answer within {} s", PATIENCE.as_secs()))),
+    };
+    trials.push(Trial { what, why_not });
+    answer
+}
