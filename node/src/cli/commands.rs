@@ -19,6 +19,7 @@ mod instance;
 mod leader;
 mod manual;
 mod member;
+mod openstack;
 mod operator;
 mod segment;
 mod settings;
@@ -87,6 +88,9 @@ pub enum Command {
     /// See and change the cluster's policy.
     #[command(subcommand)]
     Settings(settings::Verb),
+    /// Let controllers in at an OpenStack cloud.
+    #[command(subcommand, name = "openstack")]
+    OpenStack(openstack::Verb),
     /// Check and show the configuration of a node.
     #[command(subcommand)]
     Config(config::Verb),
@@ -128,6 +132,7 @@ impl Command {
             Self::Arm(args) => arm::run(args, globals).await,
             Self::Disarm(args) => disarm::run(args, globals).await,
             Self::Settings(verb) => verb.run(globals).await,
+            Self::OpenStack(verb) => verb.run(globals).await,
             Self::Config(verb) => verb.run(globals),
             Self::Completions(args) => completions::run(&args),
             Self::Manual(args) => manual::run(&args),

@@ -16,7 +16,7 @@ use super::lab::{Lab, Ran, write};
 const PAGE: &str = "tests/cli/seen.txt";
 
 /// Verbs that are not run here, with the file that runs them.
-const ELSEWHERE: [(&str, &str); 25] = [
+const ELSEWHERE: [(&str, &str); 27] = [
     ("agent join", "tests/cli/joining.rs"),
     ("agent run", "tests/cli/joining.rs"),
     ("audit export", "tests/cli/auditing.rs"),
@@ -34,9 +34,11 @@ const ELSEWHERE: [(&str, &str); 25] = [
     ("controller join", "tests/cli/joining.rs"),
     ("controller run", "tests/cli/joining.rs"),
     ("demo", "tests/demo_embedded.rs"),
+    ("doctor openstack", "tests/nova/examining.rs"),
     ("host credentials", "tests/cli/enrolling.rs"),
     ("manual", "tests/cli/manual.rs"),
     ("member replace", "tests/cli/members.rs"),
+    ("openstack bootstrap-credential", "tests/nova/examining.rs"),
     ("operator issue", "tests/cli/certificates.rs"),
     ("operator join", "tests/cli/certificates.rs"),
     ("store compact", "tests/cli/store.rs"),

@@ -5,6 +5,7 @@ mod bmc;
 mod cloud;
 mod entering;
 mod evacuating;
+mod examining;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;

@@ -9,6 +9,7 @@ mod fencing;
 mod guests;
 mod hosts;
 mod look;
+mod openstack;
 #[cfg(test)]
 mod sample;
 mod times;
@@ -30,9 +31,21 @@ const HOSTS_SHOWN: usize = 20;
 
 /// Arguments of `doctor`.
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub struct Args {
+    #[command(subcommand)]
+    of: Option<Subject>,
     #[command(flatten)]
     look: Look,
+}
+
+/// What else can be examined.
+#[derive(Debug, clap::Subcommand)]
+enum Subject {
+    /// Tell whether OpenStack would do what controllers ask of it when a host is dead, and which servers would stay there. Changes
+    /// nothing.
+    #[command(name = "openstack")]
+    OpenStack(openstack::Args),
 }
 
 /// Everything that the checks judge.
@@ -167,6 +180,9 @@ impl Printed for Diagnosis {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    if let Some(Subject::OpenStack(args)) = args.of {
+        return openstack::run(&args, globals).await;
+    }
     let stops = std::cell::Cell::new(0);
     let ask = async |client: &mut Client| {
         let diagnosis = examine(client).await?;

@@ -1,0 +1,249 @@
+//! `quorumfence doctor openstack`
+
+use std::path::PathBuf;
+
+use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, Trial};
+use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform};
+use serde::Serialize;
+
+use super::super::super::output::{self, Format, Printed, table};
+use super::super::super::progress::waiting;
+use super::super::super::{Exit, Failure, Globals};
+use super::HOSTS_SHOWN;
+use crate::config::Controller;
+
+/// Arguments of `doctor openstack`.
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    /// The configuration of a controller, on its own machine: it names the cloud.
+    #[arg(long, value_name = "FILE", default_value = "/etc/quorumfence/controller.toml")]
+    config: PathBuf,
+    /// Every host reaches every disk, as in segments with '--instances nova-shared-disks'.
+    #[arg(long)]
+    shared_disks: bool,
+}
+
+/// What became clear.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Diagnosis {
+    /// Null where nobody could log in.
+    user: Option<String>,
+    is_admin: bool,
+    questions: Vec<Question>,
+    hosts: Vec<HostRow>,
+}
+
+/// Something that a controller asks of OpenStack when a host is dead.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Question {
+    question: &'static str,
+    /// Null where it would be done.
+    why_not: Option<String>,
+}
+
+/// A host, and what would become of its servers.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct HostRow {
+    host: String,
+    /// Whether Nova may place servers there.
+    enabled: bool,
+    /// Whether a host can have this name here.
+    can_be_named: bool,
+    /// Servers that would run elsewhere.
+    moves: usize,
+    stays: Vec<Staying>,
+}
+
+/// A server that would not be moved.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Staying {
+    server: InstanceId,
+    name: String,
+    why: String,
+}
+
+impl Printed for Diagnosis {
+    const KIND: &'static str = "OpenStackDiagnosis";
+}
+
+pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
+    let config = Controller::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let Some(openstack) = config.openstack else {
+        let message = format!(
+            "{} names no cloud; add [openstack] with 'clouds' and 'cloud', or name another file with --config",
+            args.config.display()
+        );
+        return Err(Failure::new(Exit::Usage, message));
+    };
+    let platform = if args.shared_disks { Platform::NovaSharedDisks } else { openstack.platform() };
+    let found = {
+        let _waiting = waiting("asking OpenStack what a controller would ask");
+        openstack.nova().examine().await
+    };
+    let diagnosis = Diagnosis::of(found, platform);
+    let refusal = diagnosis.refusal();
+    output::print(globals.output, &[diagnosis], |all| all.iter().map(|one| one.text(globals.output)).collect())?;
+    refusal.map_or(Ok(()), |message| Err(Failure::new(Exit::Held, message)))
+}
+
+impl Diagnosis {
+    fn of(found: Examination, platform: Platform) -> Self {
+        let question = |Trial { what, why_not }| Question { question: what, why_not };
+        Self {
+            is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
+            user: found.user.map(|user| user.name),
+            questions: found.trials.into_iter().map(question).collect(),
+            hosts: found.hosts.iter().map(|host| HostRow::of(host, platform)).collect(),
+        }
+    }
+
+    /// Returns why nothing could be recovered, if it could not.
+    fn refusal(&self) -> Option<String> {
+        let refused = self.questions.iter().filter(|question| question.why_not.is_some()).count();
+        if refused > 0 {
+            return Some(format!(
+                "the servers of a dead host would not be recovered: {refused} of these questions must be answered first; \
+                 'quorumfence openstack bootstrap-credential' makes a login that may ask them"
+            ));
+        }
+        let message = "the servers of a dead host would not be recovered: this login has no role 'admin' in its project, and Nova \
+                       lets nobody else evacuate servers";
+        (!self.is_admin).then(|| message.into())
+    }
+
+    fn text(&self, format: Format) -> String {
+        let who = match &self.user {
+            Some(user) if self.is_admin => format!("{user} is an administrator of the cloud.\n\n"),
+            Some(user) => format!("{user} is no administrator of the cloud.\n\n"),
+            None => String::new(),
+        };
+        let row = |question: &Question| {
+            vec![question.question.to_string(), question.why_not.clone().unwrap_or_else(|| "ok".into())]
+        };
+        let asked = table(&["A CONTROLLER ASKS TO", "ANSWER"], self.questions.iter().map(row).collect(), "");
+        if self.hosts.is_empty() {
+            return who + &asked;
+        }
+        who + &asked + "\n" + &self.fate(format) + &self.staying(format)
+    }
+
+    /// Returns what would become of the servers of each host.
+    fn fate(&self, format: Format) -> String {
+        let row = |host: &HostRow| {
+            let service = if host.enabled { "enabled" } else { "disabled" };
+            let name =
+                if host.can_be_named { host.host.clone() } else { format!("{} (NO NAME FOR A HOST HERE)", host.host) };
+            vec![name, service.into(), host.moves.to_string(), host.stays.len().to_string()]
+        };
+        let rows = self.hosts.iter().map(row).collect();
+        let rows = shortened(rows, format);
+        table(&["IF IT DIES", "SERVICE", "SERVERS MOVE", "AND STAY"], rows, "")
+    }
+
+    fn staying(&self, format: Format) -> String {
+        let row = |host: &HostRow| -> Vec<Vec<String>> {
+            host.stays.iter().map(|row| vec![row.name.clone(), host.host.clone(), row.why.clone()]).collect()
+        };
+        let rows: Vec<Vec<String>> = self.hosts.iter().flat_map(row).collect();
+        if rows.is_empty() {
+            return String::new();
+        }
+        format!("\n{}", table(&["STAYS", "ON", "BECAUSE THEN"], shortened(rows, format), ""))
+    }
+}
+
+/// Returns the first rows, and how many more there are, unless every row is asked for.
+fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
+    let more = rows.len().saturating_sub(HOSTS_SHOWN);
+    if format != Format::Wide && more > 0 {
+        rows.truncate(HOSTS_SHOWN);
+        rows.push(vec![format!("and {more} more; '-o wide' shows them")]);
+    }
+    rows
+}
+
+impl HostRow {
+    fn of(host: &ComputeHost, platform: Platform) -> Self {
+        let fate = |instance: &NovaInstance| {
+            let why = Evacuee::of(instance, platform).stays()?;
+            Some(Staying { server: instance.id, name: instance.name.clone(), why: why.to_string() })
+        };
+        let stays: Vec<Staying> = host.instances.iter().filter_map(fate).collect();
+        Self {
+            host: host.name.clone(),
+            enabled: host.is_enabled,
+            can_be_named: host.name.to_ascii_lowercase().parse::<HostId>().is_ok(),
+            moves: host.instances.len() - stays.len(),
+            stays,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_drivers::hypervisor::nova::User;
+    use quorumfence_machine::NovaState;
+
+    use super::*;
+
+    fn server(number: u8, state: NovaState, has_local_disk: bool) -> NovaInstance {
+        NovaInstance {
+            id: InstanceId([number; 16]),
+            name: format!("vm{number}"),
+            state,
+            has_local_disk,
+            group: None,
+            last_migration: 0,
+            harmless_to: 0,
+            priority: 500,
+        }
+    }
+
+    fn found(is_admin: bool, why_not: Option<&str>) -> Examination {
+        let instances = vec![
+            server(1, NovaState::Running, false),
+            server(2, NovaState::Running, true),
+            server(3, NovaState::Other, false),
+        ];
+        Examination {
+            user: Some(User { name: "fencer@Default".into(), is_admin }),
+            trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into) }],
+            hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
+        }
+    }
+
+    #[test]
+    fn a_server_that_would_stay_is_named_with_the_reason() {
+        let diagnosis = Diagnosis::of(found(true, None), Platform::Nova);
+        assert_eq!(diagnosis.refusal(), None);
+        let text = diagnosis.text(Format::Table);
+        let expected = "fencer@Default is an administrator of the cloud.\n\n\
+                        A CONTROLLER ASKS TO  ANSWER\nevacuate a server     ok\n\n\
+                        IF IT DIES  SERVICE  SERVERS MOVE  AND STAY\nCmp-1       enabled  1             2\n\n\
+                        STAYS  ON     BECAUSE THEN\n\
+                        vm2    Cmp-1  a disk of it is on the dead host, and elsewhere it would begin anew\n\
+                        vm3    Cmp-1  it neither ran nor was stopped, and Nova does not move it so\n";
+        assert_eq!(text, expected);
+        let shared = Diagnosis::of(found(true, None), Platform::NovaSharedDisks);
+        assert_eq!((shared.hosts[0].moves, shared.hosts[0].stays.len()), (2, 1));
+    }
+
+    #[test]
+    fn a_login_that_may_not_do_everything_recovers_nothing() {
+        let refusal = |found| Diagnosis::of(found, Platform::Nova).refusal().unwrap_or_default();
+        assert!(refusal(found(true, Some("403"))).contains("1 of these questions must be answered first"));
+        assert!(refusal(found(false, None)).contains("no role 'admin'"));
+    }
+
+    #[test]
+    fn long_lists_are_cut_short_unless_all_is_wanted() {
+        let rows = || (0..HOSTS_SHOWN + 2).map(|row| vec![row.to_string()]).collect::<Vec<_>>();
+        let short = shortened(rows(), Format::Table);
+        assert_eq!((short.len(), &*short[HOSTS_SHOWN][0]), (HOSTS_SHOWN + 1, "and 2 more; '-o wide' shows them"));
+        assert_eq!(shortened(rows(), Format::Wide), rows());
+    }
+}

@@ -1,0 +1,80 @@
+//! `quorumfence openstack bootstrap-credential`
+
+use std::path::PathBuf;
+
+use serde::Serialize;
+
+use super::super::super::output::{self, Printed};
+use super::super::super::progress::waiting;
+use super::super::super::{Exit, Failure, Globals};
+use crate::cluster::file::{self, Readers};
+use crate::config::OpenStack;
+
+/// Arguments of `openstack bootstrap-credential`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The clouds.yaml by which an administrator logs in with a password.
+    #[arg(long, value_name = "FILE")]
+    clouds: PathBuf,
+    /// The cloud's name in it.
+    #[arg(long, value_name = "NAME")]
+    cloud: String,
+    /// The clouds.yaml to write for controllers. It holds the secret.
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    /// What the cloud calls the credential.
+    #[arg(long, value_name = "NAME", default_value = "quorumfence")]
+    name: String,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Made {
+    name: String,
+    id: String,
+    cloud: String,
+    clouds: PathBuf,
+}
+
+impl Printed for Made {
+    const KIND: &'static str = "OpenStackCredential";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { clouds, cloud, out, name } = args;
+    if out.exists() {
+        let message = format!("{} exists already, so nothing was done; name another file with --out", out.display());
+        return Err(Failure::new(Exit::Conflict, message));
+    }
+    let openstack = OpenStack { clouds, cloud: cloud.clone(), shared_disks: false };
+    let described = openstack.read().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let made = {
+        let _waiting = waiting("asking Keystone for a credential");
+        openstack.nova().make_credential(&name).await
+    };
+    let made = made.map_err(|error| {
+        let message = format!(
+            "Keystone did not make a credential '{name}'. It makes one for an administrator who logs in with a password, and \
+             only one of each name: --name names another"
+        );
+        Failure::new(Exit::Failed, message).because(Some(&error))
+    })?;
+    if let Err(error) = file::create(&out, described.described_with(&made, &cloud).as_bytes(), Readers::Owner) {
+        let message = format!(
+            "credential '{name}' was made, and its secret could not be written; delete it with 'openstack application \
+             credential delete {name}', and try again"
+        );
+        return Err(Failure::new(Exit::Failed, message).because(Some(&error)));
+    }
+    let made = Made { name, id: made.id, cloud, clouds: out };
+    output::print(globals.output, &[made], |made| made.iter().map(text).collect())
+}
+
+fn text(made: &Made) -> String {
+    let Made { name, cloud, clouds, .. } = made;
+    let clouds = clouds.display();
+    format!(
+        "Credential '{name}' may do what controllers ask of Nova, and nothing else.\n{clouds} holds its secret. Copy it to every \
+         controller, and name it in each controller.toml:\n\n[openstack]\nclouds = \"{clouds}\"\ncloud = \"{cloud}\"\n"
+    )
+}
