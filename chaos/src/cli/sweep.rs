@@ -149,9 +149,8 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     let idle = tally.never_judged();
     if tally.broken.is_empty() && !idle.is_empty() {
         say(&format!("Never put to the test, so this batch proves nothing of it: {}.\n", idle.join(", ")))?;
-        return Ok(ExitCode::from(2));
     }
-    Ok(ExitCode::from(u8::from(!tally.broken.is_empty())))
+    Ok(ExitCode::from(tally.code()))
 }
 
 impl Args {
@@ -211,6 +210,15 @@ impl Tally {
         self.judged.iter().filter(|(_, times)| is_idle(times)).map(|(promise, _)| promise.clone()).collect()
     }
 
+    /// Returns how the program ends: 1 when a promise broke, 2 when one was never put to the test.
+    fn code(&self) -> u8 {
+        match (self.broken.is_empty(), self.never_judged().is_empty()) {
+            (false, _) => 1,
+            (true, false) => 2,
+            (true, true) => 0,
+        }
+    }
+
     #[expect(clippy::cast_precision_loss, reason = "a figure for people")]
     fn pace(&self, began: Instant) -> f64 {
         self.seeds as f64 * 60.0 / began.elapsed().as_secs_f64().max(0.001)
@@ -245,5 +253,23 @@ impl Tally {
             self.cpu_ms / self.seeds.max(1),
             self.broken.len()
         ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tally(broken: Vec<Report>, judged: u64) -> Tally {
+        Tally { seeds: SEEDS_FOR_ALL, judged: [("S1".into(), judged)].into(), broken, ..Tally::default() }
+    }
+
+    #[test]
+    fn the_exit_code_is_the_verdict() {
+        let breach = || vec![Report::lost(7, "the process ended".into())];
+        assert_eq!(tally(vec![], 1).code(), 0);
+        assert_eq!(tally(breach(), 1).code(), 1);
+        assert_eq!(tally(vec![], 0).code(), 2);
+        assert_eq!(tally(breach(), 0).code(), 1, "a breach is one whatever else was seen");
     }
 }
