@@ -4,10 +4,11 @@
 
 use std::collections::BTreeMap;
 
+use super::Breach;
 use super::history::{Answer, History, Object, Operation, Step};
 
-/// Returns what is broken, in plain words.
-pub fn judge(history: &History) -> Vec<String> {
+/// Returns what is broken.
+pub fn judge(history: &History) -> Vec<Breach> {
     let mut court = Court::default();
     for record in &history.records {
         match &record.step {
@@ -52,7 +53,7 @@ struct Court<'a> {
     shown: BTreeMap<u64, (u64, u64)>,
     /// What was written so far, answered or not.
     values: BTreeMap<&'a Object, Vec<&'a String>>,
-    broken: Vec<String>,
+    broken: Vec<Breach>,
 }
 
 struct Call<'a> {
@@ -74,13 +75,15 @@ impl Court<'_> {
         let (floor, by) = call.floor;
         let is_change = *call.operation != Operation::Read;
         if index < floor || (is_change && index == floor) {
-            self.broken.push(format!(
+            let why = format!(
                 "call {number} ({} {}) is at log #{index}, and call {by} had been answered with log #{floor} before it began",
                 call.operation, call.object
-            ));
+            );
+            self.broken.push(Breach { promise: if is_change { "S6" } else { "S7" }, why });
         }
         if is_change && let Some(other) = self.changes.insert(index, number) {
-            self.broken.push(format!("calls {other} and {number} are both at log #{index}"));
+            let why = format!("calls {other} and {number} are both at log #{index}");
+            self.broken.push(Breach { promise: "S6", why });
         }
         self.acknowledged = self.acknowledged.max((index, number));
     }
@@ -89,15 +92,17 @@ impl Court<'_> {
         if let Answer::Value(Some(value)) = answer
             && !self.values.get(call.object).is_some_and(|written| written.contains(&value))
         {
-            self.broken.push(format!("call {number} saw {value:?} at {}, which nobody had written", call.object));
+            let why = format!("call {number} saw {value:?} at {}, which nobody had written", call.object);
+            self.broken.push(Breach { promise: "S7", why });
         }
         let (Some(index), Some(controller)) = (index, call.controller) else { return };
         if let Some((floor, by)) = call.floors.get(&controller)
             && index < *floor
         {
-            self.broken.push(format!(
+            let why = format!(
                 "controller-{controller} showed log #{floor} to call {by}, and later only log #{index} to call {number}"
-            ));
+            );
+            self.broken.push(Breach { promise: "S8", why });
         }
         let shown = self.shown.entry(controller).or_default();
         *shown = (*shown).max((index, number));

@@ -18,7 +18,7 @@ fn innocent(story: &Story) {
 fn guilty(story: &Story, words: &str) {
     let report = judge(&story.history, BUDGET);
     assert_eq!(report.undecided, Vec::<String>::new());
-    assert!(report.broken.iter().any(|why| why.contains(words)), "{report}");
+    assert!(report.broken.iter().any(|breach| breach.why.contains(words)), "{report}");
 }
 
 const SETTINGS: &str = "settings";
@@ -275,6 +275,52 @@ fn a_value_that_is_written_twice_cannot_be_decided() {
         Story::default().does(1, SETTINGS, write("a"), Answer::Done).does(2, SETTINGS, write("a"), Answer::Done);
     let report = judge(&story.history, BUDGET);
     assert_eq!((report.broken.len(), report.undecided.len(), report.holds()), (0, 1, false), "{report}");
+}
+
+fn verdict(story: &Story) -> anyhow::Result<Option<&'static str>> {
+    Ok(judge(&story.history, BUDGET).verdict(Millis::ZERO)?.map(|broken| broken.promise))
+}
+
+#[test]
+fn a_breach_names_its_promise() {
+    let written = || Story::default().asks_for(1, "a", write("a"), "a").hears_at(1, Answer::Done, 7);
+    let unseen = || written().does(2, "a", Operation::Read, ABSENT);
+    let created = |story: Story, call, value| story.does(call, "b", create(value), Answer::Done);
+    let peeked = |story: Story, call, index| {
+        story.asks(call, "b", Operation::Peek).attempt(call, 1, None).hears_at(call, ABSENT, index)
+    };
+    for (story, promise) in [
+        (written().log(&["a"]), None),
+        (unseen().log(&["a"]), Some("S7")),
+        (unseen().log(&[]), Some("S6")),
+        (created(created(written(), 2, "b"), 3, "c"), Some("S6")),
+        (written().asks(2, "b", write("b")).hears_at(2, Answer::Done, 6), Some("S6")),
+        (written().asks(2, "b", Operation::Read).hears_at(2, ABSENT, 6), Some("S7")),
+        (peeked(peeked(written(), 2, 7), 3, 6), Some("S8")),
+    ] {
+        assert_eq!(verdict(&story).unwrap(), promise, "{story:?}");
+    }
+}
+
+#[test]
+fn a_breach_is_the_verdict_although_another_object_is_not_decided() {
+    let undecided = Story::default().does(1, "a", write("a"), Answer::Done).does(2, "a", write("a"), Answer::Done);
+    let why = verdict(&undecided).unwrap_err().to_string();
+    assert!(why.starts_with("the clients' history is not decided"), "{why}");
+    assert_eq!(verdict(&undecided.does(3, "b", Operation::Read, value("b"))).unwrap(), Some("S7"));
+}
+
+#[test]
+fn only_what_was_answered_puts_a_promise_to_the_test() {
+    let story = Story::default()
+        .does(1, "a", write("a"), Answer::Done)
+        .does(2, "a", write("b"), Answer::Unknown)
+        .does(3, "a", Operation::Read, value("a"))
+        .does(4, "a", Operation::Read, Answer::Unknown)
+        .does(5, "a", Operation::Peek, value("a"))
+        .asks(6, "a", Operation::Read);
+    let report = judge(&story.history, BUDGET);
+    assert_eq!((report.calls, report.acknowledged, report.reads), (6, 1, 1));
 }
 
 #[test]

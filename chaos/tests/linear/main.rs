@@ -111,7 +111,7 @@ async fn a_client_that_is_shown_old_values_is_noticed() {
     let (_, report) = served(&lab, &plan).await;
     println!("{report}");
     assert_eq!((report.broken.len(), report.undecided.len()), (1, 0), "{report}");
-    assert!(report.broken[0].starts_with("settings: no order of its operations explains every answer"), "{report}");
+    assert!(report.broken[0].why.starts_with("settings: no order of its operations explains every answer"), "{report}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -19,7 +19,6 @@ use crate::observation::Seen;
 use crate::script::{Action, Script};
 use crate::story::Scene;
 use crate::swarm::{Kind, Plan, Profile};
-use crate::verdict::Broken;
 use crate::world::sim::{Ended, Run};
 
 /// Steps of the search for each object that concurrent clients work on.
@@ -128,13 +127,13 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let history = clients.history().await;
     let mut ended = processes.close(script).await?;
     let clients = match history {
-        Ok(Some(history)) => judged(place, &history)?,
+        Ok(Some(history)) => linear::keep_and_judge(place, &history, BUDGET)?,
         Err(why) if ended.broken.is_none() => return Err(why.context("the last word of the clients")),
         Ok(None) if ended.broken.is_none() => anyhow::bail!("the clients had no last word before the run ended"),
         Ok(None) | Err(_) => linear::Report::default(),
     };
-    if let (None, Some(why)) = (&ended.broken, clients.broken.first()) {
-        ended.broken = Some(Broken { promise: "S7", at: ended.simulated, why: why.clone() });
+    if ended.broken.is_none() {
+        ended.broken = clients.verdict(ended.simulated)?;
     }
     let stalls = stalls_hit(place).context("what the processes said")?;
     ensure!(
@@ -142,15 +141,6 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
         "the run was ended for a breach that the whole history does not show"
     );
     Ok(Played { ended, left_out, stalls, clients })
-}
-
-/// Judges what concurrent clients were told, and keeps it beside what the processes wrote.
-fn judged(place: &Path, history: &linear::history::History) -> anyhow::Result<linear::Report> {
-    let file = fs::File::create(place.join("clients.jsonl")).context("the clients' history")?;
-    history.write(std::io::BufWriter::new(file)).context("the clients' history")?;
-    let report = linear::judge(history, BUDGET);
-    ensure!(report.undecided.is_empty(), "the clients' history is not decided: {report}");
-    Ok(report)
 }
 
 /// Counts in the words of all processes how often one stood still at a point.
