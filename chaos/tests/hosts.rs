@@ -93,7 +93,8 @@ fn a_power_cut_and_a_partition_break_no_promise() {
     let wanted: Vec<String> = script.actions.iter().map(|action| action.fault.to_string()).collect();
     assert_eq!(done, wanted);
     assert!(ended.logs["app1"].len() >= 2, "app1 runs again after the power cut: {:?}", ended.logs);
-    for promise in ["S1", "S2", "S5", "L1", "L2", "L3"] {
+    assert_eq!(ended.judged.get("S8"), None, "nobody sees an entry or a state here");
+    for promise in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S9", "L1", "L2", "L3"] {
         assert!(ended.judged[promise] > 0, "{promise} was not judged: {:?}", ended.judged);
     }
 }

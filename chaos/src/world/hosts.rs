@@ -10,6 +10,7 @@
 //! is no promise. Stories are told here, too, as far as [`unable`] finds nothing that this world lacks.
 
 mod account;
+mod clients;
 mod converge;
 mod facts;
 mod inflict;
@@ -30,13 +31,15 @@ use quorumfence_node::demo::cluster::{Cluster, Wanted, missing};
 use quorumfence_raft::{Clock, SystemClock};
 
 use self::account::List;
+use self::clients::Clients;
 use self::facts::{Fact, Facts};
 use self::inflict::Waking;
-pub use self::lacks::{KINDS_LEFT_OUT, lacks, unable};
+pub use self::lacks::{KINDS_LEFT_OUT, lacks, never, unable};
 use self::ledger::Ledger;
 pub use self::story::{Staged, tell};
 use crate::chance::Chance;
 use crate::fault::Fault;
+use crate::linear;
 use crate::nemesis::{CHAOS_MIN, Nemesis, Sight};
 use crate::observation::{Observation, Seen};
 use crate::script::{Action, Script};
@@ -44,8 +47,11 @@ use crate::swarm::{Plan, Profile};
 use crate::verdict::{Broken, Court};
 use crate::world::sim::asides::Aside;
 
-/// Promises that are not judged here: which token a start had, and what an entry said, this world knows from the product.
-const TOLD_BY_THE_PRODUCT: [&str; 3] = ["S3", "S8", "S9"];
+/// Lists of events that differ break it here too, but nobody sees an entry or a state: lists that agree do not show it kept.
+const NOT_JUDGED: &str = "S8";
+
+/// So often a controller is asked for its list at the end: this machine may be busy.
+const ASKS_MAX: usize = 3;
 
 /// Guests, the number of the host that runs each at first, and their priorities.
 pub const GUESTS: [(&str, u8, u16); 4] = [("app1", 1, 500), ("db2", 2, 900), ("web2", 2, 500), ("app3", 3, 500)];
@@ -93,7 +99,9 @@ pub struct Ended {
     pub judged: BTreeMap<&'static str, u64>,
     /// The runs of each guest in the order of its log, with how many records each wrote.
     pub logs: Logs,
-    /// Why liveness could not be judged: something took longer than this world waits.
+    /// What concurrent clients were told, judged as one history; a story has none.
+    pub clients: linear::Report,
+    /// Why not everything could be judged: something took longer than this world waits.
     pub doubt: Option<String>,
     /// Where the files of the run are, when there is something to look for in them.
     pub kept: Option<PathBuf>,
@@ -135,12 +143,7 @@ pub fn play(what: &Run) -> anyhow::Result<Ended> {
     let run = format!("seed {}", what.seed);
     let opened = Seen::Opened { run, settings: profile.settings(), segment: segment(&plan) };
     let mut world = World::open(&Opening { program: &program, profile, guests: &GUESTS, lasts: what.chaos, opened })?;
-    let (script, left_out) = world.chaos(what)?;
-    let (closed, doubt) = match world.converge() {
-        Ok(closed) => (closed, None),
-        Err(doubt) => (wall(), Some(doubt)),
-    };
-    Ok(Ended { script, left_out, ..world.conclude(closed, doubt)? })
+    world.play(what).map_err(|error| world.failed(error))
 }
 
 /// Returns the product's program beside this one, also from the directory of a test.
@@ -187,6 +190,7 @@ struct World {
     glanced: WallMillis,
     frozen: BTreeSet<ControllerId>,
     wakings: Vec<Waking>,
+    clients: Option<Clients>,
     /// What people were told.
     asides: Vec<(WallMillis, Aside)>,
 }
@@ -217,8 +221,24 @@ impl World {
             glanced: WallMillis(0),
             frozen: BTreeSet::new(),
             wakings: Vec::new(),
+            clients: None,
             asides: Vec::new(),
         })
+    }
+
+    fn play(&mut self, what: &Run) -> anyhow::Result<Ended> {
+        self.clients = Some(Clients::open(&self.cluster.context(), what.seed, what.chaos)?);
+        let (script, left_out) = self.chaos(what)?;
+        let (closed, doubt) = match self.converge() {
+            Ok(closed) => (closed, None),
+            Err(doubt) => (wall(), Some(doubt)),
+        };
+        Ok(Ended { script, left_out, ..self.conclude(closed, doubt)? })
+    }
+
+    /// Keeps the files of a run that came to no verdict, and says where.
+    fn failed(&mut self, error: anyhow::Error) -> anyhow::Error {
+        error.context(format!("nothing can be judged; the files are in {}", self.cluster.keep().display()))
     }
 
     /// Lets faults happen for as long as the run says, and returns them, and those that this world cannot do.
@@ -306,22 +326,21 @@ impl World {
 
     /// Judges the run, and keeps its files when there is something to look for in them.
     fn conclude(&mut self, closed: WallMillis, doubt: Option<String>) -> anyhow::Result<Ended> {
+        let clients = self.clients.take().map(Clients::report);
         let verdict = self.judge(closed, doubt.is_none())?;
-        let is_kept = verdict.broken.is_some() || doubt.is_some();
-        let kept = is_kept.then(|| self.cluster.keep().to_path_buf());
-        Ok(Ended { doubt, kept, took: self.since(wall()), ..verdict })
+        let mut ended = Ended { doubt: doubt.or(verdict.doubt), took: self.since(wall()), ..verdict };
+        if let Some(Err(why)) = clients.map(|report| ended.hear(report?)) {
+            ended.doubt.get_or_insert(format!("{why:#}"));
+        }
+        let is_kept = ended.broken.is_some() || ended.doubt.is_some();
+        Ok(Ended { kept: is_kept.then(|| self.cluster.keep().to_path_buf()), ..ended })
     }
 
     /// Judges S1 from what the guests wrote, and everything else that was seen until `closed` by the court.
     fn judge(&mut self, closed: WallMillis, is_healed: bool) -> anyhow::Result<Ended> {
         let (logs, two_writers) = self.read_logs()?;
         self.facts.look(&self.cluster, wall());
-        let mut lists = Vec::new();
-        for controller in self.cluster.running() {
-            if let Ok(events) = self.cluster.events(controller, 0) {
-                lists.push(List { controller, events });
-            }
-        }
+        let (lists, silent) = self.lists();
         ensure!(!lists.is_empty(), "no controller lists what it committed, so nothing can be judged by it");
         let end = self.since(closed);
         let mut history = vec![Observation { at: Millis::ZERO, seen: self.opening.clone() }];
@@ -333,19 +352,33 @@ impl World {
             court.see(observation);
         }
         let mut judged = court.judged();
-        judged.retain(|promise, _| !TOLD_BY_THE_PRODUCT.contains(promise));
+        judged.remove(NOT_JUDGED);
         *judged.entry("S1").or_default() += u64::try_from(logs.len()).unwrap_or(u64::MAX);
         Ok(Ended {
             broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?),
             judged,
             logs,
+            clients: linear::Report::default(),
             history,
             script: Script::default(),
             left_out: BTreeMap::new(),
-            doubt: None,
+            doubt: silent.map(|id| format!("{id} runs and does not list what it committed")),
             kept: None,
             took: Millis::ZERO,
         })
+    }
+
+    /// Returns what the controllers list, and one that should have answered and did not.
+    fn lists(&mut self) -> (Vec<List>, Option<ControllerId>) {
+        let (mut lists, mut silent) = (Vec::new(), None);
+        for controller in self.cluster.running().into_iter().filter(|id| !self.frozen.contains(id)) {
+            // Why it did not answer is in its own log, which is kept then.
+            match (0..ASKS_MAX).find_map(|_| self.cluster.events(controller, 0).ok()) {
+                Some(events) => lists.push(List { controller, events }),
+                None => silent = Some(controller),
+            }
+        }
+        (lists, silent)
     }
 
     /// Returns what was seen until then, as the rig and these lists tell it.

@@ -97,6 +97,11 @@ impl Cluster {
         self.stage.log(instance)
     }
 
+    /// Returns the operator's context, with which anybody may ask the controllers.
+    pub fn context(&self) -> PathBuf {
+        self.shell.context()
+    }
+
     /// Returns the file with what a controller's processes wrote.
     pub fn controller_log(&self, id: ControllerId) -> PathBuf {
         self.stage.controllers().log(id)

@@ -3,6 +3,9 @@
 //! Everything runs on one machine, so its wall clock orders it. An entry counts from the moment at which it was proposed,
 //! which is before anybody could act on it; what it rests on happened before that. So an innocent order never looks
 //! guilty, and a start that overtakes its own commit by milliseconds is acquitted.
+//!
+//! Two things are inferred and not seen. A start is given the token of the newest plan for its host, so one under an older
+//! token for the same host passes for a right one. And an entry is known by its events alone, without contents or digest.
 
 #[cfg(test)]
 mod tests;

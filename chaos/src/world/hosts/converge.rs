@@ -102,6 +102,9 @@ impl World {
         if self.leader.is_none() {
             return Ok(Some("nobody leads".into()));
         }
+        if self.clients.as_ref().is_some_and(|clients| !clients.are_gone()) {
+            return Ok(Some("a client waits for an answer".into()));
+        }
         let off = self.dark().map_err(|error| format!("{error:#}"))?;
         let hosts = self.cluster.rig().hosts().iter().map(quorumfence_node::demo::hosts::Host::id);
         if let Some(host) = hosts.into_iter().find(|host| off.contains(host) || !self.ledger.stands(host)) {

@@ -1,8 +1,11 @@
 //! What this world cannot do, and why.
 
+use std::collections::BTreeMap;
+
 use quorumfence_machine::HostId;
 
 use crate::fault::{Blow, BmcTrouble, Deed, Fault, Gear, HostBlow, HypervisorTrouble, Levels, Place};
+use crate::nemesis::vocabulary;
 use crate::script::Action;
 use crate::story::{MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Story, Vm};
 use crate::swarm::Kind;
@@ -59,6 +62,13 @@ fn cannot_condemn(story: &Story) -> Option<&'static str> {
     let is_condemned =
         |action: &Action| matches!(&action.fault, Fault::Host(host, HostBlow::Freeze(_)) if !is_pinged(host));
     story.script.actions.iter().any(is_condemned).then_some("every host answers ping")
+}
+
+/// Returns the kinds of faults that a nemesis can do here and that did not happen, sorted.
+pub fn never(happened: &BTreeMap<String, u64>) -> Vec<String> {
+    let kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|kind| !KINDS_LEFT_OUT.contains(kind)).collect();
+    let possible = vocabulary(&kinds).into_iter().filter(|(_, fault)| lacks(fault).is_none());
+    possible.map(|(kind, _)| kind).filter(|kind| !happened.contains_key(kind)).collect()
 }
 
 /// Returns why this world cannot do a fault; `None` when it can.
@@ -144,6 +154,15 @@ mod tests {
         assert_eq!(why("cut host host1 -> controller 1"), Some("cables are pulled as a whole"));
         assert_eq!(why("bmc host1 stale"), Some("a BMC here answers, is silent or is gone"));
         assert_eq!(why("controller 1 snapshot"), Some("nobody outside of the process can ask for it"));
+    }
+
+    #[test]
+    fn what_never_happened_is_what_could_have() {
+        let never = never(&BTreeMap::from([("host reboot".to_string(), 1)]));
+        assert!(never.contains(&"host power-cut".to_string()), "{never:?}");
+        for kind in ["host reboot", "bmc stale", "disk full"] {
+            assert!(!never.contains(&kind.to_string()), "{kind}: {never:?}");
+        }
     }
 
     #[test]

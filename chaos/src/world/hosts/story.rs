@@ -47,7 +47,7 @@ pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
     let story = story.clone().without_orders();
     let mut world = World::set(&story, program)?;
     let began = wall();
-    world.perform(&story, began)?;
+    world.perform(&story, began).map_err(|error| world.failed(error))?;
     let (closed, doubt) = match story.ending {
         Ending::End(_) => (wall(), None),
         Ending::Heal(_) => match world.converge() {
@@ -55,7 +55,8 @@ pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
             Err(doubt) => (wall(), Some(doubt)),
         },
     };
-    let ended = Ended { script: story.script.clone(), ..world.conclude(closed, doubt)? };
+    let ended = world.conclude(closed, doubt).map_err(|error| world.failed(error))?;
+    let ended = Ended { script: story.script.clone(), ..ended };
     let told = Told { broken: ended.broken.clone(), ..world.told(&ended.history, began, closed) };
     let told = Told { judged: ended.judged.clone(), ..told };
     let log = story.log(&told, ended.broken.as_ref());

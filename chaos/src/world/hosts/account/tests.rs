@@ -73,6 +73,46 @@ fn a_start_that_no_plan_ordered_is_convicted() {
     assert!(broken.as_ref().is_some_and(|broken| broken.contains("no committed recovery ordered")), "{broken:?}");
 }
 
+#[track_caller]
+fn convicts(later: Vec<Fact>, lists: &[List], [promise, why]: [&str; 2]) {
+    let facts = [started(300, "a"), cut(1000)].into_iter().chain(later).collect();
+    let broken = judged(facts, lists).unwrap_or_default();
+    assert!(broken.starts_with(promise) && broken.contains(why), "{broken:?}");
+}
+
+#[test]
+fn a_start_that_the_log_tells_of_and_no_host_saw_is_convicted() {
+    convicts(Vec::new(), &[recovery()], ["S3", "it has not run there since that order"]);
+}
+
+#[test]
+fn a_token_that_is_not_the_index_of_its_decision_is_convicted() {
+    let mut list = recovery();
+    list.events[5].event = planned(1, "a", "b", 9);
+    convicts(Vec::new(), &[list], ["S3", "has token #9 and is decided at #10"]);
+}
+
+#[test]
+fn a_bmc_that_cuts_the_power_without_a_decision_is_convicted() {
+    let off = fact(1050, Seen::PowerOff { host: host("b"), cause: Cause::Bmc });
+    convicts(vec![off], &[recovery()], ["S4", "no fence of that host was ever decided"]);
+}
+
+#[test]
+fn a_second_start_on_one_plan_is_convicted() {
+    let ended = fact(2000, Seen::Ended { instance: instance(1), host: host("b") });
+    convicts(vec![started(1500, "b"), ended, started(2100, "b")], &[recovery()], ["S9", "which started it on b"]);
+}
+
+#[test]
+fn lists_that_differ_are_convicted() {
+    let second = || List { controller: ControllerId(2), ..recovery() };
+    assert_eq!(judged(vec![started(300, "a"), cut(1000), started(1500, "b")], &[recovery(), second()]), None);
+    let mut other = second();
+    other.events[2].event = admitted("c", 1);
+    convicts(Vec::new(), &[recovery(), other], ["S8", "#5 changed one thing at controller-1 and another"]);
+}
+
 #[test]
 fn a_start_by_the_worlds_own_hand_has_no_token_and_a_later_one_has_that_of_its_plan() {
     let seen = history(vec![started(300, "a"), started(1500, "b")], &[recovery()], WallMillis(0), WallMillis(500));
