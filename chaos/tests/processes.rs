@@ -124,13 +124,16 @@ const EVERYTHING_ELSE: &str = "
 ";
 
 /// Points at which some process stands in every run; the others take what no script can time.
-const POINTS_MIN: usize = 36;
+const POINTS_MIN: usize = 40;
 
 /// Two controllers join at the founding and one later; one is demoted, promoted and removed.
 const VOTERS_CHANGED_MIN: u64 = 6;
 
 /// Hosts and controllers of the seed's cluster must be those that the script names.
 const SEED: &str = "8";
+
+/// Hosts of that cluster: an instance may be started on any of them.
+const HOSTS: u8 = 5;
 
 /// Runs the program with its files below a directory.
 fn chaos(place: &Path, arguments: &[&str]) -> (Option<i32>, String, String) {
@@ -147,6 +150,8 @@ fn play(script: &str, seconds: &str, more: &[&str]) -> (Option<i32>, Value) {
     fs::write(&file, script).unwrap();
     let run = ["run", "--world", "processes", "--seed", SEED, "--seconds", seconds, "--json"];
     let (code, out, err) = chaos(place.path(), &[&run[..], &["--script", file.to_str().unwrap()], more].concat());
+    let again = format!("again: quorumfence-chaos run --world processes --seed {SEED} --seconds {seconds} --script ");
+    assert_eq!(out.contains(&again), code == Some(1), "a breach says how to repeat it: {out} {err}");
     let report = out.lines().next().and_then(|line| serde_json::from_str(line).ok());
     (code, report.unwrap_or_else(|| panic!("{code:?} {out} {err}")))
 }
@@ -170,7 +175,9 @@ fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
 
 #[test]
 fn the_other_faults_and_every_stall_point_keep_every_promise() {
-    let script = stalls::everywhere() + EVERYTHING_ELSE;
+    // The power cut of all takes the stalls off their disks, whether or not a snapshot, a fence and a start came before it.
+    let (before, after) = EVERYTHING_ELSE.split_at(EVERYTHING_ELSE.find("19s controller all start").unwrap());
+    let script = stalls::everywhere("500ms", HOSTS) + before + &stalls::everywhere("19s", 0) + after;
     let (code, report) = play(&script, "56", &[]);
     assert_eq!(code, Some(0), "{report:#}");
     let actions = [EVERYTHING, EVERYTHING_ELSE].into_iter().flat_map(|text| text.parse::<Script>().unwrap().actions);

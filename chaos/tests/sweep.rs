@@ -120,7 +120,7 @@ fn a_task_stands_at_every_stall_point() {
     let tight = Shape { instances_per_host: 1, room_for: Some(1), profile: Profile::Default, ..Run::of(8).shape };
     let mut stood = BTreeSet::new();
     for (shape, errands) in [(Run::of(8).shape, ERRANDS), (tight, STRAY)] {
-        let script: Script = (stalls::everywhere() + errands).parse().unwrap();
+        let script: Script = (stalls::everywhere("500ms", 3) + errands).parse().unwrap();
         let run = Run { shape, chaos: Millis(65_000), script: Some(script), ..Run::of(8) };
         let case = tempfile::NamedTempFile::new().unwrap();
         fs::write(&case, serde_json::to_string(&run).unwrap()).unwrap();
@@ -152,6 +152,20 @@ fn a_case_that_is_none_is_an_error_and_no_verdict() {
     assert_eq!(ran.status.code(), Some(2));
     let said = String::from_utf8(ran.stderr).unwrap();
     assert!(said.starts_with("error: nosuch.json cannot be read"), "{said}");
+}
+
+#[test]
+fn an_argument_that_a_run_would_not_heed_is_refused() {
+    for (words, why) in [
+        ("run --seed 1 --script faults", "--script is for seeds of processes and of hosts"),
+        ("run --world hosts --story told --script faults", "--script is for seeds of processes and of hosts"),
+        ("run --seed 1 --lie host1", "--lie is for seeds of processes"),
+        ("run --world hosts --seed 1 --lie host1", "--lie is for seeds of processes"),
+        ("run --world processes --story told --lie host1", "--lie is for seeds of processes"),
+    ] {
+        let (held, said) = chaos(&words.split(' ').collect::<Vec<_>>());
+        assert!(!held && said.starts_with(&format!("error: {why}")), "{words}: {said}");
+    }
 }
 
 #[test]

@@ -25,6 +25,8 @@ struct Report<'a> {
     judged: &'a BTreeMap<&'static str, u64>,
     faults: BTreeMap<String, u64>,
     left_out: &'a BTreeMap<String, u64>,
+    /// Calls of concurrent clients that were judged as one history.
+    calls: u64,
     /// The runs of each guest by its own log, with how many records each wrote.
     logs: &'a Logs,
     took_ms: u64,
@@ -52,7 +54,8 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
         say(&format!("seed {}: 3 controllers, 3 hosts, {} guests; {words}\n", seed, GUESTS.len()))?;
         say(&format!("left out here: {}\n", kinds(&KINDS_LEFT_OUT)))?;
     }
-    let ended = play(&what)?;
+    let again = args.again("hosts", seed);
+    let ended = play(&what).with_context(|| format!("seed {seed} ({again})"))?;
     if let Some(path) = &args.history {
         let file = fs::File::create(path).with_context(|| format!("{} cannot be written", path.display()))?;
         History { observations: ended.history.clone() }.write(std::io::BufWriter::new(file))?;
@@ -61,6 +64,9 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
         say(&(serde_json::to_string(&report(seed, &ended))? + "\n"))?;
     } else {
         tell(args, seed, &ended)?;
+        if ended.broken.is_some() || ended.doubt.is_some() {
+            say(&format!("  {again}\n"))?;
+        }
     }
     Ok(match (&ended.broken, &ended.doubt) {
         (Some(_), _) => ExitCode::from(1),
@@ -104,6 +110,7 @@ fn report(seed: u64, ended: &Ended) -> Report<'_> {
         judged: &ended.judged,
         faults,
         left_out: &ended.left_out,
+        calls: ended.clients.calls,
         logs: &ended.logs,
         took_ms: ended.took.0,
         script: &ended.script,
@@ -119,8 +126,10 @@ fn tell(args: &run::Args, seed: u64, ended: &Ended) -> anyhow::Result<()> {
     let report = report(seed, ended);
     say(&format!("script:\n{}", ended.script))?;
     say(&format!("faults: {}\n", counts(&report.faults)))?;
+    say(&format!("kinds of faults that never happened: {}\n", hosts::never(&report.faults).join(", ")))?;
     say(&format!("chosen, and left out because this world cannot do them: {}\n", counts(report.left_out)))?;
     tell_logs(ended)?;
+    say(&format!("concurrent clients: {}\n", ended.clients))?;
     let judged = ended.judged.iter().map(|(promise, times)| format!("{promise} {times}")).collect::<Vec<_>>();
     say(&format!("judged: {}\n", judged.join(", ")))?;
     say(&format!("{} s\n", ended.took.0 / 1000))?;
@@ -129,7 +138,7 @@ fn tell(args: &run::Args, seed: u64, ended: &Ended) -> anyhow::Result<()> {
     }
     match (&ended.broken, &ended.doubt) {
         (Some(broken), _) => say(&format!("{broken}\n")),
-        (None, Some(doubt)) => say(&format!("no promise was seen broken, and liveness is not known: {doubt}\n")),
+        (None, Some(doubt)) => say(&format!("no promise was seen broken, and the rest is not known: {doubt}\n")),
         (None, None) => say("every promise held\n"),
     }
 }

@@ -41,8 +41,9 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
     if played.is_err() {
         place.disable_cleanup(true);
     }
+    let again = args.again("processes", seed);
     let Played { ended, left_out, stalls, clients } = played.with_context(|| {
-        format!("seed {}: nothing can be judged; the files are in {}", seed, place.path().display())
+        format!("seed {seed} ({again}): nothing can be judged; the files are in {}", place.path().display())
     })?;
     let (ended, mut report) = case::sum_up(seed, began, ended)?;
     (report.left_out, report.stalls, report.calls) = (left_out, stalls, clients.calls);
@@ -64,7 +65,7 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
         say(&format!("stood still at {} stall points: {}\n", report.stalls.len(), counts(&report.stalls)))?;
     }
     if report.broken.is_some() {
-        say(&format!("the files of all processes are in {}\n", place.path().display()))?;
+        say(&format!("the files of all processes are in {}\n  {again}\n", place.path().display()))?;
     }
     Ok(code(&report))
 }

@@ -57,6 +57,15 @@ impl Args {
     pub(crate) fn chaos(&self) -> Millis {
         Millis(self.making.seconds.unwrap_or(60) * 1000)
     }
+
+    /// Returns the command that repeats the faults of a seed where the world is real.
+    pub(crate) fn again(&self, world: &str, seed: u64) -> String {
+        let script = self.script.as_ref().map(|path| format!(" --script {}", path.display()));
+        let program = self.program.as_ref().map(|path| format!(" --program {}", path.display()));
+        let lie = self.lie.as_ref().map(|host| format!(" --lie {host}"));
+        let more: String = [script, program, lie].into_iter().flatten().collect();
+        format!("again: quorumfence-chaos run --world {world} --seed {seed} --seconds {}{more}", self.chaos().0 / 1000)
+    }
 }
 
 /// Where a cluster runs.
@@ -71,8 +80,14 @@ pub(crate) enum World {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let is_simulated_seed = args.world == World::Sim && args.story.is_none() && args.against.against.is_none();
+    let world_of_seed = (args.story.is_none() && args.against.against.is_none()).then_some(args.world);
+    let is_simulated_seed = world_of_seed == Some(World::Sim);
     ensure!(is_simulated_seed || !args.making.needs_the_simulation(), "--nova and --around are for simulated seeds");
+    ensure!(
+        args.script.is_none() || matches!(world_of_seed, Some(World::Processes | World::Hosts)),
+        "--script is for seeds of processes and of hosts; the simulation plays a script as a story, or as a case with 'replay'"
+    );
+    ensure!(args.lie.is_none() || world_of_seed == Some(World::Processes), "--lie is for seeds of processes");
     if let Some(address) = &args.against.against {
         return against::run(&args.against, address, args.seed.unwrap_or(1), args.history.as_deref());
     }
