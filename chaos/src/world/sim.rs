@@ -14,6 +14,7 @@ mod members;
 pub mod network;
 mod nova;
 mod order;
+mod platters;
 mod play;
 mod record;
 pub mod runtime;

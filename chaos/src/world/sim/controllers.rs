@@ -147,6 +147,7 @@ impl Sim {
         self.ether.note(format_args!("start {id}"));
         seat.starts += 1;
         seat.disk.set_trouble(Trouble::None);
+        seat.disk.recover();
         add(&mut self.stood, seat.node.stood());
         seat.node = Node::with_rate(mix(self.seed ^ (id.0 << 32) ^ (seat.starts << 40)), seat.rate);
         seat.node.jump_wall(seat.wall_offset_ms);
@@ -154,7 +155,7 @@ impl Sim {
         let (node, disk) = (Arc::clone(&seat.node), seat.disk.clone());
         let clock = SimClock { opened: self.opened, offset: Millis(id.0 * 100_000), node: Arc::clone(&node) };
         let (ether, record) = (Arc::clone(&self.ether), self.record.clone());
-        let transport = SimTransport { ether: Arc::clone(&ether), me: id };
+        let transport = SimTransport { ether: Arc::clone(&ether), record: record.clone(), me: id };
         let opened = Arc::clone(&seat.opened);
         let expect = if opened.load(Ordering::SeqCst) { expect } else { Expect::New };
         let boot = boot.flatten();
@@ -166,11 +167,11 @@ impl Sim {
             expect,
             options: self.options.clone(),
             kv: disk.clone(),
-            files: disk,
+            files: disk.clone(),
             transport,
             clock: clock.clone(),
             fatal: Fatal::new(move |error| dying.end(&error.to_string())),
-            witness: Some(process.record.clerk(id)),
+            witness: Some(process.record.clerk(id, disk)),
         };
         in_the_world(async move { process.run(setup, clock).await });
     }

@@ -68,7 +68,18 @@ impl SimDisk {
         disk.end_process();
     }
 
+    /// Makes durable what a killed process left in the page cache, as RocksDB does when it opens: a replica answers for all
+    /// that it finds in its log.
+    pub fn recover(&self) {
+        let Disk { platter, pending, lies, .. } = &mut *self.lock();
+        if !*lies {
+            pending.drain(..).for_each(|(_, batch)| apply(platter, &batch));
+        }
+    }
+
     /// Loses what was not synced, but for a prefix of `keep` batches that the kernel had written back by itself.
+    ///
+    /// The batch behind them is the torn one. No part of it is left, as [`Kv`] demands and `tests/disks` shows of RocksDB.
     pub fn cut_power(&self, keep: u64) {
         let mut disk = self.lock();
         let survivors = usize::try_from(keep % (disk.pending.len() as u64 + 1)).unwrap_or(0);
@@ -122,6 +133,11 @@ impl SimDisk {
             value[bit / 8] ^= 1 << (bit % 8);
         }
         Some(key.1.clone())
+    }
+
+    /// Returns the value that every power cut leaves.
+    pub fn on_platter(&self, column: Column, key: &[u8]) -> Option<Vec<u8>> {
+        self.lock().platter.get(&(column, key.to_vec())).cloned()
     }
 
     fn lock(&self) -> MutexGuard<'_, Disk> {

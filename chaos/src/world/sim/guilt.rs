@@ -12,7 +12,13 @@ impl Sim {
     /// Breaks the rules.
     pub(super) async fn be_guilty(&mut self, guilt: Guilt) {
         match guilt {
-            Guilt::DisksLie => self.seats.values().for_each(|seat| seat.disk.lie()),
+            Guilt::DisksLie => {
+                for (id, seat) in &self.seats {
+                    seat.disk.lie();
+                    // A look at the platters would convict this canary while every judge sleeps.
+                    self.record.excuse(*id);
+                }
+            }
             Guilt::BmcLies => self.lie_about(&host(1)).await,
         }
     }

@@ -68,6 +68,7 @@ impl Sim {
         if self.may_damage(id) {
             self.kill(id);
             self.members.damaged.insert(id);
+            self.record.excuse(id);
             if let Some(seat) = self.seats.get(&id) {
                 seat.disk.wipe();
             }
@@ -83,6 +84,7 @@ impl Sim {
         let flipped = self.seats.get(&id).and_then(|seat| seat.disk.flip(column, nth, bit));
         if flipped.is_some() {
             self.members.damaged.insert(id);
+            self.record.excuse(id);
         }
     }
 

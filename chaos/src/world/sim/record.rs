@@ -5,8 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{self, Happening, Laboratory};
 use quorumfence_machine::{ControllerId, Flaw, LogIndex, State};
+use quorumfence_proto::pb;
 use quorumfence_raft::{Passage, Witness};
 
+use super::disk::SimDisk;
+use super::platters::Platters;
 use crate::chance::mix;
 use crate::journal::Journal;
 use crate::observation::{Cause, Observation, Seen};
@@ -32,6 +35,7 @@ struct Inner {
     /// The first state that contradicted itself.
     flawed: Option<Broken>,
     journal: Journal,
+    platters: Platters,
 }
 
 impl Record {
@@ -67,6 +71,19 @@ impl Record {
         self.lock().flawed.get_or_insert(Broken { promise, at, why });
     }
 
+    /// Hears that a controller grants a vote.
+    pub(super) fn granted(&self, voter: ControllerId, vote: &pb::RaftVote) {
+        let why = self.lock().platters.lacks_vote(voter, vote);
+        if let Some(why) = why {
+            self.doubt("S6", why);
+        }
+    }
+
+    /// Asks nothing more of a controller's platter: what it lacks is the world's doing.
+    pub(super) fn excuse(&self, controller: ControllerId) {
+        self.lock().platters.excused.insert(controller);
+    }
+
     /// Returns the first broken promise.
     pub(super) fn broken(&self) -> Option<Broken> {
         self.lock().broken.clone()
@@ -86,8 +103,9 @@ impl Record {
         self.lock().journal.clone()
     }
 
-    /// Returns the witness of one controller.
-    pub(super) fn clerk(&self, controller: ControllerId) -> Arc<dyn Witness> {
+    /// Returns the witness of one controller, which has this disk.
+    pub(super) fn clerk(&self, controller: ControllerId, disk: SimDisk) -> Arc<dyn Witness> {
+        self.lock().platters.disks.insert(controller, disk);
         Arc::new(Clerk { record: self.clone(), controller })
     }
 
@@ -126,6 +144,10 @@ impl Witness for Clerk {
     fn applied(&self, passage: &Passage<'_>) {
         let Passage { at, term, entry, events, state } = passage;
         self.record.lock().journal.note(*at, *entry);
+        let why = self.record.lock().platters.lacks_entry(*at, *term);
+        if let Some(why) = why {
+            self.record.doubt("S6", why);
+        }
         let is_looked_at = at.0 % DIGEST_EVERY == 0;
         if is_looked_at {
             self.record.accept(self.controller, *at, &state.check());

@@ -41,6 +41,15 @@ async fn a_process_that_is_killed_loses_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn what_is_recovered_survives_a_power_cut() {
+    let disk = written(["a", "b", "c"]).await;
+    disk.kill();
+    disk.recover();
+    disk.cut_power(0);
+    assert_eq!(keys(&disk), ["a", "b", "c"]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_power_cut_leaves_what_was_synced_and_a_prefix_of_the_rest() {
     for (keep, left) in [(0, ["a"].as_slice()), (1, &["a", "b"]), (2, &["a", "b", "c"]), (3, &["a"])] {
         let disk = written(["a", "b", "c"]).await;

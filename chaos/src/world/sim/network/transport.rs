@@ -7,11 +7,13 @@ use quorumfence_machine::ControllerId;
 use quorumfence_raft::{CallError, HandleError, Lane, Peer, Request, Response, Transport};
 
 use super::{Arrives, Errand, Ether, Place};
+use crate::world::sim::record::Record;
 
 /// Calls replicas over the simulated network. What is under way arrives even when its sender dies meanwhile.
 #[derive(Debug, Clone)]
 pub struct SimTransport {
     pub(in crate::world::sim) ether: Arc<Ether>,
+    pub(in crate::world::sim) record: Record,
     pub(in crate::world::sim) me: ControllerId,
 }
 
@@ -24,11 +26,20 @@ impl Transport for SimTransport {
             what: format!("{lane:?} {}", name(&request)),
             arrives: arrives(&request),
         };
+        let vote = if let Request::Vote(asked) = &request { asked.vote } else { None };
         let serve = || {
-            let (ether, request) = (Arc::clone(&self.ether), request.clone());
+            let (ether, record, request) = (Arc::clone(&self.ether), self.record.clone(), request.clone());
             async move {
                 let station = ether.station(to)?;
-                let handling = station.node.spawn(async move { station.replica.handle(from, request).await });
+                let handling = station.node.spawn(async move {
+                    let answer = station.replica.handle(from, request).await;
+                    if let (Some(vote), Ok(Response::Vote(reply))) = (vote, &answer)
+                        && reply.granted
+                    {
+                        record.granted(to, &vote);
+                    }
+                    answer
+                });
                 handling.await.ok()
             }
         };

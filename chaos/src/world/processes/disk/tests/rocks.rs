@@ -85,3 +85,15 @@ fn rocksdb_reports_a_sync_that_fails() {
     bench.lose_all();
     assert_eq!(stored(&Rocks::open(&bench.path("db")).unwrap()), 1);
 }
+
+#[test]
+fn what_rocksdb_finds_when_it_opens_survives_a_power_cut() {
+    for (openings, left) in [(0, 0), (1, 1)] {
+        let bench = bench();
+        let open = || Rocks::open(&bench.path("db")).unwrap();
+        put(&open(), 0);
+        (0..openings).for_each(|_| assert_eq!(stored(&open()), 1));
+        bench.lose_all();
+        assert_eq!(stored(&open()), left, "opened {openings} times since the write");
+    }
+}

@@ -1,0 +1,117 @@
+use std::time::Duration;
+
+use quorumfence_machine::{Change, Settings};
+use quorumfence_storage::{Batch, Kv};
+
+use super::*;
+use crate::world::sim::run;
+
+impl Platters {
+    /// Lets a value reach a controller's platter.
+    fn put(&mut self, id: u64, column: Column, key: &[u8], value: Vec<u8>) {
+        let mut batch = Batch::default();
+        batch.put(column, key, [vec![0; SEAL_BYTES], value].concat());
+        let disk = self.disks.entry(ControllerId(id)).or_default();
+        disk.write(batch).unwrap();
+        disk.cut_power(1);
+    }
+
+    /// Gives these platters an entry of term 1: one that says who votes, or a blank one.
+    fn with(mut self, index: u64, sets: &[&[u64]], holders: &[u64]) -> Self {
+        let configs = sets.iter().map(|voters| pb::membership::Config { voters: voters.to_vec() }).collect();
+        let payload = match sets {
+            [] => pb::entry::Payload::Blank(pb::Unit {}),
+            _ => pb::entry::Payload::Membership(pb::Membership { configs, nodes: Vec::new() }),
+        };
+        let entry = pb::Entry { format: 1, id: Some(pb::LogId { term: 1, node_id: 0, index }), payload: Some(payload) };
+        let key = index.to_be_bytes();
+        for id in holders {
+            self.put(*id, Column::Log, &key, [key.to_vec(), entry.encode_to_vec()].concat());
+        }
+        self
+    }
+
+    fn convicts(&mut self, index: u64) -> bool {
+        self.lacks_entry(LogIndex(index), Term(1)).is_some()
+    }
+}
+
+const THREE: &[&[u64]] = &[&[1, 2, 3]];
+const JOINT: &[&[u64]] = &[&[1, 2, 3, 4], &[1, 2, 3]];
+
+fn group(sets: &[&[u64]]) -> Platters {
+    let mut platters = Platters::default().with(1, sets, &[1, 2, 3, 4]);
+    assert!(!platters.convicts(1));
+    platters
+}
+
+#[test]
+fn an_applied_entry_is_on_the_platters_of_most_voters() {
+    assert!(!group(THREE).with(2, &[], &[1, 3]).convicts(2));
+    let why = group(THREE).with(2, &[], &[1, 4]).lacks_entry(LogIndex(2), Term(1));
+    assert_eq!(why.as_deref(), Some("#2 is applied, and is on the platters of [1, 4]: no quorum of [[1, 2, 3]]"));
+    let why = group(THREE).with(2, &[], &[1, 2, 3]).lacks_entry(LogIndex(2), Term(2));
+    assert_eq!(why.as_deref(), Some("#2 is applied, and is on the platters of []: no quorum of [[1, 2, 3]]"));
+}
+
+#[test]
+fn a_change_of_voters_needs_both_sets_and_what_follows_it_one() {
+    assert!(group(THREE).with(2, JOINT, &[1, 2]).convicts(2));
+    assert!(!group(THREE).with(2, JOINT, &[1, 2, 4]).convicts(2));
+    assert!(!group(JOINT).with(2, &[], &[1, 2]).convicts(2));
+    assert!(group(JOINT).with(2, &[], &[1, 4]).convicts(2));
+}
+
+#[test]
+fn a_damaged_disk_stands_for_itself_and_for_no_other() {
+    let damaged = || Platters { excused: [ControllerId(2)].into(), ..group(THREE) };
+    assert!(!damaged().with(2, &[], &[1]).convicts(2));
+    assert!(damaged().with(2, &[], &[2]).convicts(2));
+}
+
+#[test]
+fn who_applies_an_entry_late_may_find_it_purged() {
+    let mut platters = group(THREE);
+    platters.disks.values().for_each(SimDisk::wipe);
+    assert!(!platters.convicts(1));
+}
+
+#[test]
+fn a_granted_vote_is_on_the_platter_or_a_later_one_is() {
+    let granted = pb::RaftVote { term: 5, node_id: 2, committed: false };
+    for (kept, is_guilty) in [
+        (granted, false),
+        (pb::RaftVote { term: 6, node_id: 3, ..granted }, false),
+        (pb::RaftVote { node_id: 3, committed: true, ..granted }, false),
+        (pb::RaftVote { node_id: 3, ..granted }, true),
+        (pb::RaftVote { term: 4, committed: true, ..granted }, true),
+    ] {
+        let mut platters = Platters::default();
+        platters.put(1, Column::Meta, &VOTE_KEY, kept.encode_to_vec());
+        assert_eq!(platters.lacks_vote(ControllerId(1), &granted).is_some(), is_guilty, "{kept:?}");
+    }
+}
+
+/// Returns the verdict on a cluster in which some disks lie once it is founded. Nobody loses power.
+fn verdict(liars: &[u64], killed: Option<u64>) -> Option<String> {
+    let played = run(1, |mut sim| async move {
+        sim.bootstrap(3, Settings::default()).await?;
+        sim.pass(Duration::from_secs(1)).await;
+        liars.iter().for_each(|id| sim.seats[&ControllerId(*id)].disk.lie());
+        killed.into_iter().for_each(|id| sim.kill(ControllerId(id)));
+        sim.pass(Duration::from_secs(10)).await;
+        sim.propose(Change::Arm { reason: "once more".into() }).await?;
+        sim.record.close();
+        Ok(sim.record.broken())
+    });
+    played.unwrap().map(|broken| broken.to_string())
+}
+
+#[test]
+fn replicas_that_answer_what_is_not_synced_are_convicted_without_a_power_cut() {
+    for (killed, why) in [(None, "is on the platters of [1]: no quorum"), (Some(1), "which is not on its platter")] {
+        assert_eq!(verdict(&[], killed), None);
+        let broken = verdict(&[2, 3], killed).unwrap_or_default();
+        assert!(broken.starts_with("S6") && broken.contains(why), "{broken:?}");
+    }
+}
