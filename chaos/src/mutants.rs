@@ -14,7 +14,7 @@
 //! A bug that shows only where the swarm hardly ever comes, such as on a clock at half its rate, has a case of its own
 //! beside its patch, of the same name. Such a bug is looked for around the cases of all; where people start guests by hand
 //! in it, the case is played as it is. A bug that no promise forbids has a line `# story: topic/name` in its head: that
-//! story must not be told as it is written.
+//! story must not be told as it is written. So has one that needs the very moments of a story to break its promise.
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
