@@ -94,8 +94,8 @@ fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>) -> bo
 fn some_are_missing(state: &State, id: &HostId, running: &BTreeSet<InstanceId>, report: &AgentReport) -> bool {
     let mut reported: Option<BTreeSet<InstanceId>> = None;
     state
-        .instances()
-        .filter(|row| row.owner == *id && row.recovery.is_none() && row.state.dies_with_its_owner())
+        .instances_of(id)
+        .filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner())
         .filter(|row| row.could_be_missing(running, report))
         .any(|row| {
             let reported = reported.get_or_insert_with(|| report.instances.iter().map(|row| row.id).collect());

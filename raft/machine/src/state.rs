@@ -13,6 +13,7 @@ mod evacuation;
 mod facts;
 mod fence;
 mod host;
+mod indexed;
 mod instance;
 mod notification;
 mod recovery;
@@ -38,6 +39,7 @@ pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
 pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
+use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
 pub use notification::{Notification, Settled};
 pub(crate) use recovery::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
@@ -59,8 +61,8 @@ pub struct State {
     controllers: Table<ControllerId, Controller>,
     join_tokens: Table<JoinTokenId, JoinToken>,
     segments: Table<SegmentId, Segment>,
-    hosts: Table<HostId, Host>,
-    instances: Table<InstanceId, Instance>,
+    hosts: Indexed<HostId, Host, host::Fenced>,
+    instances: Indexed<InstanceId, Instance, instance::Group>,
     fences: Table<Token, Fence>,
     requests: Table<RequestId, StoredReply>,
     /// The same requests by the entries that they became: the oldest is forgotten without a look at all of them.
@@ -154,6 +156,11 @@ impl State {
     /// Returns the instances, by id.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
         self.instances.values()
+    }
+
+    /// Returns the instances that a host owns, by id.
+    pub fn instances_of(&self, owner: &HostId) -> impl Iterator<Item = &Instance> + use<'_> {
+        self.instances.group(&instance::Group::OwnedBy(owner.clone()))
     }
 
     /// Returns the hosts whose agents are to list what is there, each with the entry that they must know of: they have not

@@ -25,7 +25,7 @@ pub(super) fn show<E: Environment>(node: &Node<E>, id: &HostId) -> Result<pb::Ho
     let found = node.controller.replica().read(|state| {
         let host = state.host(id)?.clone();
         let fence = host.fence().and_then(|token| state.fence(&token)).cloned();
-        let instances = state.instances().filter(|instance| instance.owner == *id).map(owned).collect();
+        let instances = state.instances_of(id).map(owned).collect();
         Some((host, fence, instances))
     });
     let (host, fence, instances) = found.ok_or_else(|| unknown(id))?;

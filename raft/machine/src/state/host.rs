@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
+use super::indexed::Grouped;
 use super::{
     AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, instance, recovery, segment,
 };
@@ -128,6 +129,16 @@ impl Host {
             HostState::Fencing { token } | HostState::Fenced { token } => Some(token),
             HostState::New | HostState::Up { .. } | HostState::Lost { .. } => None,
         }
+    }
+}
+
+/// The group of hosts that are proven unable to run.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Fenced;
+
+impl Grouped<Fenced> for Host {
+    fn groups(&self) -> impl Iterator<Item = Fenced> {
+        matches!(self.state, HostState::Fenced { .. }).then_some(Fenced).into_iter()
     }
 }
 
@@ -429,9 +440,9 @@ fn instances_left(state: &State, host: &Host, fence: &Fence) -> Option<Reason> {
         returned.into_iter().flat_map(|agent| &agent.running).filter(is_stray).copied().collect();
     let on_its_way = |row: &&Instance| {
         let stage = row.recovery.as_ref().map(|recovery| &recovery.stage);
-        row.owner == host.id && stage.is_some_and(|stage| !matches!(stage, RecoveryStage::Parked(_)))
+        stage.is_some_and(|stage| !matches!(stage, RecoveryStage::Parked(_)))
     };
-    let owned = state.instances.values().filter(on_its_way).map(|row| row.id).collect();
+    let owned = state.instances_of(&host.id).filter(on_its_way).map(|row| row.id).collect();
     let nobody_up = state.hosts.values().all(|other| other.up_boot().is_none());
     let left = if nobody_up { strays.len() } else { strays.union(&owned).count() };
     (left > 0).then(|| Reason::WaitsForInstances { left: u32::try_from(left).unwrap_or(u32::MAX) })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use super::indexed::Grouped;
 use super::{AgentFacts, Host, HostState, State, recovery};
 use crate::{
     AgentReport, BootId, ClusterTime, Event, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Parking,
@@ -205,6 +206,20 @@ impl Instance {
     }
 }
 
+/// What instances are found by, besides their ids.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Group {
+    OwnedBy(HostId),
+    MayHaveDied,
+}
+
+impl Grouped<Group> for Instance {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        let may_have_died = self.may_have_died.iter().map(|_| Group::MayHaveDied);
+        may_have_died.chain([Group::OwnedBy(self.owner.clone())])
+    }
+}
+
 /// Takes over what an agent says about instances, as far as the log gives them to its host.
 pub(super) fn inventory(
     state: &mut State,
@@ -235,14 +250,15 @@ pub(super) fn inventory(
 /// again: what it owned and does not run goes to the admitted host that runs it, and it gets what it runs and its owner has
 /// let go.
 pub(super) fn settle(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
-    // Every instance is asked about, so the host is found once.
     let listed = state.hosts.get(host).and_then(|row| row.agent.as_ref()).map(|facts| &facts.running);
-    let may_be = |row: &&Instance| row.owner == *host || listed.is_some_and(|listed| listed.contains(&row.id));
-    let target = |row: &Instance| {
-        let runs_on = recovery::runs_since(state, row).filter(|_| row.recovery.is_none())?;
-        state.has_let_go(&row.owner, row.id).then(|| runs_on.id.clone())
-    };
-    let moved = state.instances.values().filter(may_be).filter_map(|row| Some((row.id, target(row)?))).collect();
+    let owned = state.instances_of(host).map(|row| &row.id);
+    let concerned: BTreeSet<&InstanceId> = owned.chain(listed.into_iter().flatten()).collect();
+    let moved = concerned
+        .into_iter()
+        .filter_map(|id| state.instances.get(id))
+        .filter(|row| row.recovery.is_none() && state.has_let_go(&row.owner, row.id))
+        .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
+        .collect();
     give(state, at, moved)
 }
 
@@ -259,9 +275,8 @@ fn follow_migrations(
     let Some(up) = state.hosts.get(host).filter(|row| row.up_boot().is_some()) else { return Vec::new() };
     let Some(agent) = up.agent.as_ref().filter(|agent| agent.is_current()) else { return Vec::new() };
     let moved: Vec<(InstanceId, HostId)> = state
-        .instances
-        .values()
-        .filter(|row| row.owner == *host && row.recovery.is_none())
+        .instances_of(host)
+        .filter(|row| row.recovery.is_none())
         .filter(|row| row.could_be_missing(running_before, report) && !agent.running.contains(&row.id))
         .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
         .collect();
@@ -423,9 +438,8 @@ fn follow_list(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Opt
 fn end_missing(state: &mut State, host: &HostId, report: &AgentReport, running_before: &BTreeSet<InstanceId>) {
     let reported: BTreeSet<InstanceId> = report.instances.iter().map(|row| row.id).collect();
     let missing: Vec<InstanceId> = state
-        .instances
-        .values()
-        .filter(|row| row.owner == *host && row.recovery.is_none() && row.state.dies_with_its_owner())
+        .instances_of(host)
+        .filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner())
         .filter(|row| row.could_be_missing(running_before, report))
         .filter(|row| !reported.contains(&row.id))
         .map(|row| row.id)

@@ -37,7 +37,7 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token)
         .map(|row| row.id)
         .collect();
     touched.into_iter().for_each(|id| wait(state, id, token));
-    let left = state.instances.values().filter(|row| row.owner == *host && row.recovery.is_none());
+    let left = state.instances_of(host).filter(|row| row.recovery.is_none());
     let left = left.filter_map(|row| Some((row.id, runs_since(state, row)?.id.clone()))).collect();
     events.extend(instance::give(state, at, left));
     events
@@ -123,9 +123,8 @@ pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host:
         not_fenced.filter_map(|row| row.agent.as_ref()).any(|agent| agent.running.contains(&id))
     };
     let returned: Vec<InstanceId> = state
-        .instances
-        .values()
-        .filter(|row| row.owner == *host && row.recovery.is_some() && row.assignment().is_none())
+        .instances_of(host)
+        .filter(|row| row.recovery.is_some() && row.assignment().is_none())
         .filter(|row| !may_run_somewhere(row.id))
         .map(|row| row.id)
         .collect();

@@ -92,7 +92,7 @@ pub(super) fn change_platform(state: &mut State, name: &HostId, segment: &Segmen
         )));
     }
     if is_novas {
-        let owned = state.instances.values().filter(|row| row.owner == *name).map(|row| row.id);
+        let owned = state.instances_of(name).map(|row| row.id);
         for id in owned.collect::<Vec<InstanceId>>() {
             state.instances.remove(&id);
         }

@@ -9,7 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{may_run_on, runs_since, wait};
-use crate::state::instance::give;
+use crate::state::host::Fenced;
+use crate::state::instance::{Group, give};
 use crate::state::{Death, Host, HostState, Instance, Stage, State};
 use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex, Token};
 
@@ -29,7 +30,7 @@ struct Claim<'a> {
 /// what was on its way, and all are proven before anything is settled.
 fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
     let mut joined: BTreeMap<InstanceId, Claim<'_>> = BTreeMap::new();
-    let of_admitted = state.instances.values().filter_map(|row| {
+    let of_admitted = state.instances.group(&Group::MayHaveDied).filter_map(|row| {
         let Death { host, fence, proven_at, on_its_way } = row.may_have_died.as_ref()?;
         Claim::of(row, host, *fence, *proven_at, *on_its_way)
     });
@@ -45,7 +46,7 @@ fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
 
 /// Returns the claims of hosts that are fenced, all of each instance.
 fn of_fenced(state: &State) -> impl Iterator<Item = Claim<'_>> {
-    let of_fenced = state.hosts.values().filter_map(|host| dead_boot(state, host));
+    let of_fenced = state.hosts.group(&Fenced).filter_map(|host| dead_boot(state, host));
     of_fenced.flat_map(move |(host, fence, boot, proven_at)| {
         let facts = host.agent.as_ref();
         let ran = facts.into_iter().flat_map(move |facts| facts.ran(boot)).map(|id| (id, false));
