@@ -208,8 +208,11 @@ fn judge_host(state: &State, host: &Host, settings: &Settings, view: &View, now:
         power: sight.power.map(|reading| reading.power),
     };
     state.segment(&enrolment.segment)?;
+    let is_fresh = |beat: &Heartbeat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval);
+    if let Some(beat) = sight.heartbeat.filter(is_fresh) {
+        return Some(Vote { host: host.id.clone(), verdict: Verdict::Alive { boot: beat.boot }, evidence });
+    }
     let silence_max = silence_max(state, view, &host.id, settings);
-    let fresh = |beat: Heartbeat| settings.suspect_after + beat.slack(settings.heartbeat_interval);
     let off_since =
         |moment: Millis| sight.power.is_some_and(|reading| reading.power == Power::Off && reading.at > moment);
     let silent_for = |last: Option<Millis>| now - last.unwrap_or(view.since).max(view.since);
@@ -222,7 +225,6 @@ fn judge_host(state: &State, host: &Host, settings: &Settings, view: &View, now:
     let is_later_than =
         |heard| host.admitted_boot().is_some_and(|admitted| admitted != heard) && state.is_fenced_boot(&host.id, heard);
     let verdict = match sight.heartbeat {
-        Some(beat) if now - beat.at <= fresh(beat) => Verdict::Alive { boot: beat.boot },
         Some(beat) if off_since(beat.at) && !is_under_me => Verdict::PoweredOff,
         None if off_since(view.since) && !is_under_me => Verdict::PoweredOff,
         Some(_) | None if silent_for(sight.heartbeat.map(|beat| beat.at)) <= silence_max => return None,
