@@ -122,6 +122,8 @@ impl Kv for Rocks {
 
     fn scan(&self, column: Column, range: &Range) -> Result<Vec<Pair>, Error> {
         let mut options = ReadOptions::default();
+        // What is scanned is read once, for a snapshot, a start or a follower that was away: the cache would only hold it twice.
+        options.fill_cache(false);
         options.set_iterate_lower_bound(range.from.clone());
         if let Some(to) = &range.to {
             options.set_iterate_upper_bound(to.clone());
