@@ -9,7 +9,7 @@ use quorumfence_node::cli::client::Client;
 use quorumfence_node::cli::{Exit, Failure};
 use quorumfence_node::cluster::operator::Context;
 use quorumfence_node::config::Profile;
-use quorumfence_node::demo::controllers::Controllers;
+use quorumfence_node::demo::controllers::{Controllers, Site};
 use quorumfence_proto::pb;
 
 use crate::{Group, PATIENCE};
@@ -18,7 +18,7 @@ pub(crate) struct Ours(Controllers);
 
 impl Ours {
     pub(crate) async fn start(program: &Path) -> Result<Self, Failure> {
-        Controllers::open(program, Profile::Default).await.map(Self)
+        Controllers::open(program, Profile::Default, Site::Production).await.map(Self)
     }
 
     fn id(&self, member: usize) -> ControllerId {

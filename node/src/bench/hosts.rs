@@ -31,7 +31,7 @@ use super::process::{Usage, usage};
 use crate::cli::{Exit, Failure};
 use crate::cluster::operator::Context;
 use crate::config::Profile;
-use crate::demo::controllers::Controllers;
+use crate::demo::controllers::{Controllers, Site};
 
 /// Settings and timing of these controllers: those of a new cluster.
 const PROFILE: Profile = Profile::Default;
@@ -106,7 +106,7 @@ impl Fleet {
     /// Starts three controllers of this `quorumfence` program, and lets all hosts join them.
     pub async fn join(program: &Path, size: Size, bar: &ProgressBar) -> Result<Self, Failure> {
         allow_open_files(u64::from(size.hosts) * 3 + OTHER_FILES)?;
-        let controllers = Controllers::open(program, PROFILE).await?;
+        let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (address, channel) = admission::reach(&context).await?;
         let history = History::follow(channel.clone()).await?;

@@ -1,4 +1,4 @@
-//! Three controllers of a laboratory without hosts, for those who load and measure them.
+//! Three controllers without hosts, for those who load and measure them.
 //!
 //! They are processes on loopback with a directory of their own, and live no longer than the thread that started them.
 
@@ -25,19 +25,29 @@ pub struct Controllers {
     place: Place,
 }
 
+/// How they are set up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Site {
+    /// As an operator's are.
+    Production,
+    /// They let simulated hosts in, and look for a file at every stall point.
+    Laboratory,
+}
+
 #[derive(Debug)]
 struct Loopback {
+    site: Site,
     processes: Processes,
     addresses: BTreeMap<ControllerId, String>,
 }
 
 impl Controllers {
     /// Founds a cluster of three processes of this `quorumfence` program. Its files are kept when that fails.
-    pub async fn open(program: &Path, profile: Profile) -> Result<Self, Failure> {
+    pub async fn open(program: &Path, profile: Profile, site: Site) -> Result<Self, Failure> {
         remove_leftovers(Leftovers::WithoutRig);
         let mut place = Place::make()?;
         let shell = Shell::of(program, place.path(), Console::Nowhere);
-        let mut seats = Loopback { processes: Processes::of(place.path()), addresses: free_addresses()? };
+        let mut seats = Loopback { site, processes: Processes::of(place.path()), addresses: free_addresses()? };
         let seated = async {
             bootstrap::seat_controllers(&mut seats, &shell, profile).await?;
             // It also writes the controllers' addresses into the operator's context.
@@ -93,6 +103,6 @@ impl Seats for Loopback {
     }
 
     fn is_laboratory(&self) -> bool {
-        true
+        self.site == Site::Laboratory
     }
 }
