@@ -15,7 +15,7 @@ fn examined(lab: &Lab, clouds: &str, cloud: &str, more: &[&str]) -> Ran {
 }
 
 #[test]
-fn a_credential_for_controllers_may_do_what_they_ask_and_nothing_else() {
+fn nova_takes_a_credential_for_controllers_on_their_paths_only() {
     let lab = Lab::empty();
     lab.found();
     let cloud = Cloud::start(&lab, &["cmp-1", "cmp-2"]);
@@ -25,7 +25,10 @@ fn a_credential_for_controllers_may_do_what_they_ask_and_nothing_else() {
         lab.run(&["openstack", "bootstrap-credential", "--clouds", "clouds.yaml", "--cloud", cloud, "--out", out])
     };
     let made = make("password", "fencer.yaml");
-    assert!(made.code == 0 && made.out.contains("clouds = \"fencer.yaml\"\ncloud = \"password\"\n"), "{made:?}");
+    assert!(
+        made.code == 0 && made.out.contains("clouds = \"/etc/quorumfence/clouds.yaml\"\ncloud = \"password\"\n"),
+        "{made:?}"
+    );
     assert_eq!(make("password", "fencer.yaml").code, 7, "it is not written over");
     let twice = make("password", "other.yaml");
     assert!(twice.code == 1 && twice.err.contains("answers 409"), "{twice:?}");

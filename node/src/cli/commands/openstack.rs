@@ -7,7 +7,7 @@ use super::super::{Failure, Globals};
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Make a credential for controllers, which may do what they ask of Nova and nothing else.
+    /// Make a credential for controllers, which Nova takes only on the paths that they call.
     BootstrapCredential(bootstrap_credential::Args),
 }
 

@@ -1,4 +1,4 @@
-//! A credential for controllers, which may do what they ask of Nova and nothing else.
+//! A credential for controllers, which Nova takes only on the paths that they call.
 
 use serde::{Deserialize, Serialize};
 

@@ -10,6 +10,9 @@ use super::super::super::{Exit, Failure, Globals};
 use crate::cluster::file::{self, Readers};
 use crate::config::OpenStack;
 
+/// Where a controller of the Debian package can read the file.
+const INSTALLED: &str = "/etc/quorumfence/clouds.yaml";
+
 /// Arguments of `openstack bootstrap-credential`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
@@ -74,7 +77,9 @@ fn text(made: &Made) -> String {
     let Made { name, cloud, clouds, .. } = made;
     let clouds = clouds.display();
     format!(
-        "Credential '{name}' may do what controllers ask of Nova, and nothing else.\n{clouds} holds its secret. Copy it to every \
-         controller, and name it in each controller.toml:\n\n[openstack]\nclouds = \"{clouds}\"\ncloud = \"{cloud}\"\n"
+        "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: Nova takes it only on the \
+         paths that controllers call, but one of them is for every action on every server.\nOn each controller:\n\n\
+         install -o quorumfence -m 600 {clouds} {INSTALLED}\n\nand in its controller.toml:\n\n\
+         [openstack]\nclouds = \"{INSTALLED}\"\ncloud = \"{cloud}\"\n"
     )
 }
