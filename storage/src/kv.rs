@@ -15,6 +15,8 @@ pub(crate) mod rocks;
 /// - A clone MUST be another handle to the same data.
 /// - Writes MUST become durable in the order in which they were made: whatever a crash leaves is the result of a prefix
 ///   of all batches, and no batch is ever left in part.
+/// - Whatever is found when it is opened MUST be durable, also what a killed process had not synced: a replica answers for
+///   all of its log.
 /// - Bytes that changed after they were written SHOULD be refused; values carry their own checksum above this contract.
 pub trait Kv: Clone + Send + Sync + 'static {
     /// Returns the value under `key`. MUST see every write that returned before the call.
