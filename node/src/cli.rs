@@ -13,6 +13,7 @@ mod foresight;
 pub(crate) mod join;
 pub mod listing;
 pub mod output;
+mod places;
 mod progress;
 #[cfg(test)]
 mod reference;

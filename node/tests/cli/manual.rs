@@ -33,6 +33,29 @@ fn each_verb_has_a_page_in_the_manual() {
 }
 
 #[test]
+fn a_configuration_is_looked_for_where_it_is_written_and_where_the_unit_reads_it() {
+    let lab = Lab::empty();
+    let usual_path = |verb: &str| {
+        let help = lab.must(&verb.split(' ').chain(["--help"]).collect::<Vec<_>>());
+        let path = help.lines().find_map(|line| line.trim().strip_prefix("[default: /")?.strip_suffix(']'));
+        format!("/{}", path.expect("it has a usual path"))
+    };
+    let check = |node: &str, writer: &str, readers: &[&str]| {
+        let written = format!("{}/{node}.toml", usual_path(writer));
+        for reader in readers {
+            assert_eq!(usual_path(reader), written, "{reader}");
+        }
+        let unit = format!("{}/../deploy/systemd/quorumfence-{node}.service", env!("CARGO_MANIFEST_DIR"));
+        let unit = std::fs::read_to_string(unit).expect("the unit is there");
+        assert!(unit.contains(&format!(" run --config {written}\n")), "{unit}");
+    };
+    let readers = ["controller run", "config show", "config validate", "operator issue", "doctor openstack"];
+    check("controller", "cluster init", &readers);
+    check("controller", "controller join", &readers);
+    check("agent", "agent join", &["agent run"]);
+}
+
+#[test]
 fn a_configuration_is_shown_with_where_each_value_comes_from() {
     let lab = Lab::empty();
     lab.found();

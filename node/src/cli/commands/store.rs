@@ -10,7 +10,7 @@ use quorumfence_raft::Identity;
 use quorumfence_raft::offline::{Error, Place, Survey};
 
 use super::super::view::store::StoreView;
-use super::super::{Exit, Failure, Globals};
+use super::super::{Exit, Failure, Globals, places};
 use crate::cluster::directory::{ControllerDescription, ControllerDirectory};
 use crate::wiring::controller;
 
@@ -39,7 +39,7 @@ impl Verb {
 #[derive(Debug, clap::Args)]
 pub(super) struct Whose {
     /// Where the controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorumfence")]
+    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
     pub(super) data_dir: PathBuf,
 }
 

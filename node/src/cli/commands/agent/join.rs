@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::super::super::join::{Target, controllers, join};
 use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use super::super::controller::{check_config_place, write_config};
 use crate::cluster::directory::{AgentDescription, AgentDirectory};
 use crate::cluster::identity::Peer;
@@ -23,7 +23,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     host: HostId,
     /// Where this agent keeps its identity.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorumfence-agent")]
+    #[arg(long, value_name = "DIR", default_value = places::AGENT_DIRECTORY)]
     data_dir: PathBuf,
     /// The hypervisor's connection URI.
     #[arg(long, value_name = "URI", default_value = "qemu:///system")]

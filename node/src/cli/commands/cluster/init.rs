@@ -8,7 +8,7 @@ use quorumfence_machine::{ClusterId, ControllerId, HostId, LogIndex};
 use serde::Serialize;
 
 use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use super::super::controller::{check_config_place, write_config};
 use crate::cluster::authority::Authority;
 use crate::cluster::brought;
@@ -27,7 +27,7 @@ pub struct Args {
     #[arg(long, default_value = "quorumfence")]
     name: HostId,
     /// Where this controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorumfence")]
+    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     /// Where this controller listens.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]

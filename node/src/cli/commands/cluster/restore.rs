@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::super::super::{Failure, Globals};
+use super::super::super::{Failure, Globals, places};
 use super::backup;
 use super::successor::{Successor, Vouched};
 use crate::wiring::controller;
@@ -14,7 +14,7 @@ pub struct Args {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// A saved copy of one controller's directory, without its store: who it is, and the cluster's keys.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorumfence")]
+    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     #[command(flatten)]
     vouched: Vouched,

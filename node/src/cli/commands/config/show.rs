@@ -5,14 +5,14 @@ use std::path::PathBuf;
 use serde::Serialize;
 
 use super::super::super::output::{self, Printed, table};
-use super::super::super::{Failure, Globals};
+use super::super::super::{Failure, Globals, places};
 use super::accepted;
 
 /// Arguments of `config show`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The configuration of a controller or an agent.
-    #[arg(value_name = "FILE", default_value = "/etc/quorumfence/controller.toml")]
+    #[arg(value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     file: PathBuf,
 }
 

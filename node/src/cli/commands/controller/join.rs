@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::super::super::join::{Admitted, Target, join};
 use super::super::super::output::{self, Printed};
 use super::super::super::view::carried;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use super::{check_config_place, write_config};
 use crate::cluster::authority::Authority;
 use crate::cluster::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry};
@@ -23,7 +23,7 @@ pub struct Args {
     #[command(flatten)]
     target: Target,
     /// Where this controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/quorumfence")]
+    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     /// Where this controller listens.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use crate::config;
 use crate::wiring;
 
@@ -10,7 +10,7 @@ use crate::wiring;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The controller's configuration.
-    #[arg(long, value_name = "FILE", default_value = "/etc/quorumfence/controller.toml")]
+    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
 

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::super::super::output::{self, Format, Printed, table};
 use super::super::super::progress::waiting;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use super::HOSTS_SHOWN;
 use crate::config::Controller;
 
@@ -16,7 +16,7 @@ use crate::config::Controller;
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The configuration of a controller, on its own machine: it names the cloud.
-    #[arg(long, value_name = "FILE", default_value = "/etc/quorumfence/controller.toml")]
+    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     config: PathBuf,
     /// Every host reaches every disk, as in segments with '--instances nova-shared-disks'.
     #[arg(long)]

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use quorumfence_machine::{LogIndex, PersonId};
 
 use super::super::super::output;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::{Exit, Failure, Globals, places};
 use super::{Person, refuse_existing, welcome};
 use crate::cluster::directory::ControllerDirectory;
 use crate::cluster::identity::Peer;
@@ -21,7 +21,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     name: PersonId,
     /// The configuration of the controller on this machine. Whoever can read its keys can do anything anyway.
-    #[arg(long, value_name = "FILE", default_value = "/etc/quorumfence/controller.toml")]
+    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
 

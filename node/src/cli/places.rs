@@ -1,0 +1,6 @@
+//! Where a node's files are when nobody says: where `cluster init` and the joins write them, and the units read them.
+
+pub(super) const CONTROLLER_DIRECTORY: &str = "/var/lib/quorumfence";
+pub(super) const CONTROLLER_CONFIG: &str = "/var/lib/quorumfence/controller.toml";
+pub(super) const AGENT_DIRECTORY: &str = "/var/lib/quorumfence-agent";
+pub(super) const AGENT_CONFIG: &str = "/var/lib/quorumfence-agent/agent.toml";
