@@ -64,7 +64,7 @@ pub enum Command {
     /// Test fencing devices and see fences.
     #[command(subcommand)]
     Fence(fence::Verb),
-    /// See and create segments: groups of hosts with one recovery policy.
+    /// See and change segments: groups of hosts with one recovery policy.
     #[command(subcommand)]
     Segment(segment::Verb),
     /// See instances and where they belong.

@@ -33,6 +33,10 @@ fn a_segment_is_made_changed_and_deleted_as_masakaris_clients_know_it() {
     assert_eq!(api.get("/v1/segments?enabled=true").body, json!({"segments": []}));
     let known = &lab.items(&["segment", "list"])[0];
     assert_eq!((&known["name"], &known["evacuationEnabled"]), (&json!("rack-7"), &json!(false)), "{known}");
+    lab.must(&["segment", "set", "rack-7", "--evacuation", "on"]);
+    let switched = &api.get(&format!("/v1/segments/{uuid}")).body["segment"];
+    (shown["enabled"], shown["updated_at"]) = (json!(true), switched["updated_at"].clone());
+    assert_eq!(*switched, shown, "the command line leaves what is written on it");
 
     assert_eq!(api.ask("DELETE", &format!("/v1/segments/{uuid}"), "").status, 204);
     let gone = api.get(&format!("/v1/segments/{uuid}"));

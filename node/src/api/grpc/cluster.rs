@@ -4,8 +4,11 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use quorumfence_machine::{Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, RequestId, Segment};
+use quorumfence_machine::{
+    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, Label, RequestId, Segment,
+};
 use quorumfence_proto::{convert, pb, status as detail};
+use quorumfence_raft::Clock;
 use tonic::{Request, Response, Status};
 
 use super::super::Node;
@@ -233,6 +236,13 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         self.change(by, request.mutation.as_ref(), change).await
     }
 
+    async fn host_release(&self, request: Request<pb::HostReleaseRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let request = request.into_inner();
+        let host = convert::name(request.host, "host")?;
+        self.change(by, request.mutation.as_ref(), Change::HostRelease { host }).await
+    }
+
     async fn fence_test(&self, request: Request<pb::HostRequest>) -> Answer<pb::FenceTestReply> {
         caller::operator(&request)?;
         let request = request.into_inner();
@@ -255,6 +265,24 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let request = request.into_inner();
         let segment: Segment = convert::required(request.segment, "segment")?;
         self.change(by, request.mutation.as_ref(), Change::SegmentCreate { segment }).await
+    }
+
+    async fn segment_set(&self, request: Request<pb::SegmentSetRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::SegmentSetRequest { mutation, segment, evacuation_enabled } = request.into_inner();
+        let segment = convert::name(segment, "segment")?;
+        self.fresh(false).await?;
+        // What Masakari's clients wrote on it stays. A segment that is not there is refused by the log.
+        let label = self.node.controller.replica().read(|state| state.segment(&segment).map(|row| row.label.clone()));
+        let label = Label { changed: Some(self.node.clock.wall()), ..label.unwrap_or_default() };
+        self.change(by, mutation.as_ref(), Change::SegmentSet { segment, evacuation_enabled, label }).await
+    }
+
+    async fn segment_delete(&self, request: Request<pb::SegmentDeleteRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let request = request.into_inner();
+        let segment = convert::name(request.segment, "segment")?;
+        self.change(by, request.mutation.as_ref(), Change::SegmentDelete { segment }).await
     }
 
     async fn segment_list(&self, request: Request<pb::ReadRequest>) -> Answer<pb::SegmentListReply> {

@@ -5,6 +5,7 @@ mod credentials;
 mod enrol;
 mod list;
 mod maintenance;
+mod release;
 mod show;
 
 use std::time::Duration;
@@ -36,6 +37,8 @@ pub enum Verb {
     Maintenance(maintenance::Args),
     /// Vouch that a lost host is dead, so that its instances start elsewhere.
     ConfirmDead(confirm_dead::Args),
+    /// Take a host out of its segment: nobody watches it until it is enrolled again.
+    Release(release::Args),
 }
 
 impl Verb {
@@ -47,6 +50,7 @@ impl Verb {
             Self::Show(args) => show::run(args, globals).await,
             Self::Maintenance(args) => maintenance::run(args, globals).await,
             Self::ConfirmDead(args) => confirm_dead::run(args, globals).await,
+            Self::Release(args) => release::run(args, globals).await,
         }
     }
 }

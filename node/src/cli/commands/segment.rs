@@ -1,7 +1,9 @@
 //! `quorumfence segment`: groups of hosts.
 
 mod create;
+mod delete;
 mod list;
+mod set;
 
 use super::super::{Failure, Globals};
 pub(super) use list::listed;
@@ -13,6 +15,10 @@ pub enum Verb {
     Create(create::Args),
     /// List the segments.
     List(list::Args),
+    /// Change whether a segment's instances are moved after a fence.
+    Set(set::Args),
+    /// Delete a segment that has no host.
+    Delete(delete::Args),
 }
 
 impl Verb {
@@ -20,6 +26,8 @@ impl Verb {
         match self {
             Self::Create(args) => create::run(args, globals).await,
             Self::List(args) => list::run(args, globals).await,
+            Self::Set(args) => set::run(args, globals).await,
+            Self::Delete(args) => delete::run(args, globals).await,
         }
     }
 }

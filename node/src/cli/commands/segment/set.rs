@@ -1,0 +1,53 @@
+//! `quorumfence segment set`
+
+use quorumfence_machine::{Change, Label, SegmentId};
+use quorumfence_proto::pb;
+
+use super::super::super::client::mutation;
+use super::super::super::confirm::typed_name;
+use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::view::print_change;
+use super::super::super::{Failure, Globals};
+
+/// Arguments of `segment set`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The segment.
+    segment: SegmentId,
+    /// Whether instances are moved after a fence.
+    #[arg(long, value_enum, value_name = "SWITCH")]
+    evacuation: Switch,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Switch {
+    /// They start on other hosts.
+    On,
+    /// A dead host is fenced, and they stay down.
+    Off,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { segment, evacuation, dry_run } = args;
+    let evacuation_enabled = Some(evacuation == Switch::On);
+    let mut client = globals.client()?;
+    if dry_run.is_wanted {
+        // No decision depends on the label.
+        let change = Change::SegmentSet { segment, evacuation_enabled, label: Label::default() };
+        return foresee(&mut client, globals, change).await;
+    }
+    if evacuation == Switch::Off {
+        let meaning = format!("When a host of segment {segment} dies, its instances stay down.");
+        typed_name(globals, segment.as_str(), &meaning)?;
+    }
+    let request =
+        pb::SegmentSetRequest { mutation: Some(mutation("")), segment: segment.to_string(), evacuation_enabled };
+    let reply = client.change(request, |mut client, request| async move { client.segment_set(request).await }).await?;
+    let message = match evacuation {
+        Switch::On => format!("instances of segment {segment} are moved after a fence"),
+        Switch::Off => format!("instances of segment {segment} stay down after a fence"),
+    };
+    print_change(globals.output, reply.at, message)
+}
