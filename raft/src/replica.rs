@@ -98,7 +98,8 @@ impl<E: Environment> Replica<E> {
         &self.inner.raft
     }
 
-    pub(crate) fn options(&self) -> &Options {
+    /// Returns its timing and retention.
+    pub fn options(&self) -> &Options {
         &self.inner.options
     }
 

@@ -245,6 +245,12 @@ impl Client {
         self.keep_context();
     }
 
+    /// Returns a client for [`Self::each`] that asks these controllers and no others.
+    pub(super) fn among<'a>(&self, peers: impl Iterator<Item = &'a pb::Peer>) -> Self {
+        let controllers = peers.map(|peer| (ControllerId(peer.id), peer.address.clone())).collect();
+        Self::new(Context { controllers, ..self.context.clone() }, self.path.clone(), self.limit)
+    }
+
     /// Gets the operator's next certificate where it is time. What was asked is answered, so trouble is only told.
     async fn renew(&mut self, target: &Target) {
         let present = &self.context.identity;

@@ -32,7 +32,7 @@ use super::{Failure, Globals};
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Found a cluster, and back it up.
+    /// Found a cluster, see how its controllers are, and back it up.
     #[command(subcommand)]
     Cluster(cluster::Verb),
     /// Run or join a controller.

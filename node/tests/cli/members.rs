@@ -356,3 +356,30 @@ fn who_follows_events_misses_none_and_sees_none_twice_when_the_leader_dies() {
     assert_eq!(seen, all[..seen.len()], "in its order, without a gap");
     assert!(seen.len() > 10, "{seen:?}");
 }
+
+#[test]
+fn each_controller_tells_how_it_is_also_without_a_quorum() {
+    let (mut lab, known) = Lab::with_one_controller();
+    std::fs::copy(lab.path("operator.toml"), lab.path("old.toml")).expect("a context that knows one controller");
+    let [second, third] = ["2", "3"].map(|number| join(&mut lab, &known, number));
+    lab.must(&["leader", "transfer", "2"]);
+    let until = |lab: &Lab, health: [&str; 3]| {
+        let rows = |ran: &Ran| serde_json::from_str::<Value>(&ran.out).unwrap_or_default()["items"].clone();
+        let status = ["cluster", "status", "-o", "json", "--context", "old.toml"];
+        let ran = lab.eventually(&status, |ran| (0..3).all(|nth| rows(ran)[nth]["health"] == health[nth]));
+        rows(&ran).as_array().expect("a list").clone()
+    };
+    let well = until(&lab, ["ok"; 3]);
+    assert_eq!(well.iter().filter(|row| row["leader"] == true).count(), 1, "{well:?}");
+    for row in &well {
+        assert!(row["term"].as_u64() > Some(1) && row["applied"].as_u64() > Some(0), "{row}");
+        assert_eq!(row["leader"], row["leaseLeftMs"].as_u64() > Some(0), "{row}");
+    }
+    lab.kill(third);
+    lab.must(&["segment", "create", "missed"]);
+    let dead = &until(&lab, ["ok", "ok", "unreachable"])[2];
+    assert!(dead["behind"].as_u64() > Some(0) && dead["term"].is_null() && dead["error"].is_string(), "{dead}");
+    lab.kill(second);
+    let alone = until(&lab, ["no leader seen", "unreachable", "unreachable"]);
+    assert!(alone.iter().all(|row| row["leader"] == false && row["leaseLeftMs"].is_null()), "{alone:?}");
+}

@@ -1,5 +1,7 @@
 //! The cluster at a glance.
 
+use std::time::Duration;
+
 use quorumfence_machine::{Host, HostState, NEVER_ARMED, RecoveryStage, Stage, State};
 use quorumfence_proto::pb;
 
@@ -11,6 +13,8 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let replica = node.controller.replica();
     let raft = replica.status();
     let members = members::list(node);
+    let lease = Duration::from(replica.options().election_max);
+    let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -39,6 +43,7 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         digest: state.digest().to_string(),
         members_changing: raft.changing,
         never_armed: state.cluster().is_none_or(|cluster| !cluster.armed && cluster.armed_reason == NEVER_ARMED),
+        lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
     })
 }
 

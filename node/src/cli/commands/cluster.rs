@@ -5,6 +5,7 @@ mod gone;
 mod init;
 mod recover;
 mod restore;
+mod status;
 mod successor;
 mod upgrade;
 
@@ -15,6 +16,10 @@ use super::super::{Failure, Globals};
 pub enum Verb {
     /// Found a cluster: its authority, its first controller and an operator.
     Init(init::Args),
+    /// Show each controller's term, lag, lease and health.
+    ///
+    /// Every controller is asked for itself, so this answers without a quorum too. Only the leader has a lease.
+    Status(status::Args),
     /// Save everything that the cluster knows to a file. No key is in it; keep it like one all the same.
     ///
     /// Passwords of fencing devices and definitions of instances are sealed in it, and cluster.key opens them.
@@ -35,6 +40,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Init(args) => init::run(args, globals),
+            Self::Status(args) => status::run(args, globals).await,
             Self::Backup(args) => backup::run(args, globals).await,
             Self::Upgrade => upgrade::run(globals).await,
             Self::Restore(args) => restore::run(args, globals).await,

@@ -13,16 +13,16 @@ use super::dash;
 #[serde(rename_all = "camelCase")]
 pub(in super::super) struct MemberView {
     pub(in super::super) id: u64,
-    name: String,
-    address: String,
-    role: &'static str,
+    pub(in super::super) name: String,
+    pub(in super::super) address: String,
+    pub(in super::super) role: &'static str,
     leader: bool,
     /// The last entry that the leader knows to be there.
     matched: Option<u64>,
     /// Entries of the leader's log that it lacks.
-    behind: Option<u64>,
+    pub(in super::super) behind: Option<u64>,
     /// Whether it answered the leader within the leader's lease.
-    answers: Option<bool>,
+    pub(in super::super) answers: Option<bool>,
     /// How long ago it last answered the leader; at the leader itself, how long ago a quorum last did.
     answered_ms: Option<u64>,
 }
