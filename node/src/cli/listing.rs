@@ -58,7 +58,8 @@ fn usual<T: Listed>(format: Format) -> Vec<&'static Column<T>> {
     T::COLUMNS.iter().filter(|column| column.place == Place::Everywhere || format == Format::Wide).collect()
 }
 
-fn rows<T: Listed>(columns: &[&Column<T>], items: &[T]) -> String {
+/// Returns a listing with these columns.
+pub(super) fn rows<T: Listed>(columns: &[&Column<T>], items: &[T]) -> String {
     let names: Vec<&str> = columns.iter().map(|column| column.name).collect();
     let row = |item: &T| columns.iter().map(|column| (column.cell)(item)).collect();
     table(&names, items.iter().map(row).collect(), T::NONE)
@@ -128,7 +129,8 @@ fn fresh_screen() -> String {
     if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J".into() } else { String::new() }
 }
 
-fn chosen<T: Listed>(format: Format, names: &[String]) -> Result<Vec<&'static Column<T>>, Failure> {
+/// Returns the columns with these names, or the usual ones.
+pub(super) fn chosen<T: Listed>(format: Format, names: &[String]) -> Result<Vec<&'static Column<T>>, Failure> {
     if names.is_empty() {
         return Ok(usual(format));
     }

@@ -64,6 +64,7 @@ fn a_configuration_is_shown_with_where_each_value_comes_from() {
     let good = "c1/controller.toml is a good configuration of a controller\n";
     assert_eq!(lab.must(&["config", "validate", "c1/controller.toml"]), good);
     let shown = lab.must(&["config", "show", "c1/controller.toml"]);
+    assert_eq!(lab.must(&["config", "show", "--effective", "c1/controller.toml"]), shown);
     let row =
         |key: &str| shown.lines().find(|line| line.starts_with(key)).map(|line| line.split_whitespace().collect());
     assert_eq!(row("log_kept"), Some(vec!["log_kept", "7", "c1/controller.d/10-log.toml:2"]), "{shown}");

@@ -3,8 +3,9 @@
 use quorumfence_machine::{Event, EventRecord, WallMillis};
 use serde::Serialize;
 
+use super::super::listing::{Column, Listed};
 use super::super::output::Printed;
-use super::instant;
+use super::{dash, instant};
 
 /// One event.
 #[derive(Debug, Serialize)]
@@ -22,6 +23,17 @@ pub(in super::super) struct EventView {
 
 impl Printed for EventView {
     const KIND: &'static str = "Event";
+}
+
+impl Listed for EventView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("EVENT", |event| event.sequence.to_string()),
+        Column::new("TIME", |event| dash(event.wall.as_ref())),
+        Column::new("LOG", |event| format!("#{}", event.log_index)),
+        Column::new("BY", |event| event.by.clone()),
+        Column::new("MESSAGE", |event| event.message.clone()),
+    ];
+    const NONE: &'static str = "No such event is kept.";
 }
 
 impl From<EventRecord> for EventView {

@@ -6,7 +6,9 @@ use quorumfence_machine::WallMillis;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed, table};
+use super::super::super::client::Client;
+use super::super::super::listing::{Column, Listed, LookAtList};
+use super::super::super::output::Printed;
 use super::super::super::view::{dash, instant};
 use super::super::super::{Failure, Globals};
 use super::{bearer, listed};
@@ -17,38 +19,49 @@ pub struct Args {
     /// Ask one controller for what it has, without a quorum; it may be old.
     #[arg(long)]
     local: bool,
+    #[command(flatten)]
+    look: LookAtList,
 }
 
 /// A member and the certificate that it showed last to the controller that answers.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Listed {
+struct CertificateView {
     member: String,
     state: &'static str,
     ends: Option<String>,
     connected: Option<String>,
 }
 
-impl Printed for Listed {
+impl Printed for CertificateView {
     const KIND: &'static str = "Certificate";
 }
 
+impl Listed for CertificateView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("MEMBER", |row| row.member.clone()),
+        Column::new("STATE", |row| row.state.into()),
+        Column::new("ENDS", |row| dash(row.ends.as_ref())),
+        Column::new("CONNECTED", |row| dash(row.connected.as_ref())),
+    ];
+    const NONE: &'static str = "Nobody is known.";
+}
+
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
-    let reports = listed(&mut client, args.local).await?;
+    args.look.print(globals, async |client: &mut Client| views(&listed(client, args.local).await?)).await
+}
+
+fn views(reports: &[pb::CertificateReport]) -> Result<Vec<CertificateView>, Failure> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let rows = reports.iter().map(|report| {
-        Ok(Listed {
+        Ok(CertificateView {
             member: bearer(report)?.to_string(),
             state: state(report, now),
             ends: report.ends_ms.map(|millis| instant(WallMillis(millis))),
             connected: report.shown_ms.map(|millis| instant(WallMillis(millis))),
         })
     });
-    let rows: Vec<Listed> = rows.collect::<Result<_, Failure>>()?;
-    output::print(globals.output, &rows, |rows| {
-        table(&["MEMBER", "STATE", "ENDS", "CONNECTED"], rows.iter().map(row).collect(), "Nobody is known.")
-    })
+    rows.collect()
 }
 
 fn state(report: &pb::CertificateReport, now: u128) -> &'static str {
@@ -58,8 +71,4 @@ fn state(report: &pb::CertificateReport, now: u128) -> &'static str {
         Some(_) => "valid",
         None => "not seen",
     }
-}
-
-fn row(listed: &Listed) -> Vec<String> {
-    vec![listed.member.clone(), listed.state.into(), dash(listed.ends.as_ref()), dash(listed.connected.as_ref())]
 }

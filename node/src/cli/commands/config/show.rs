@@ -14,6 +14,9 @@ pub struct Args {
     /// The configuration of a controller or an agent.
     #[arg(value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     file: PathBuf,
+    /// Show the file, those beside it and the defaults together; the same is shown without it.
+    #[arg(long)]
+    effective: bool,
 }
 
 #[derive(Debug, Serialize)]

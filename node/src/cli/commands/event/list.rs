@@ -9,7 +9,7 @@ use tokio::time::sleep;
 use super::super::super::client::{Client, understood};
 use super::super::super::output;
 use super::super::super::view::event::EventView;
-use super::super::super::{Failure, Globals};
+use super::super::super::{Failure, Globals, listing};
 
 /// Pause before a broken stream is opened again at another controller.
 const REOPEN_PAUSE: Duration = Duration::from_millis(300);
@@ -23,9 +23,13 @@ pub struct Args {
     /// Print later events as they happen, until interrupted. With -o json: one document a line.
     #[arg(long)]
     follow: bool,
+    /// Print a table of these columns, in this order: any of event, time, log, by, message.
+    #[arg(long, value_name = "COLUMN", value_delimiter = ',', conflicts_with = "follow")]
+    columns: Vec<String>,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let columns = listing::chosen::<EventView>(globals.output, &args.columns)?;
     let mut client = globals.client()?;
     if args.follow {
         return follow(&mut client, args.from, globals).await;
@@ -36,6 +40,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     while let Some(row) = rows.message().await? {
         let record: EventRecord = understood(row)?;
         events.push(record.into());
+    }
+    if !args.columns.is_empty() {
+        return output::write(&listing::rows(&columns, &events));
     }
     output::print(globals.output, &events, |events| events.iter().map(EventView::line).collect())
 }
