@@ -223,7 +223,7 @@ impl<E: Environment> Replica<E> {
     }
 
     /// Returns the voter that is to lead next, if it can.
-    fn successor(&self, id: ControllerId) -> Result<ControllerId, MembershipError> {
+    pub fn successor(&self, id: ControllerId) -> Result<ControllerId, MembershipError> {
         let stored = self.members();
         let membership = stored.membership();
         if membership.get_node(&id.0).is_none() {

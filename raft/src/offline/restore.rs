@@ -98,7 +98,7 @@ impl Beginning {
     /// The same backup may serve twice, and a restored cluster be restored again, so every place is the wall clock's: a log that
     /// gains less than an entry in a millisecond, and less than a term and a controller in a second, stays behind it. One that does
     /// not is refused.
-    fn after(backup: &Backup, now: WallMillis) -> Result<Self, RestoreError> {
+    pub fn after(backup: &Backup, now: WallMillis) -> Result<Self, RestoreError> {
         let seconds = now.0 / MILLIS_PER_SECOND;
         let last = backup.state.cluster().map_or(ControllerId(0), |cluster| cluster.last_controller);
         if now < backup.taken || now.0 <= backup.at.0 || seconds <= backup.term.0 || seconds <= last.0 {
@@ -108,14 +108,22 @@ impl Beginning {
     }
 }
 
+impl Place {
+    /// Refuses a place where nothing can be restored.
+    pub fn require_empty(&self) -> Result<(), RestoreError> {
+        // A snapshot of before would end behind the new log's beginning.
+        if self.database.exists() || self.snapshots.exists() {
+            return Err(RestoreError::Occupied { place: self.clone() });
+        }
+        Ok(())
+    }
+}
+
 /// Writes the database of the controller that begins a backup's cluster again. It starts disarmed, as the only voter.
 ///
 /// Refuses a place where a database or a snapshot is. What a crash leaves half written does not start.
 pub async fn restore(place: &Place, backup: &Backup, restoration: &Restoration) -> Result<Beginning, RestoreError> {
-    // A snapshot of before would end behind the new log's beginning.
-    if place.database.exists() || place.snapshots.exists() {
-        return Err(RestoreError::Occupied { place: place.clone() });
-    }
+    place.require_empty()?;
     let cluster = backup.state.cluster().ok_or(RestoreError::NoCluster)?.clone();
     let beginning = Beginning::after(backup, restoration.now)?;
     let state = state(backup, &cluster, restoration, beginning);
