@@ -118,6 +118,7 @@ fn a_lost_cluster_begins_again_from_its_backup() {
     lab.stop(controller);
     lose(&lab, "c1");
 
+    lab.must(&[&restore[..], &["--dry-run"]].concat());
     let unconfirmed = lab.run(&restore[..restore.len() - 1]);
     assert_eq!((unconfirmed.code, lab.path("c1/store").exists()), (2, false), "{unconfirmed:?}");
     let told = lab.must(&restore);

@@ -101,6 +101,7 @@ fn what_a_change_of_the_members_would_do_is_told_and_not_done() {
     lab.must(&["member", "add", "2", "--promote", "--wait"]);
     join(&mut lab, &known, "3");
     lab.must(&["leader", "transfer", "1"]);
+    assert_eq!(told(&lab, &["leader", "transfer", "3"]), "  controller-1 hands the leadership over to controller-3\n");
     let demoted = told(&lab, &["member", "demote", "1"]);
     let hands_over = |to| {
         format!(

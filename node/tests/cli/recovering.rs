@@ -27,6 +27,8 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
     let silent = lab.run(&recover);
     assert!(silent.code == 4 && silent.err.ends_with(", add --dead controller-1 --dead controller-2\n"), "{silent:?}");
     let vouched = [&recover[..], &["--dead", "1", "--dead", "2"]].concat();
+    assert_eq!(lab.run(&[&recover[..], &["--dry-run"]].concat()), silent);
+    lab.must(&[&vouched[..], &["--dry-run"]].concat());
     let unconfirmed: Vec<&str> = vouched.iter().copied().filter(|word| *word != "--yes").collect();
     let nobody = lab.run(&unconfirmed);
     assert!(nobody.code == 2 && nobody.err.starts_with("error: this needs a person to confirm it"), "{nobody:?}");

@@ -149,6 +149,8 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     let held = "error: an older release runs on controller-3, which speaks cluster version 1 at most, so nothing was changed; \
                 install the newest one there first, one controller after the other\n";
     assert_eq!(lab.run(&upgrade), failed(4, held));
+    let dry_run = ["cluster", "upgrade", "--dry-run"];
+    assert_eq!(lab.run(&dry_run), failed(4, held));
     // Until the upgrade the way back is open.
     install(&mut lab, &mut processes, 0, Release::Older);
     install(&mut lab, &mut processes, 0, Release::Newest);
@@ -157,6 +159,11 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     let silent = lab.run(&upgrade);
     assert!(silent.code == 7 && silent.err.starts_with("error: controller-3 does not answer"), "{silent:?}");
     start(&mut lab, "c3", Release::Newest);
+    let foreseen = lab.eventually(&dry_run, |ran| ran.code == 0).out;
+    assert!(
+        foreseen.starts_with("Nothing was changed. It would do this:\n") && foreseen.contains("version 2"),
+        "{foreseen}"
+    );
     let told = lab.eventually(&upgrade, |ran| ran.code == 0).out;
     assert!(told.starts_with("cluster version 2 is in force (log #"), "{told}");
     assert_eq!(lab.must(&upgrade), "cluster version 2 is in force, as before\n");

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::super::Node;
 use super::cluster::checked_reason;
-use super::{enrolment, members};
+use super::{enrolment, members, upgrade};
 use crate::controller::{Controller, Foresight};
 use crate::environment::Environment;
 
@@ -21,7 +21,14 @@ pub(super) async fn reply<E: Environment>(
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
         Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::foresee(node, by, wish).await,
-        Some(Wish::Member(pb::MemberWish { wish: None })) | None => {
+        Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
+            Some(to) => Change::ClusterUpgrade { to },
+            None => return Ok(pb::ForeseeReply::default()),
+        },
+        Some(Wish::LeaderTransfer(pb::LeaderTransferRequest { wish: Some(wish), .. })) => {
+            return members::foresee_transfer(node, wish);
+        }
+        Some(Wish::Member(pb::MemberWish { wish: None }) | Wish::LeaderTransfer(_)) | None => {
             return Err(Status::invalid_argument("field 'wish': it is missing"));
         }
     };

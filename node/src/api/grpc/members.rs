@@ -164,6 +164,19 @@ pub(super) async fn transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Resu
     }
 }
 
+/// Returns to whom this leader would hand over, or why it would not.
+pub(super) fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Status> {
+    let replica = node.controller.replica();
+    let me = replica.id();
+    let next = match wish {
+        Wish::To(id) if id != me.0 => replica.successor(ControllerId(id)),
+        Wish::AwayFrom(id) if id == me.0 => replica.best_successor(),
+        Wish::To(_) | Wish::AwayFrom(_) => return Ok(pb::ForeseeReply::default()),
+    };
+    let next = next.map_err(refusal::of_membership)?;
+    Ok(pb::ForeseeReply { steps: vec![format!("{me} hands the leadership over to {next}")], ..Default::default() })
+}
+
 /// Hands over and returns the answer that sends the caller to the successor, or why there is none.
 async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Status {
     let replica = node.controller.replica();

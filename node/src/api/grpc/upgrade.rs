@@ -1,6 +1,6 @@
 //! Raising the cluster version, once every controller speaks the next one.
 
-use quorumfence_machine::{Actor, Change};
+use quorumfence_machine::{Actor, Change, Version};
 use quorumfence_proto::pb;
 use tonic::Status;
 
@@ -9,14 +9,23 @@ use super::cluster::propose;
 use crate::environment::Environment;
 
 /// Puts the newest version in force that every member speaks.
-///
-/// Every one has to answer at this moment: one that is silent may run an older release, and would stop at the first entry
-/// that it does not understand.
 pub(super) async fn upgrade<E: Environment>(
     node: &Node<E>,
     by: Actor,
     mutation: &pb::Mutation,
 ) -> Result<pb::UpgradeReply, Status> {
+    let Some(to) = next(node).await? else {
+        return Ok(pb::UpgradeReply { version: node.controller.replica().version().0, at: None });
+    };
+    let reply = propose(node, by, Some(mutation), Change::ClusterUpgrade { to }).await?;
+    Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })
+}
+
+/// Returns the version to put in force; nothing where no member speaks a newer one.
+///
+/// Every one has to answer at this moment: one that is silent may run an older release, and would stop at the first entry
+/// that it does not understand.
+pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Status> {
     let replica = node.controller.replica();
     let mut spoken = Vec::new();
     for (id, answer) in replica.ask_versions().await {
@@ -28,11 +37,10 @@ pub(super) async fn upgrade<E: Environment>(
     let in_force = replica.version();
     let to = spoken.iter().map(|(speaks, _)| *speaks).min().unwrap_or(in_force);
     if to > in_force {
-        let reply = propose(node, by, Some(mutation), Change::ClusterUpgrade { to }).await?;
-        return Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) });
+        return Ok(Some(to));
     }
     if spoken.iter().all(|(speaks, _)| *speaks <= in_force) {
-        return Ok(pb::UpgradeReply { version: in_force.0, at: None });
+        return Ok(None);
     }
     let older = spoken.iter().filter(|(speaks, _)| *speaks <= in_force).map(|(_, id)| id.to_string());
     Err(Status::failed_precondition(format!(

@@ -27,7 +27,7 @@ pub enum Verb {
     /// Use what a new release brings, once every controller runs it.
     ///
     /// Install the release on one controller after the other first. Until this command an older one can take its place again.
-    Upgrade,
+    Upgrade(upgrade::Args),
     /// Begin the cluster again from a backup, when every controller is lost.
     Restore(restore::Args),
     /// Go on with the one controller that is left, when the others are lost for ever.
@@ -42,7 +42,7 @@ impl Verb {
             Self::Init(args) => init::run(args, globals),
             Self::Status(args) => status::run(args, globals).await,
             Self::Backup(args) => backup::run(args, globals).await,
-            Self::Upgrade => upgrade::run(globals).await,
+            Self::Upgrade(args) => upgrade::run(args, globals).await,
             Self::Restore(args) => restore::run(args, globals).await,
             Self::Recover(args) => recover::run(args, globals).await,
         }

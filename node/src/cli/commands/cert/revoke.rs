@@ -1,8 +1,10 @@
 //! `quorumfence cert revoke`
 
+use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_proto::pb;
 
 use super::super::super::confirm::typed_name;
+use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::{bearer, end, listed, member};
@@ -14,10 +16,16 @@ pub struct Args {
     /// The agent or person as 'cert list' shows it, such as host1.agent or anna.operator.
     #[arg(value_parser = member)]
     member: Peer,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { member } = args;
+    let Args { member, dry_run } = args;
+    if dry_run.is_wanted {
+        let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Refused };
+        return foresee(&mut globals.client()?, globals, change).await;
+    }
     let meaning = match &member {
         // The log refuses this, and says what to do instead.
         Peer::Controller(_) => None,

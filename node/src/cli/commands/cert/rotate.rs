@@ -1,9 +1,11 @@
 //! `quorumfence cert rotate`
 
+use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_proto::pb;
 
+use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals, output};
+use super::super::super::{Exit, Failure, Globals, output};
 use super::{end, member};
 use crate::cluster::identity::Peer;
 
@@ -13,14 +15,24 @@ pub struct Args {
     /// The controller or agent as 'cert list' shows it, such as host1.agent [default: you].
     #[arg(value_parser = member)]
     member: Option<Peer>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let Some(member) = args.member else {
+        if args.dry_run.is_wanted {
+            let message = "your own certificate is renewed without the log, so nothing can be foreseen; name a member";
+            return Err(Failure::new(Exit::Usage, message));
+        }
         let until = client.rotate().await?;
         return output::write(&format!("You have another certificate, until {until}.\n"));
     };
+    if args.dry_run.is_wanted {
+        let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Renewed };
+        return foresee(&mut client, globals, change).await;
+    }
     let at = end(&mut client, &member, pb::CertificatesEnd::Renewed).await?;
     print_change(globals.output, at, format!("{member} renews its certificate as soon as it hears of this"))
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorumfence_raft::offline;
 
+use super::super::super::foresight::DryRun;
 use super::super::super::{Exit, Failure, Globals};
 use super::super::store::Whose;
 use super::successor::{Successor, Vouched};
@@ -23,6 +24,8 @@ pub struct Args {
     whose: Whose,
     #[command(flatten)]
     vouched: Vouched,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -39,6 +42,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let files = args.whose.files()?;
     let known = offline::survivor(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
     let successor = Successor::new(data_dir, known)?;
+    if args.dry_run.is_wanted {
+        return successor.foresee(&args.vouched).await?.print(globals);
+    }
     successor.confirm(&args.vouched, "what is on this controller's disk", globals).await?;
 
     // Written aside: until it is whole, the old store stays where it is.

@@ -2,7 +2,8 @@
 
 use std::path::PathBuf;
 
-use super::super::super::{Failure, Globals, places};
+use super::super::super::foresight::DryRun;
+use super::super::super::{Exit, Failure, Globals, places};
 use super::backup;
 use super::successor::{Successor, Vouched};
 use crate::wiring::controller;
@@ -18,12 +19,19 @@ pub struct Args {
     data_dir: PathBuf,
     #[command(flatten)]
     vouched: Vouched,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let successor = Successor::new(&args.data_dir, backup::open(&args.file)?)?;
+    let place = controller::place_in(&successor.store);
+    if args.dry_run.is_wanted {
+        let foreseen = successor.foresee(&args.vouched).await?;
+        place.require_empty().map_err(|error| Failure::of(Exit::Failed, &error))?;
+        return foreseen.print(globals);
+    }
     successor.confirm(&args.vouched, "this backup", globals).await?;
     let words = format!("restored from a backup: {}", args.vouched.reason);
-    let place = controller::place_in(&successor.store);
     successor.begin(&place, &args.vouched, words).await?.print(globals)
 }

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::HostId;
-use quorumfence_raft::offline::{self, Place, Restoration};
+use quorumfence_raft::offline::{self, Beginning, Place, Restoration};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
 use super::super::super::confirm::typed_name;
+use super::super::super::foresight::Foreseen;
 use super::super::super::output::{self, Printed};
 use super::super::super::{Exit, Failure, Globals};
 use super::gone::Dead;
@@ -82,6 +83,24 @@ impl Successor {
             self.description.cluster_name, self.description.controller
         );
         typed_name(globals, &self.description.cluster_name, &meaning)
+    }
+
+    /// Returns what beginning again would do, or why it would be refused. Writes nothing.
+    pub(super) async fn foresee(&self, vouched: &Vouched) -> Result<Foreseen, Failure> {
+        let Backup { at, members, state, .. } = &self.backup;
+        let (cluster, own) = (&self.description.cluster_name, self.own.id);
+        vouched.dead.require(own, &members.peers).await?;
+        Beginning::after(&self.backup, SystemClock.wall()).map_err(|error| Failure::of(Exit::Failed, &error))?;
+        let (segments, hosts, instances) = (state.segments().count(), state.hosts().count(), state.instances().count());
+        let mut events = vec![
+            format!("cluster {cluster} begins again, disarmed, with {own} alone and what was known at log {at}"),
+            format!("{segments} segment(s) and {hosts} host(s) are kept"),
+            format!("{instances} instance(s) are forgotten until their hosts list them"),
+            "old tokens, permits and join tokens are void".into(),
+        ];
+        let others = members.peers.iter().filter(|peer| peer.id != own);
+        events.extend(others.map(|peer| format!("{} leaves for good", peer.id)));
+        Ok(Foreseen { events, next: Vec::new() })
     }
 
     /// Writes its store. `words` stand in the history.

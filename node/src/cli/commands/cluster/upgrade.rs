@@ -1,12 +1,21 @@
 //! `quorumfence cluster upgrade`
 
 use quorumfence_machine::LogIndex;
+use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::client::mutation;
 use super::super::super::confirm::typed_name;
+use super::super::super::foresight::{DryRun, foreseen};
 use super::super::super::output::{self, Printed};
 use super::super::super::{Failure, Globals};
+
+/// Arguments of `cluster upgrade`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    dry_run: DryRun,
+}
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -21,8 +30,11 @@ impl Printed for Upgrade {
     const KIND: &'static str = "Upgrade";
 }
 
-pub(super) async fn run(globals: &Globals) -> Result<(), Failure> {
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
+    if args.dry_run.is_wanted {
+        return foreseen(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {})).await?.print(globals);
+    }
     let meaning = "The cluster begins to use what the installed release brings. From then on no controller can go back to an older \
                    release.";
     let name = client.cluster_name().to_string();

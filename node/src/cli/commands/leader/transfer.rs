@@ -6,6 +6,7 @@ use quorumfence_proto::pb::leader_transfer_request::Wish;
 use serde::Serialize;
 
 use super::super::super::client::{Client, mutation};
+use super::super::super::foresight::{DryRun, foreseen};
 use super::super::super::output::{self, Printed};
 use super::super::super::view::carried;
 use super::super::super::{Failure, Globals};
@@ -16,6 +17,8 @@ use super::super::member::listed;
 pub struct Args {
     /// Who shall lead, such as controller-2 or 2 [default: the voter that has caught up most].
     controller: Option<ControllerId>,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Serialize)]
@@ -37,6 +40,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         None => Wish::AwayFrom(leading(&mut client).await?),
     };
     let request = pb::LeaderTransferRequest { mutation: Some(mutation("")), wish: Some(wish) };
+    if args.dry_run.is_wanted {
+        return foreseen(&mut client, pb::foresee_request::Wish::LeaderTransfer(request)).await?.print(globals);
+    }
     let reply =
         client.change(request, |mut client, request| async move { client.leader_transfer(request).await }).await?;
     let id = carried(reply.leader)?.id;
