@@ -96,7 +96,10 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::of(Exit::Failed, &error).report(),
     };
-    match runtime.block_on(cli.command.run(&cli.globals)) {
+    let tells_its_progress = cli.command.tells_its_progress();
+    let run = || runtime.block_on(cli.command.run(&cli.globals));
+    let ended = if tells_its_progress { run() } else { progress::during(run) };
+    match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),
     }

@@ -109,6 +109,17 @@ pub enum Command {
 }
 
 impl Command {
+    /// Returns whether it tells by itself what goes on: in its log, or with lines of its own.
+    pub(super) fn tells_its_progress(&self) -> bool {
+        matches!(
+            self,
+            Self::Controller(controller::Verb::Run(_))
+                | Self::Agent(agent::Verb::Run(_))
+                | Self::Bench(_)
+                | Self::Demo(_)
+        )
+    }
+
     /// Carries the command out.
     pub async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {

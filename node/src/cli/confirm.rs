@@ -2,6 +2,7 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use super::progress::Pause;
 use super::{Exit, Failure, Globals};
 
 /// Returns whether anybody can confirm what `meaning` says.
@@ -26,6 +27,7 @@ pub(super) fn typed_name(globals: &Globals, name: &str, meaning: &str) -> Result
         return Ok(());
     }
     let unusable = |error: std::io::Error| Failure::of(Exit::Failed, &error);
+    let _pause = Pause::begin();
     let mut out = std::io::stderr().lock();
     write!(out, "{meaning}\nType the name '{name}' to go on: ").and_then(|()| out.flush()).map_err(unusable)?;
     let mut line = String::new();

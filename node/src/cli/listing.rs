@@ -7,6 +7,7 @@ use tokio::time::sleep;
 
 use super::client::Client;
 use super::output::{self, Format, Printed, table};
+use super::progress::Pause;
 use super::{Exit, Failure, Globals, duration};
 
 /// One column of a listing.
@@ -110,6 +111,7 @@ impl Look {
         let Some(pause) = self.watch else {
             return output::print(globals.output, &ask(&mut client).await?, text);
         };
+        let _no_progress = Pause::begin();
         loop {
             match ask(&mut client).await {
                 Ok(items) => output::write(&(fresh_screen() + &output::part(globals.output, &items, &text)))?,

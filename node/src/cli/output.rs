@@ -7,6 +7,7 @@ use std::io::{self, Write};
 use comfy_table::{ContentArrangement, Table, presets};
 use serde::Serialize;
 
+use super::progress::Pause;
 use super::{Exit, Failure};
 
 /// How an answer is printed.
@@ -103,6 +104,7 @@ pub fn facts(facts: &[(&str, String)]) -> String {
 
 /// Writes to standard output. A reader that went away (`| head`) is no failure.
 pub fn write(text: &str) -> Result<(), Failure> {
+    let _pause = Pause::begin();
     let mut out = io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => Ok(()),

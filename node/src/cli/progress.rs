@@ -1,5 +1,11 @@
 //! What goes on, for a person who waits: drawn on standard error, and only when that is a terminal.
+//!
+//! No verb has to ask for it: [`during`] draws for whichever is silent for a second. Whoever reads or writes the terminal, or
+//! is silent on purpose, holds a [`Pause`].
 
+use std::io::IsTerminal;
+use std::sync::mpsc::{RecvTimeoutError, sync_channel};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
@@ -9,14 +15,91 @@ use quorumfence_proto::pb;
 /// Between two pictures of a line that only shows that something goes on.
 const TICK: Duration = Duration::from_millis(200);
 
+/// A command that is silent for this long shows that it works.
+const SILENCE_MAX: Duration = Duration::from_secs(1);
+
+/// A process has one terminal.
+static SILENCE: Mutex<Silence> = Mutex::new(Silence { length: Duration::ZERO, pauses: 0, line: None });
+
+struct Silence {
+    length: Duration,
+    pauses: u32,
+    line: Option<ProgressBar>,
+}
+
+/// Runs a command, and shows that it works whenever it is silent for a second.
+///
+/// A thread draws and not a task: what reads a store never yields.
+pub(super) fn during<T>(command: impl FnOnce() -> T) -> T {
+    if !std::io::stderr().is_terminal() {
+        return command();
+    }
+    std::thread::scope(|scope| {
+        let (_runs, ended) = sync_channel::<()>(0);
+        scope.spawn(move || {
+            while ended.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                silence().tick();
+            }
+            silence().end();
+        });
+        command()
+    })
+}
+
+fn silence() -> MutexGuard<'static, Silence> {
+    // A picture that went wrong must not end a command.
+    SILENCE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Silence {
+    fn tick(&mut self) {
+        if self.pauses > 0 {
+            return;
+        }
+        self.length += TICK;
+        if self.length >= SILENCE_MAX {
+            self.line.get_or_insert_with(spinner).set_message(format!("working for {} s", self.length.as_secs()));
+        }
+    }
+
+    fn end(&mut self) {
+        (self.length, self.line) = (Duration::ZERO, None);
+    }
+}
+
+/// Keeps the line of [`during`] off the terminal until it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub(super) struct Pause(());
+
+impl Pause {
+    /// Takes the line away, if it is there.
+    pub(super) fn begin() -> Self {
+        let mut silence = silence();
+        silence.end();
+        silence.pauses += 1;
+        Self(())
+    }
+}
+
+impl Drop for Pause {
+    fn drop(&mut self) {
+        silence().pauses -= 1;
+    }
+}
+
 /// Shows what is waited for until the returned line is dropped.
-pub(super) fn waiting(what: &'static str) -> ProgressBar {
-    let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is well formed");
-    let bar = ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear).with_style(style.tick_chars("-\\|/ "));
+pub(super) fn waiting(what: &'static str) -> (ProgressBar, Pause) {
+    let pause = Pause::begin();
     // The first picture is drawn at once, and has to say it.
-    let bar = bar.with_message(what);
+    let bar = spinner().with_message(what);
     bar.enable_steady_tick(TICK);
-    bar
+    (bar, pause)
+}
+
+fn spinner() -> ProgressBar {
+    let style = ProgressStyle::with_template("{spinner} {msg}").expect("the template is well formed");
+    ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear).with_style(style.tick_chars("-\\|/ "))
 }
 
 /// How far a learner is: a line that changes, and goes when this is dropped.
@@ -24,6 +107,7 @@ pub(super) fn waiting(what: &'static str) -> ProgressBar {
 pub(super) struct Progress {
     learner: ControllerId,
     bar: ProgressBar,
+    pause: Option<Pause>,
 }
 
 impl Progress {
@@ -31,7 +115,7 @@ impl Progress {
     pub(super) fn of(learner: ControllerId) -> Self {
         let style = ProgressStyle::with_template("{prefix} {bar:24} {msg}").expect("the template is well formed");
         let bar = ProgressBar::new(0).with_finish(ProgressFinish::AndClear).with_style(style.progress_chars("##-"));
-        Self { learner, bar: bar.with_prefix(format!("{learner} catches up")) }
+        Self { learner, bar: bar.with_prefix(format!("{learner} catches up")), pause: None }
     }
 
     /// Returns whether anybody sees it.
@@ -40,10 +124,11 @@ impl Progress {
     }
 
     /// Shows what the leader knows of the learner.
-    pub(super) fn show(&self, members: &[pb::Member]) {
+    pub(super) fn show(&mut self, members: &[pb::Member]) {
         let is_learner = |member: &&pb::Member| member.peer.as_ref().is_some_and(|peer| peer.id == self.learner.0);
         let Some(learner) = members.iter().find(is_learner) else { return };
         let Some(behind) = learner.behind else { return };
+        self.pause.get_or_insert_with(Pause::begin);
         // The log grows meanwhile, and the line must not run backwards for it.
         let whole = self.bar.length().unwrap_or(0).max(behind);
         let silent = if learner.answers == Some(false) { ", silent" } else { "" };

@@ -5,7 +5,7 @@ mod port;
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -158,13 +158,26 @@ impl Lab {
 
     /// Runs the binary to its end as a person would: all that it writes goes to a terminal, and is in `out`.
     pub(crate) fn on_a_terminal(&self, arguments: &[&str]) -> Ran {
+        ran(self.terminal(arguments))
+    }
+
+    /// Starts the binary on a terminal whose screen is a file, and returns its id and its keyboard.
+    pub(crate) fn start_on_a_terminal(&mut self, arguments: &[&str], screen: &str) -> (u32, ChildStdin) {
+        let screen = std::fs::File::create(self.path(screen)).expect("a file");
+        let mut process = self.terminal(arguments).stdin(Stdio::piped()).stdout(screen).spawn().expect("it starts");
+        let started = (process.id(), process.stdin.take().expect("it is piped"));
+        self.processes.push(process);
+        started
+    }
+
+    fn terminal(&self, arguments: &[&str]) -> Command {
         let line = [&[BINARY], arguments].concat().join(" ");
         let mut script = self.command_of("script");
         script
             .args(["--quiet", "--return", "--command", &line, "/dev/null"])
             .env("TERM", "xterm")
             .env("SHELL", "/bin/sh");
-        ran(script)
+        script
     }
 
     /// Runs the binary, which must succeed, and returns what it printed.

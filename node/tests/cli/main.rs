@@ -21,5 +21,6 @@ mod roles;
 mod seen;
 mod service;
 mod store;
+mod terminal;
 mod upgrading;
 mod watching;

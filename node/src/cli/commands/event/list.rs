@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::super::super::client::{Client, understood};
 use super::super::super::output;
+use super::super::super::progress::Pause;
 use super::super::super::view::event::EventView;
 use super::super::super::{Failure, Globals, listing};
 
@@ -49,6 +50,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 /// Prints events until the process is interrupted, or until no controller can be reached.
 async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<(), Failure> {
+    let _pause = Pause::begin();
     let mut next = first;
     loop {
         let request = pb::EventListRequest { from: next, follow: true };

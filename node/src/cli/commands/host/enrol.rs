@@ -9,6 +9,7 @@ use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::progress::Pause;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 use super::wait_until;
@@ -123,6 +124,8 @@ pub(super) fn address(bmc: &str) -> Result<String, Failure> {
 /// Reads a password from a file, never from the arguments, which every process on this machine can read.
 pub(super) fn password(file: &Path) -> Result<String, Failure> {
     let mut text = String::new();
+    // Behind a pipe a password store may be asking at the terminal.
+    let _pause = Pause::begin();
     let read = if file == Path::new("-") {
         std::io::stdin().lock().take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text)
     } else {

@@ -38,7 +38,7 @@ pub(super) async fn give(
     patience: Patience,
 ) -> Result<pb::MutationReply, Failure> {
     let until = Instant::now() + client.limit();
-    let progress = Progress::of(learner);
+    let mut progress = Progress::of(learner);
     loop {
         let refused = match ask(client, learner, vote).await {
             Err(failure) if failure.exit == Exit::Conflict && patience == Patience::Wait => failure,

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::super::super::foresight::DryRun;
+use super::super::super::progress::Pause;
 use super::super::super::{Exit, Failure, Globals};
 use super::policy::{Wanted, put_in_force, rehearse};
 use super::show::in_force;
@@ -47,6 +48,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn read(file: &Path) -> std::io::Result<String> {
     let mut text = String::new();
     if file == Path::new("-") {
+        let _pause = Pause::begin();
         std::io::stdin().lock().take(FILE_BYTES_MAX).read_to_string(&mut text)?;
     } else {
         std::fs::File::open(file)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
