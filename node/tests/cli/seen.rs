@@ -4,6 +4,9 @@
 //! words after `~>`, and shows nothing; `##` is a heading. `QUORUMFENCE_BLESS=1` writes what the commands printed; reading the
 //! difference is part of the review. What differs from run to run is put aside: times, numbers of log entries, addresses, sizes,
 //! random ids.
+//!
+//! `&` starts a command that goes on, `^C` stops all of those, and `% rm` takes a directory away. `TOKEN` is the join token that
+//! was printed last.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -11,48 +14,19 @@ use std::path::{Path, PathBuf};
 
 use super::bmc::Bmc;
 use super::enrolling::MACHINE;
-use super::lab::{Lab, Ran, write};
+use super::lab::{Lab, Ran, free_address, write};
 
 const PAGE: &str = "tests/cli/seen.txt";
 
-/// Verbs that are not run here, with the file that runs them.
-const ELSEWHERE: [(&str, &str); 27] = [
-    ("agent join", "tests/cli/joining.rs"),
-    ("agent run", "tests/cli/joining.rs"),
-    ("audit export", "tests/cli/auditing.rs"),
-    ("audit verify", "tests/cli/auditing.rs"),
-    ("bench commit", "tests/cli/measuring.rs"),
-    ("bench hosts", "tests/cli/measuring.rs"),
-    ("cert list", "tests/cli/certificates.rs"),
-    ("cert revoke", "tests/cli/certificates.rs"),
-    ("cert rotate", "tests/cli/certificates.rs"),
-    ("cluster init", "tests/cli/founding.rs"),
-    ("cluster recover", "tests/cli/recovering.rs"),
-    ("cluster restore", "tests/cli/backup.rs"),
-    ("cluster upgrade", "tests/cli/upgrading.rs"),
-    ("completions", "tests/cli/manual.rs"),
-    ("controller join", "tests/cli/joining.rs"),
-    ("controller run", "tests/cli/joining.rs"),
-    ("demo", "tests/demo_embedded.rs"),
-    ("doctor openstack", "tests/nova/examining.rs"),
-    ("host credentials", "tests/cli/enrolling.rs"),
-    ("manual", "tests/cli/manual.rs"),
-    ("member replace", "tests/cli/members.rs"),
-    ("openstack bootstrap-credential", "tests/nova/examining.rs"),
-    ("operator issue", "tests/cli/certificates.rs"),
-    ("operator join", "tests/cli/certificates.rs"),
-    ("store compact", "tests/cli/store.rs"),
-    ("store inspect", "tests/cli/store.rs"),
-    ("store verify", "tests/cli/store.rs"),
-];
+/// A cluster from its founding to its restoration. No agent runs, so the log holds only what the page does.
+const LIFE: &str = "tests/cli/seen_life.txt";
 
-fn page() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE)
+fn path(page: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(page)
 }
 
 #[test]
 fn a_person_sees_what_the_page_shows() {
-    let known = std::fs::read_to_string(page()).expect("the page is there");
     let (mut lab, controller) = Lab::with_one_controller();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
     let names =
@@ -70,9 +44,22 @@ fn a_person_sees_what_the_page_shows() {
     lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
     lab.eventually(&["status"], |ran| ran.out.contains("\ninstances  1,"));
 
-    let seen = replay(&known, &lab, &names);
+    check(PAGE, &mut lab, names);
+}
+
+#[test]
+fn a_person_sees_a_cluster_from_its_founding_to_its_restoration() {
+    let mut lab = Lab::empty();
+    let mut names = BTreeMap::from(["FIRST", "SECOND", "THIRD"].map(|name| (name, free_address())));
+    names.insert("HERE/", lab.path("").display().to_string());
+    check(LIFE, &mut lab, names);
+}
+
+fn check(page: &str, lab: &mut Lab, mut names: BTreeMap<&str, String>) {
+    let known = std::fs::read_to_string(path(page)).expect("the page is there");
+    let seen = replay(&known, lab, &mut names);
     if std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1") {
-        std::fs::write(page(), &seen).expect("the page can be written");
+        std::fs::write(path(page), &seen).expect("the page can be written");
         return;
     }
     let differs = seen.lines().zip(known.lines()).position(|(new, old)| new != old);
@@ -84,19 +71,15 @@ fn a_person_sees_what_the_page_shows() {
 }
 
 #[test]
-fn every_verb_is_on_the_page_or_seen_elsewhere() {
+fn every_verb_is_on_a_page() {
     let reference = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/cli.md"));
     let reference = reference.expect("the page of commands");
     let verbs: Vec<&str> = reference.lines().filter_map(|line| line.strip_prefix("## quorumfence ")).collect();
     let is_leaf = |verb: &&&str| !verbs.iter().any(|other| other.starts_with(&format!("{verb} ")));
-    let known = std::fs::read_to_string(page()).expect("the page is there");
+    let known = [PAGE, LIFE].map(|page| std::fs::read_to_string(path(page)).expect("the page is there")).concat();
     let runs = |verb: &str| known.lines().any(|line| line.starts_with(&format!("$ quorumfence {verb}")));
-    let elsewhere = |verb: &str| ELSEWHERE.iter().any(|(other, _)| *other == verb);
-    let missing: Vec<&&str> = verbs.iter().filter(is_leaf).filter(|verb| !runs(verb) && !elsewhere(verb)).collect();
+    let missing: Vec<&&str> = verbs.iter().filter(is_leaf).filter(|verb| !runs(verb)).collect();
     assert!(missing.is_empty(), "add lines with '$ quorumfence VERB' to {PAGE} and bless it: {missing:?}");
-    for (verb, file) in ELSEWHERE {
-        assert!(Path::new(env!("CARGO_MANIFEST_DIR")).join(file).is_file(), "{file} should run '{verb}'");
-    }
 }
 
 /// Returns the memory of this machine, which libvirt's test driver says of its own.
@@ -108,21 +91,35 @@ fn memory_mib() -> String {
 }
 
 /// Runs the page's commands in their order, and returns the page with what they printed.
-fn replay(known: &str, lab: &Lab, names: &BTreeMap<&str, String>) -> String {
+fn replay(known: &str, lab: &mut Lab, names: &mut BTreeMap<&str, String>) -> String {
     let mut seen = String::new();
+    let mut started = Vec::new();
     for line in known.lines() {
         if let Some(command) = line.strip_prefix("$ quorumfence ") {
             let ran = lab.run(&words(command, names).iter().map(String::as_str).collect::<Vec<_>>());
+            if ran.out.starts_with("QF1") {
+                names.insert("TOKEN", ran.out.trim().into());
+            }
             writeln!(seen, "{line}\n{}", shown(&ran, names)).expect("a text grows as needed");
-        } else if let Some(command) = line.strip_prefix("~ quorumfence ") {
+            continue;
+        }
+        if let Some(command) = line.strip_prefix("~ quorumfence ") {
             let (command, wanted) = command.split_once(" ~> ").expect("what it waits for");
             let words = words(command, names);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();
             lab.eventually(&words, |ran| plain(&ran.out, names).contains(wanted));
-            writeln!(seen, "{line}").expect("a text grows as needed");
-        } else if line.starts_with("## ") {
-            writeln!(seen, "{line}").expect("a text grows as needed");
+        } else if let Some(command) = line.strip_prefix("& quorumfence ") {
+            started.push(lab.start(&command.split(' ').collect::<Vec<_>>(), &format!("started-{}", started.len())));
+        } else if line == "^C" {
+            for process in started.drain(..) {
+                lab.stop(process);
+            }
+        } else if let Some(directory) = line.strip_prefix("% rm ") {
+            std::fs::remove_dir_all(lab.path(directory)).expect("it is there");
+        } else if !line.starts_with("## ") {
+            continue;
         }
+        writeln!(seen, "{line}").expect("a text grows as needed");
     }
     seen
 }
@@ -154,6 +151,9 @@ fn plain(text: &str, names: &BTreeMap<&str, String>) -> String {
         text = text.replace(value.as_str(), name);
     }
     let line = |line: &str| {
+        // A certificate's end has several words.
+        let dated = line.strip_suffix(" +00:00.").and_then(|line| line.rsplit_once(" until "));
+        let line = dated.map_or_else(|| line.into(), |(before, _)| format!("{before} until DATE."));
         let indent = line.len() - line.trim_start().len();
         let words: Vec<String> =
             line.trim_start().split("  ").filter(|cell| !cell.trim().is_empty()).map(cell).collect();
@@ -170,7 +170,7 @@ fn cell(cell: &str) -> String {
 }
 
 fn word(word: &str) -> String {
-    let bare = word.trim_matches(|letter: char| "(),;:\"'".contains(letter));
+    let bare = word.trim_matches(|letter: char| "(),.;:\"'".contains(letter));
     let digits = |text: &str| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let hex = |text: &str, length| text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit());
     let is_time = bare.split_once('.').is_some_and(|(whole, part)| digits(whole) && part.len() == 3 && digits(part));
@@ -182,6 +182,8 @@ fn word(word: &str) -> String {
         "#N"
     } else if hex(&bare.replace('-', ""), 32) && bare != MACHINE {
         "ID"
+    } else if hex(bare, 16) || hex(bare, 64) {
+        "HASH"
     } else if hex(bare, 8) || hex(bare, 12) {
         "NAME"
     } else if bare.starts_with("QF1") {

@@ -32,7 +32,7 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &[compaction], |compactions| {
         let told = |done: &Compaction| {
             let (before, after) = (done.bytes_before, done.bytes_after);
-            format!("the database of {} had {before} bytes and has {after}\n", files.description.controller)
+            format!("the database of {} had {before} bytes and has {after} bytes\n", files.description.controller)
         };
         compactions.iter().map(told).collect()
     })
