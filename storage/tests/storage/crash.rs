@@ -20,6 +20,9 @@ struct Promise {
 /// Cuts between the places where something was promised, to test every kind of torn record.
 const CUT_STEP: usize = 29;
 
+/// An append, a vote and an applied change.
+const WRITES_PER_ROUND: usize = 3;
+
 /// Disks write sectors whole.
 const SECTOR: usize = 512;
 
@@ -76,10 +79,12 @@ async fn what_was_durable_survives_a_record_that_was_written_in_part_and_zeros_b
     assert!(torn > 5, "only {torn} images were opened, so this test shows little");
 }
 
-/// Returns the lengths to cut to: around every promise, and steps in between.
+/// Returns the lengths to cut to: around every promise, steps in between, and every byte of the last write of each kind.
 fn cuts(promises: &[Promise], end: u64) -> Vec<u64> {
     let edges = promises.iter().flat_map(|promise| [promise.wal_bytes - 1, promise.wal_bytes, promise.wal_bytes + 1]);
-    let mut cuts: Vec<u64> = (0..=end).step_by(CUT_STEP).chain(edges).filter(|cut| *cut <= end).collect();
+    let last_round = promises[promises.len() - 1 - WRITES_PER_ROUND].wal_bytes..=end;
+    let mut cuts: Vec<u64> =
+        (0..=end).step_by(CUT_STEP).chain(edges).chain(last_round).filter(|cut| *cut <= end).collect();
     cuts.sort_unstable();
     cuts.dedup();
     cuts
