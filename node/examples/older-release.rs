@@ -14,5 +14,5 @@ async fn main() -> anyhow::Result<()> {
     let path = std::env::args().next_back().context("no configuration was named")?;
     let config = config::Controller::load(Path::new(&path))?;
     let running = wiring::controller::start_release(&config, Version::FIRST).await?;
-    Ok(running.until_stopped(|| {}).await?)
+    Ok(running.until_stopped(|| config::Controller::load(Path::new(&path))).await?)
 }

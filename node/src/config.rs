@@ -6,8 +6,8 @@
 pub mod layers;
 mod masakari;
 pub mod openstack;
+pub(crate) mod reload;
 
-use std::collections::BTreeSet;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -348,30 +348,6 @@ impl Agent {
     /// Returns the socket of the simulated hypervisor, where the hypervisor is one.
     pub fn laboratory_hypervisor(&self) -> Option<&Path> {
         self.hypervisor.strip_prefix(LABORATORY_SCHEME).map(Path::new)
-    }
-}
-
-/// Reads a configuration again and says what came of it. What a node was started with holds until it is started anew.
-pub fn reread<T: Serialize>(present: &T, read: Result<T, Error>) {
-    let keys = |config: &T| toml::Table::try_from(config).expect("configurations have texts, numbers and lists");
-    match read {
-        Err(error) => {
-            let what = "the configuration was not taken; this node goes on with what it was started with";
-            tracing::error!(%error, "{what}");
-        }
-        Ok(read) => {
-            let (old, new) = (keys(present), keys(&read));
-            let changed = old.keys().chain(new.keys()).filter(|key| old.get(*key) != new.get(*key));
-            let changed: BTreeSet<&String> = changed.collect();
-            if changed.is_empty() {
-                tracing::info!("the configuration says what it said at the start");
-            } else {
-                tracing::warn!(
-                    ?changed,
-                    "the configuration is good and has changed; it holds once this node is started again"
-                );
-            }
-        }
     }
 }
 

@@ -8,9 +8,9 @@ use quorumfence_drivers::hypervisor::libvirt::Libvirt;
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
 use quorumfence_machine::{BootId, HostId, ParseError, Refused, SystemUuid};
 use quorumfence_raft::{Peer, SystemClock};
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+use super::http::{Claim, NotTaken, Port, Site};
 use super::service::{Line, Told};
 use super::{GrpcLink, HostHypervisor, Production, http, renewal, service, stalls};
 use crate::agent::{Agent, Controllers, LEASE, Setup};
@@ -70,14 +70,8 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The port for monitoring cannot be taken.
-    #[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
-    Listen {
-        /// The address.
-        address: String,
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    Listen(#[from] NotTaken),
     /// No controller is known.
     #[error("no controller is known; name one under 'controllers' in the configuration")]
     NoController,
@@ -92,7 +86,9 @@ pub struct Running {
     node: Arc<AgentNode<Production>>,
     /// Keeps this agent's certificate good.
     _renewal: JoinSet<()>,
-    _monitoring: Option<JoinSet<()>>,
+    /// What is in force.
+    config: config::Agent,
+    monitoring: Option<Port>,
     _lock: Lock,
 }
 
@@ -120,10 +116,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
                        hypervisor may be a simulated one; take it out where real instances run";
         tracing::warn!(host = %config.host, directory = %config.data_dir.display(), "{warning}");
     }
-    let monitored = match &config.metrics_listen {
-        Some(address) => Some(listen(address).await?),
-        None => None,
-    };
+    let monitored = Port::claim(None, config.metrics_listen.as_deref()).await?;
     let system_uuid = system_uuid(&config.system_uuid_file)?;
     let (place, refusals) = directory.refusals(boot)?;
     let place = Mutex::new(place);
@@ -148,26 +141,31 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         laboratory: config.laboratory,
     });
     let node = Arc::new(AgentNode { agent, identity });
-    let monitoring =
-        monitored.map(|listener| http::serve(listener, health::routes(Arc::clone(&node)), http::PROBE_LIFE));
+    let monitoring = monitor(&node, monitored, None);
     let mut renewing = JoinSet::new();
     renewing.spawn(renewal::of_agent(Arc::clone(&node), link, directory));
-    Ok(Running { node, _renewal: renewing, _monitoring: monitoring, _lock: lock })
+    Ok(Running { node, _renewal: renewing, config: config.clone(), monitoring, _lock: lock })
 }
 
-async fn listen(address: &str) -> Result<TcpListener, Error> {
-    TcpListener::bind(address).await.map_err(|source| Error::Listen { address: address.into(), source })
+fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Option<Port>) -> Option<Port> {
+    claim.map(|claim| claim.serve(present, Site::plain(health::routes(Arc::clone(node)), http::PROBE_LIFE)))
 }
 
 impl Running {
-    /// Waits until the process is told to stop, and stops in order. `reload` reads the configuration again, whenever the process
+    /// Waits until the process is told to stop, and stops in order. `read` reads the configuration again, whenever the process
     /// is told to.
-    pub async fn until_stopped(self, reload: impl Fn()) -> Result<(), Error> {
+    pub async fn until_stopped(mut self, read: impl Fn() -> Result<config::Agent, config::Error>) -> Result<(), Error> {
         let mut service = Line::begin().map_err(Error::Signals)?;
         loop {
             match service.told().await {
                 Told::Stop => break,
-                Told::Reload => service::reload(&reload),
+                Told::Reload => {
+                    let apply = async |next: &config::Agent| {
+                        let claim = Port::claim(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
+                        claim.map(|claim| self.monitoring = monitor(&self.node, claim, self.monitoring.take()))
+                    };
+                    service::reload(&mut self.config, &read, apply).await;
+                }
                 Told::Live => service.show_life(self.node.live()).await,
             }
         }

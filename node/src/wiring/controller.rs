@@ -22,11 +22,11 @@ use tonic::transport::Server;
 
 use super::door::Door;
 use super::handshakes::Handshakes;
+use super::http::{NotTaken, listen};
 use super::https::with_causes;
-use super::ports::HttpPorts;
+use super::ports::{HttpPorts, Serving};
 use super::service::{Line, Told};
 use super::testimony::Testimony;
-use super::traces::Collector;
 use super::{NetworkProbes, Production, SealedDevices, agent, renewal, service, stalls};
 use crate::api::health::Watched;
 use crate::api::masakari::tokens;
@@ -105,14 +105,11 @@ pub enum Error {
     #[error(transparent)]
     Masakari(#[from] tokens::Error),
     /// The port cannot be taken.
-    #[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
-    Listen {
-        /// The address.
-        address: String,
-        /// Why.
-        #[source]
-        source: std::io::Error,
-    },
+    #[error(transparent)]
+    Listen(#[from] NotTaken),
+    /// The files for HTTPS are no use.
+    #[error("{0}")]
+    Https(String),
     /// The gRPC server cannot run.
     #[error("the gRPC server failed")]
     Server(#[source] tonic::transport::Error),
@@ -161,9 +158,11 @@ pub struct Running<E: Wired = Production> {
     closing: watch::Sender<bool>,
     /// Keeps this controller's certificate good, and those out whose certificate is not.
     certificates: JoinSet<()>,
-    /// Answer monitoring and Masakari's clients until the very end.
-    _http: Vec<JoinSet<()>>,
-    /// Tells a laboratory of off orders, and a collector of fences.
+    /// What is in force.
+    config: config::Controller,
+    /// Answers monitoring and Masakari's clients until the very end.
+    http: Serving<E>,
+    /// Tells a laboratory of off orders.
     _tales: JoinSet<()>,
 }
 
@@ -228,8 +227,8 @@ pub(crate) async fn start_with<E: Wired>(
     let certificates = keep_certificates(&node, &directory, transport);
     let server = serve(&node, listener, closed)?;
     let http = http_ports.serve(&node, nova);
-    let tales = tell(&node, testimony, config.otlp_endpoint.as_deref());
-    let running = Running { node, replica, server, closing, certificates, _http: http, _tales: tales };
+    let tales = tell(&node, testimony);
+    let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tales: tales };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
     if config.laboratory {
@@ -245,17 +244,12 @@ pub(crate) async fn start_with<E: Wired>(
     Ok(running)
 }
 
-/// Tells of what this controller does, to whoever wants to hear it.
-fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>, collector: Option<&str>) -> JoinSet<()> {
+/// Tells of what this controller does, where a laboratory wants to hear it.
+fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>) -> JoinSet<()> {
     let mut tales = JoinSet::new();
     if let Some(testimony) = testimony {
         testimony.runs(*node.controller.replica().applied().borrow());
         tales.spawn(testimony.follow_orders(node.controller.clone()));
-    }
-    if let Some(endpoint) = collector {
-        let ControllerDescription { cluster, cluster_name, controller } = &node.description;
-        let collector = Collector::new(endpoint, cluster_name, *controller);
-        tales.spawn(collector.follow(node.controller.clone(), *cluster));
     }
     tales
 }
@@ -294,10 +288,6 @@ fn this_boot() -> Option<BootId> {
             tracing::warn!(%error, "{warning}");
         })
         .ok()
-}
-
-pub(super) async fn listen(address: &str) -> Result<TcpListener, Error> {
-    TcpListener::bind(address).await.map_err(|source| Error::Listen { address: address.into(), source })
 }
 
 /// Returns where a controller's database and snapshots are.
@@ -392,15 +382,20 @@ impl<E: Wired> Running<E> {
         &self.node.controller
     }
 
-    /// Waits until the process is told to stop, and stops in order; or until the controller fails. `reload` reads the
+    /// Waits until the process is told to stop, and stops in order; or until the controller fails. `read` reads the
     /// configuration again, whenever the process is told to.
-    pub async fn until_stopped(mut self, reload: impl Fn()) -> Result<(), Error> {
+    pub async fn until_stopped(
+        mut self,
+        read: impl Fn() -> Result<config::Controller, config::Error>,
+    ) -> Result<(), Error> {
         let mut service = Line::begin().map_err(Error::Signals)?;
         let ended = loop {
             tokio::select! {
                 told = service.told() => match told {
                     Told::Stop => break Ok(()),
-                    Told::Reload => service::reload(&reload),
+                    Told::Reload => {
+                        service::reload(&mut self.config, &read, async |next| self.http.reload(next).await).await;
+                    }
                     Told::Live => service.show_life(self.node.live()).await,
                 },
                 why = self.replica.wait_for_fatal() => break Err(Error::Fatal(why)),

@@ -16,6 +16,7 @@ use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
@@ -35,25 +36,87 @@ pub(super) const CHANGE_LIFE: Duration = Duration::from_secs(35);
 /// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Answers at a port until the set is dropped.
-pub(crate) fn serve(listener: TcpListener, routes: Router, life: Duration) -> JoinSet<()> {
-    let mut server = JoinSet::new();
-    server.spawn(accept(listener, routes, life, None));
-    server
+/// A port that cannot be taken.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
+pub struct NotTaken {
+    address: String,
+    #[source]
+    source: std::io::Error,
 }
 
-/// The same over TLS.
-pub(super) fn serve_tls(
-    listener: TcpListener,
+/// Takes a port.
+pub(super) async fn listen(address: &str) -> Result<TcpListener, NotTaken> {
+    TcpListener::bind(address).await.map_err(|source| NotTaken { address: address.into(), source })
+}
+
+/// What a port answers with.
+#[derive(Debug)]
+pub(crate) struct Site {
     routes: Router,
     life: Duration,
-    certificate: Certificate,
-) -> JoinSet<()> {
-    let mut server = JoinSet::new();
-    let routes = routes.layer(map_request(said_to_be_secured));
-    server.spawn(accept(listener, routes, life, Some(certificate.shown())));
-    server.spawn(certificate.follow());
-    server
+    tls: Option<Shown>,
+    _renewal: JoinSet<()>,
+}
+
+impl Site {
+    /// Answers over plain HTTP.
+    pub(crate) fn plain(routes: Router, life: Duration) -> Self {
+        Self { routes, life, tls: None, _renewal: JoinSet::new() }
+    }
+
+    /// Answers over TLS.
+    pub(super) fn secured(routes: Router, life: Duration, certificate: Certificate) -> Self {
+        let (tls, mut renewal) = (Some(certificate.shown()), JoinSet::new());
+        renewal.spawn(certificate.follow());
+        Self { routes: routes.layer(map_request(said_to_be_secured)), life, tls, _renewal: renewal }
+    }
+}
+
+/// A port that answers until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Port {
+    address: String,
+    site: watch::Sender<Site>,
+    _server: JoinSet<()>,
+}
+
+impl Port {
+    /// Takes a port for a configuration, unless `present` is that one. Nothing changes until the claim is served.
+    pub(crate) async fn claim(present: Option<&Self>, address: Option<&str>) -> Result<Option<Claim>, NotTaken> {
+        let Some(address) = address else { return Ok(None) };
+        if present.is_some_and(|port| port.address == address) {
+            return Ok(Some(Claim::Held));
+        }
+        Ok(Some(Claim::Taken { address: address.into(), listener: listen(address).await? }))
+    }
+}
+
+/// The right to answer at a port.
+#[derive(Debug)]
+pub(crate) enum Claim {
+    /// This node answers there already.
+    Held,
+    /// Nobody answers there yet.
+    Taken { address: String, listener: TcpListener },
+}
+
+impl Claim {
+    /// Answers with `site`, in the place of `present`. Where the port stays, requests under way end as they began.
+    pub(crate) fn serve(self, present: Option<Port>, site: Site) -> Port {
+        match self {
+            Self::Held => {
+                let port = present.expect("it was claimed because it is there");
+                port.site.send_replace(site);
+                port
+            }
+            Self::Taken { address, listener } => {
+                let (site, mut server) = (watch::Sender::new(site), JoinSet::new());
+                server.spawn(accept(listener, site.subscribe()));
+                Port { address, site, _server: server }
+            }
+        }
+    }
 }
 
 /// Links in answers begin as what was asked does; a proxy in front of a plain port says so in the same way.
@@ -62,7 +125,7 @@ async fn said_to_be_secured(mut request: Request) -> Request {
     request
 }
 
-async fn accept(listener: TcpListener, routes: Router, life: Duration, tls: Option<Shown>) {
+async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
     let mut connections = JoinSet::new();
     let mut crowd = Crowd::new(CONNECTIONS_MAX);
     let mut inside: BTreeMap<Number, (IpAddr, AbortHandle)> = BTreeMap::new();
@@ -86,7 +149,8 @@ async fn accept(listener: TcpListener, routes: Router, life: Duration, tls: Opti
                     if let Some((_, connection)) = goes.and_then(|number| inside.remove(&number)) {
                         connection.abort();
                     }
-                    let answer = answer(stream, routes.clone(), life, tls.clone());
+                    let site = site.borrow();
+                    let answer = answer(stream, site.routes.clone(), site.life, site.tls.clone());
                     inside.insert(number, (from.ip(), connections.spawn(answer)));
                 }
                 Err(error) => {

@@ -170,6 +170,11 @@ impl Held {
 }
 
 impl Files {
+    /// Says why they are no use as they are.
+    pub(super) fn check(&self) -> Result<(), String> {
+        self.read().and_then(|held| self.tls(&held)).map(drop).map_err(|error| with_causes(&error))
+    }
+
     fn read(&self) -> Result<Held, Error> {
         let client_ca = self.client_ca.as_deref().map(file::read).transpose().map_err(Error::Authorities)?;
         Ok(Held { certificate: file::read(&self.certificate)?, key: file::read_private(&self.key)?, client_ca })

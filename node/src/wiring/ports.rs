@@ -1,85 +1,124 @@
-//! A controller's ports over HTTP: for monitoring, and for Masakari's clients.
+//! What a controller does over HTTP: it answers monitoring and Masakari's clients, and tells a collector of fences.
+//!
+//! No decision rests on any of it, so a reload may change all of it: first everything that can fail, then the change.
 
 use std::sync::Arc;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_machine::Platform;
-use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
-use super::controller::{Error, Wired, listen};
-use super::http;
+use super::controller::{Error, Wired};
+use super::http::{self, Claim, Port, Site};
 use super::https::{Certificate, Files, with_causes};
+use super::traces::Collector;
 use crate::api::Node;
 use crate::api::health;
 use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::Tokens;
 use crate::api::masakari::{self, Desk, Doors};
+use crate::cluster::directory::ControllerDescription;
 use crate::config::{self, OpenStack};
 
 /// The ports over HTTP. They are taken before anything begins.
 pub(super) struct HttpPorts {
-    monitoring: Option<TcpListener>,
+    monitoring: Option<Claim>,
     masakari: Option<MasakariPort>,
+    collector: Option<String>,
 }
 
 struct MasakariPort {
-    listener: TcpListener,
+    claim: Claim,
     platform: Platform,
     asks_keystone: bool,
     takes_certificates: bool,
     tokens: Option<Tokens>,
-    certificate: Option<Certificate>,
+    files: Option<Files>,
+}
+
+/// What answers and tells over HTTP, until it is dropped.
+#[derive(Debug)]
+pub(super) struct Serving<E: Wired> {
+    node: Arc<Node<E>>,
+    cloud: Option<Arc<Nova>>,
+    monitoring: Option<Port>,
+    masakari: Option<Port>,
+    collector: Option<String>,
+    traces: JoinSet<()>,
 }
 
 impl HttpPorts {
     pub(super) async fn take(config: &config::Controller) -> Result<Self, Error> {
-        let monitoring = listen_if_any(config.metrics_listen.as_deref()).await?;
+        let monitoring = Port::claim(None, config.metrics_listen.as_deref()).await?;
         // Not a reason to have one vote less: after a power cut of all, a file that changed meanwhile would stop every one.
-        let masakari = MasakariPort::take(config).await.unwrap_or_else(|error| {
+        let masakari = MasakariPort::take(None, config).await.unwrap_or_else(|error| {
             let why = with_causes(&error);
-            tracing::error!(why, "Masakari's clients are not answered; correct it and start this controller again");
+            tracing::error!(why, "Masakari's clients are not answered; correct it and reload this controller");
             None
         });
-        Ok(Self { monitoring, masakari })
+        Ok(Self { monitoring, masakari, collector: config.otlp_endpoint.clone() })
     }
 
-    /// Returns what answers monitoring and Masakari's clients.
-    pub(super) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> Vec<JoinSet<()>> {
-        let health = || health::routes(Arc::clone(node));
-        let monitoring = self.monitoring.map(|port| http::serve(port, health(), http::PROBE_LIFE));
-        let masakari = self.masakari.map(|port| {
-            let MasakariPort { listener, platform, asks_keystone, takes_certificates, tokens, certificate } = port;
-            let keystone = cloud.filter(|_| asks_keystone).map(Keystone::of);
+    /// Begins to answer and to tell.
+    pub(super) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> Serving<E> {
+        let (node, traces) = (Arc::clone(node), JoinSet::new());
+        let mut serving = Serving { node, cloud, monitoring: None, masakari: None, collector: None, traces };
+        serving.change(self, 1);
+        serving
+    }
+}
+
+impl<E: Wired> Serving<E> {
+    /// Puts a configuration in force with what its files say now, or nothing of it.
+    pub(super) async fn reload(&mut self, config: &config::Controller) -> Result<(), Error> {
+        let monitoring = Port::claim(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
+        let masakari = MasakariPort::take(self.masakari.as_ref(), config).await?;
+        if let Some(files) = masakari.as_ref().and_then(|port| port.files.as_ref()) {
+            files.check().map_err(Error::Https)?;
+        }
+        // What happened before was told to another collector, or nobody wanted to hear it.
+        let first_moment = *self.node.controller.moments().borrow() + 1;
+        self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_moment);
+        Ok(())
+    }
+
+    fn change(&mut self, ports: HttpPorts, first_moment: u64) {
+        let (monitoring, masakari) = (self.monitoring.take(), self.masakari.take());
+        let health = || Site::plain(health::routes(Arc::clone(&self.node)), http::PROBE_LIFE);
+        self.monitoring = ports.monitoring.map(|claim| claim.serve(monitoring, health()));
+        self.masakari = ports.masakari.map(|port| {
+            let MasakariPort { claim, platform, asks_keystone, takes_certificates, tokens, files } = port;
+            let keystone = self.cloud.clone().filter(|_| asks_keystone).map(Keystone::of);
             let doors = Doors { tokens, takes_certificates, keystone };
-            let routes = masakari::routes(Desk::new(Arc::clone(node), doors, platform));
-            match certificate {
-                Some(certificate) => http::serve_tls(listener, routes, http::CHANGE_LIFE, certificate),
-                None => http::serve(listener, routes, http::CHANGE_LIFE),
-            }
+            let routes = masakari::routes(Desk::new(Arc::clone(&self.node), doors, platform));
+            let site = match files {
+                Some(files) => Site::secured(routes, http::CHANGE_LIFE, Certificate::open(files)),
+                None => Site::plain(routes, http::CHANGE_LIFE),
+            };
+            claim.serve(masakari, site)
         });
-        monitoring.into_iter().chain(masakari).collect()
+        if self.collector == ports.collector {
+            return;
+        }
+        (self.collector, self.traces) = (ports.collector, JoinSet::new());
+        if let Some(endpoint) = &self.collector {
+            let ControllerDescription { cluster, cluster_name, controller } = &self.node.description;
+            let collector = Collector::new(endpoint, cluster_name, *controller);
+            self.traces.spawn(collector.follow(self.node.controller.clone(), *cluster, first_moment));
+        }
     }
 }
 
 impl MasakariPort {
-    async fn take(config: &config::Controller) -> Result<Option<Self>, Error> {
-        let Some(listener) = listen_if_any(config.masakari_listen.as_deref()).await? else { return Ok(None) };
+    async fn take(present: Option<&Port>, config: &config::Controller) -> Result<Option<Self>, Error> {
+        let Some(claim) = Port::claim(present, config.masakari_listen.as_deref()).await? else { return Ok(None) };
         let tokens = config.masakari_tokens.as_deref().map(Tokens::read).transpose()?;
         let client_ca = config.masakari_client_ca.clone();
         let takes_certificates = client_ca.is_some();
         let files = config.masakari_certificate.clone().zip(config.masakari_key.clone());
         let files = files.map(|(certificate, key)| Files { certificate, key, client_ca });
-        let certificate = files.map(Certificate::open);
         let platform = config.openstack.as_ref().map_or(Platform::Libvirt, OpenStack::platform);
         let asks_keystone = config.masakari_keystone;
-        Ok(Some(Self { listener, platform, asks_keystone, takes_certificates, tokens, certificate }))
-    }
-}
-
-async fn listen_if_any(address: Option<&str>) -> Result<Option<TcpListener>, Error> {
-    match address {
-        Some(address) => listen(address).await.map(Some),
-        None => Ok(None),
+        Ok(Some(Self { claim, platform, asks_keystone, takes_certificates, tokens, files }))
     }
 }

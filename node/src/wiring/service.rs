@@ -2,11 +2,19 @@
 //!
 //! systemd names a socket in `NOTIFY_SOCKET`; without it nobody listens and nothing is said. See sd_notify(3).
 
+use std::time::Duration;
+
 use sd_notify::NotifyState;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
 
+use super::https::with_causes;
 use crate::api::health::Check;
+use crate::config;
+use crate::config::reload::{Reload, differences};
+
+/// No sign of life is given during a reload, so a name server that is silent may not hold it for long.
+const RELOAD_LIMIT: Duration = Duration::from_secs(3);
 
 /// Signs of life in the time that the service manager is ready to wait for one.
 const SIGNS_PER_PATIENCE: u32 = 3;
@@ -79,10 +87,33 @@ impl Line {
     }
 }
 
-/// Has the configuration read again, while the service manager waits.
-pub(super) fn reload(read: impl Fn()) {
+/// Has the configuration read again, while the service manager waits. `present` is what is in force, before and after.
+///
+/// `apply` MUST change nothing when it fails, and nothing before its last wait.
+pub(super) async fn reload<C: Reload, E: std::error::Error + 'static>(
+    present: &mut C,
+    read: impl Fn() -> Result<C, config::Error>,
+    apply: impl AsyncFnOnce(&C) -> Result<(), E>,
+) {
     tell(&[NotifyState::Reloading]);
-    read();
+    let taken = async {
+        let read = read().map_err(|error| with_causes(&error))?;
+        let next = present.reloaded(&read)?;
+        let applied = timeout(RELOAD_LIMIT, apply(&next)).await.map_err(|_| "an address was not resolved in time")?;
+        applied.map_err(|error| with_causes(&error))?;
+        Ok::<_, String>((next, read))
+    };
+    match taken.await {
+        Ok((next, read)) => {
+            tracing::info!(in_force = ?differences([&*present, &next]), "the configuration was read again");
+            let waiting = differences([&next, &read]);
+            if !waiting.is_empty() {
+                tracing::warn!(?waiting, "some keys hold only once this node is started again");
+            }
+            *present = next;
+        }
+        Err(why) => tracing::error!(why, "the configuration was not taken; this node goes on with the one that it has"),
+    }
     tell(&[NotifyState::Ready]);
 }
 

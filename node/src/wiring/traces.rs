@@ -67,14 +67,14 @@ impl Collector {
         }
     }
 
-    /// Sends a controller's part of every fence, until dropped.
+    /// Sends a controller's part of every fence from its moment number `first` on, until dropped.
     ///
     /// The leader tells of the whole fence. Where it changes just then, a trace may lack its root or have two.
-    pub(crate) async fn follow<E: Environment>(self, controller: Controller<E>, cluster: ClusterId) {
+    pub(crate) async fn follow<E: Environment>(self, controller: Controller<E>, cluster: ClusterId, first: u64) {
         let mut tracer = Tracer::new(cluster, controller.replica().id());
         let leadership = controller.replica().leadership();
         let mut newest = controller.moments();
-        let (mut next, mut spans, mut is_away) = (1, Vec::new(), false);
+        let (mut next, mut spans, mut is_away) = (first, Vec::new(), false);
         loop {
             for moment in controller.moments_from(next) {
                 next = moment.sequence + 1;

@@ -17,6 +17,7 @@ mod open_metrics;
 mod operating;
 mod probing;
 mod recovering;
+mod reloading;
 mod roles;
 mod seen;
 mod service;

@@ -9,10 +9,10 @@ use rustix::process::Signal;
 use super::lab::{Lab, write};
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Returns what is said until `wanted` is, without the times that systemd wants beside some of it.
-fn until(manager: &UnixDatagram, wanted: &str) -> Vec<String> {
+pub(crate) fn until(manager: &UnixDatagram, wanted: &str) -> Vec<String> {
     let mut said = Vec::new();
     while said.last().is_none_or(|last| last != wanted) {
         let mut buffer = [0; 256];
@@ -41,11 +41,11 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
     let good = std::fs::read_to_string(&config).expect("a configuration");
     let log = |lab: &Lab| std::fs::read_to_string(lab.path("c1.log")).expect("a log");
     for (text, told) in [
-        ("nonsense".to_string(), "the configuration was not taken; this node goes on with what it was started with"),
-        (good.clone(), "the configuration says what it said at the start"),
+        ("nonsense".to_string(), "the configuration was not taken; this node goes on with the one that it has"),
+        (good.clone(), "the configuration was read again in_force={}"),
         (
             good.replace("log_kept = 1000", "log_kept = 999"),
-            "it holds once this node is started again changed={\"log_kept\"}",
+            "some keys hold only once this node is started again waiting={\"log_kept\"}",
         ),
     ] {
         write(&config, &text);

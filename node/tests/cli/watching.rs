@@ -65,7 +65,7 @@ pub(crate) fn watched(lab: &Lab, config: &str) -> Port {
     Port(address)
 }
 
-pub(crate) struct Port(String);
+pub(crate) struct Port(pub(crate) String);
 
 impl Port {
     /// Asks once; `None` while nobody answers.

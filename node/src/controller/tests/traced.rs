@@ -14,7 +14,7 @@ use super::VM;
 use super::bench::World;
 use crate::sample::{ME, host};
 use crate::trace::otlp::{ExportRequest, Span};
-use crate::wiring::http::{self, PROBE_LIFE};
+use crate::wiring::http::{Claim, PROBE_LIFE, Site};
 use crate::wiring::traces::Collector;
 
 /// Takes what is sent to it, but not the first time.
@@ -50,12 +50,12 @@ async fn a_collector_hears_of_a_fence_as_one_trace_although_it_was_busy() {
         .route("/v1/traces", post(move |headers: HeaderMap, body: Bytes| async move { taker.take(&headers, body) }));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/", listener.local_addr().unwrap());
-    let _serving = http::serve(listener, routes, PROBE_LIFE);
+    let _serving = Claim::Taken { address: endpoint.clone(), listener }.serve(None, Site::plain(routes, PROBE_LIFE));
 
     let mut world = World::with(&["a", "b", "c"], &[VM]).await;
     let cluster = world.controller.replica().read(|state| state.cluster().unwrap().id);
     let mut telling = JoinSet::new();
-    telling.spawn(Collector::new(&endpoint, "test", ME).follow(world.controller.clone(), cluster));
+    telling.spawn(Collector::new(&endpoint, "test", ME).follow(world.controller.clone(), cluster, 1));
     world.silence(&host("a")).await;
     let expected = ["attempt", "fence", "recovery", "start", "switch off"];
     world.wait("all of it is told", |_| receiver.names() == expected).await;

@@ -18,6 +18,6 @@ pub(super) async fn run(args: Args, _globals: &Globals) -> Result<(), Failure> {
     wiring::process::prepare();
     let config = config::Controller::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
     let running = wiring::controller::start(&config).await.map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let ended = running.until_stopped(|| config::reread(&config, config::Controller::load(&args.config))).await;
+    let ended = running.until_stopped(|| config::Controller::load(&args.config)).await;
     ended.map_err(|error| Failure::of(Exit::Failed, &error))
 }
