@@ -6,7 +6,7 @@
 //!   ca.key        its key, secret           agent.pem
 //!   node.pem      this node's certificate   agent.key       secret
 //!   node.key      its key, secret           identity.toml   written last
-//!   cluster.key   opens sealed passwords, secret
+//!   cluster.key   opens sealed passwords, secret; systemd may hand it over instead
 //!   bootstrap     there until the first start has initialised the log
 //!   identity.toml written last: without it the directory is not a member's
 //!   store/        RocksDB                  refusals       of this boot, made at the first start
@@ -118,6 +118,20 @@ pub enum Error {
         /// Why.
         #[source]
         source: std::io::Error,
+    },
+    /// The cluster key is nowhere.
+    #[error("there is no {}, and no {CLUSTER_KEY} in $CREDENTIALS_DIRECTORY; run this with systemd's credential (LoadCredentialEncrypted), or copy the file from another controller", path.display())]
+    NoClusterKey {
+        /// Where the file would be.
+        path: PathBuf,
+    },
+    /// Nobody can tell which of two keys is the cluster's.
+    #[error("{} and the credential {} hold different keys, and only one can open the passwords; keep the one that the other controllers have", path.display(), credential.display())]
+    TwoClusterKeys {
+        /// The file in the directory.
+        path: PathBuf,
+        /// What systemd handed over.
+        credential: PathBuf,
     },
     /// The cluster key is damaged.
     #[error("{} does not hold 64 hexadecimal digits; copy the file from another controller", path.display())]
@@ -252,12 +266,21 @@ impl ControllerDirectory {
         Authority::from_pem(&certificate, &key).map_err(|source| Error::Authority { path: self.root.clone(), source })
     }
 
-    /// Returns the key that opens the sealed passwords in the log.
+    /// Returns the key that opens the sealed passwords in the log: systemd's credential, or the file in this directory.
     pub fn cluster_key(&self) -> Result<ClusterKey, Error> {
         let path = self.root.join(CLUSTER_KEY);
-        let bytes: Option<[u8; 32]> = hex::decode(file::read_private(&path)?.trim_end());
-        let key = bytes.and_then(|bytes| ClusterKey::from_bytes(&bytes).ok());
-        key.ok_or(Error::ClusterKey { path })
+        let parse = |text: String, path: &Path| {
+            let bytes: Option<[u8; 32]> = hex::decode(text.trim_end());
+            let key = bytes.and_then(|bytes| ClusterKey::from_bytes(&bytes).ok());
+            key.ok_or_else(|| Error::ClusterKey { path: path.into() })
+        };
+        let own = (!file::is_absent(&path)).then(|| parse(file::read_private(&path)?, &path)).transpose()?;
+        let Some(credential) = file::credential(CLUSTER_KEY) else { return own.ok_or(Error::NoClusterKey { path }) };
+        let given = parse(file::read_credential(&credential)?, &credential)?;
+        if own.is_some_and(|own| own.expose() != given.expose()) {
+            return Err(Error::TwoClusterKeys { path, credential });
+        }
+        Ok(given)
     }
 
     /// Returns where RocksDB lives.

@@ -1,8 +1,8 @@
 //! Small files that are written whole or not at all.
 
-use std::fs::{DirBuilder, File, OpenOptions, Permissions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
@@ -95,10 +95,32 @@ pub(crate) fn read(path: &Path) -> Result<String, Error> {
 
 /// Returns the text of a secret file; refuses one that others than its owner can read.
 pub(crate) fn read_private(path: &Path) -> Result<String, Error> {
+    read_secret(path, |_| 0o077)
+}
+
+/// Returns where systemd has put a credential of this name for this process, if it has. See systemd.exec(5).
+pub(super) fn credential(name: &str) -> Option<PathBuf> {
+    let folder = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|folder| !folder.is_empty())?;
+    Some(Path::new(&folder).join(name)).filter(|path| !is_absent(path))
+}
+
+/// Returns the text of a credential; refuses one that others can read.
+///
+/// systemd leaves it root's and lets the service's user in by an ACL, whose mask shows as the group's right to read.
+pub(super) fn read_credential(path: &Path) -> Result<String, Error> {
+    read_secret(path, |metadata| if (metadata.uid(), metadata.gid()) == (0, 0) { 0o037 } else { 0o077 })
+}
+
+/// Returns whether nothing has this name. What cannot be looked at may be there.
+pub(super) fn is_absent(path: &Path) -> bool {
+    path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+fn read_secret(path: &Path, forbidden: fn(&Metadata) -> u32) -> Result<String, Error> {
     let file = open(path)?;
     let metadata = file.metadata().map_err(|source| Error::Io { action: "look at", path: path.into(), source })?;
     let mode = metadata.permissions().mode() & 0o7777;
-    if mode & 0o077 != 0 {
+    if mode & forbidden(&metadata) != 0 {
         return Err(Error::NotPrivate { path: path.into(), mode });
     }
     read_open(path, &file)

@@ -1,5 +1,7 @@
 //! A node under a service manager: what it says there, and what its units leave open.
 
+use std::fs::Permissions;
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
 use std::time::Duration;
@@ -7,6 +9,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::lab::{Lab, write};
+use super::watching::join;
 
 /// Everything here takes far less, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -58,6 +61,48 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
     lab.signal(process, Signal::TERM);
     until(&manager, "STOPPING=1");
     assert_eq!(lab.stop(process), Some(0));
+}
+
+#[test]
+fn a_credential_serves_for_the_cluster_key_unless_there_is_a_doubt() {
+    let mut lab = Lab::empty();
+    let known = lab.found();
+    let (own, credential) = (lab.path("c1/cluster.key"), lab.path("given/cluster.key"));
+    let key = std::fs::read_to_string(&own).expect("a key");
+    std::fs::create_dir(lab.path("given")).expect("a folder");
+    let give = |text: &str, mode: u32, group: u32| {
+        write(&credential, text);
+        chown(&credential, Some(0), Some(group)).expect("tests run as root");
+        std::fs::set_permissions(&credential, Permissions::from_mode(mode)).expect("its owner may");
+    };
+    let run = ["controller", "run", "--config", "c1/controller.toml"];
+    let start = |lab: &mut Lab| lab.start_with(&run, "c1", &[("CREDENTIALS_DIRECTORY", "given")]);
+    let refuses = |lab: &mut Lab, why: &str| {
+        let process = start(lab);
+        assert_eq!(lab.ended(process), Some(1), "{why}");
+        let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
+        assert!(log.contains(why) && !log.contains(key.trim()), "{why}: {log}");
+    };
+    for (text, mode, group, why) in [
+        ("7".repeat(64).as_str(), 0o400, 0, "and the credential given/cluster.key hold different keys"),
+        ("nonsense", 0o400, 0, "given/cluster.key does not hold 64 hexadecimal digits"),
+        (&key, 0o444, 0, "others can read it"),
+        (&key, 0o440, 1, "others can read it"),
+    ] {
+        give(text, mode, group);
+        refuses(&mut lab, why);
+    }
+    for file in [&own, &credential] {
+        std::fs::remove_file(file).expect("it is there");
+    }
+    refuses(&mut lab, "c1/cluster.key, and no cluster.key in $CREDENTIALS_DIRECTORY");
+
+    give(&key, 0o440, 0);
+    start(&mut lab);
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    join(&mut lab, &known, "c2");
+    assert_eq!(std::fs::read_to_string(lab.path("c2/cluster.key")).expect("it was handed on"), key);
+    assert!(!own.exists());
 }
 
 #[test]

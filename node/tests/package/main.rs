@@ -146,6 +146,29 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
     machine.must("! test -e /etc/quorumfence && test -s /var/lib/quorumfence/cluster.key");
 }
 
+/// As deploy/docs/operations.md has it.
+#[test]
+fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let machine = Machine::boot(&package(built.path()));
+    let (unit, key) = ("quorumfence-controller.service", "/var/lib/quorumfence/cluster.key");
+    let load = format!("LoadCredentialEncrypted=cluster.key:{key}.cred");
+    machine.must("dpkg --install /quorumfence.deb && quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
+    // As on a real machine: systemd mounts credentials from another namespace.
+    machine.must("mount --make-rshared /run");
+    machine.must(&format!("systemd-creds encrypt --name=cluster.key {key} {key}.cred"));
+    machine.must(&format!("printf '[Service]\\n{load}\\n' >/etc/systemd/system/{unit}.d/key.conf"));
+    machine.must(&format!("systemctl daemon-reload && systemctl restart {unit}"));
+    machine.must(&format!("shred --remove {key} && systemctl restart {unit} && quorumfence status"));
+
+    machine.must(&format!("systemctl stop {unit}"));
+    let recover = "quorumfence cluster recover --reason tried --yes";
+    let refused = machine.run(&format!("runuser --user quorumfence -- {recover}"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("LoadCredentialEncrypted"), "{refused:?}");
+    machine.must(&format!("systemd-run --wait --uid quorumfence --property {load} {recover}"));
+    machine.must(&format!("systemctl start {unit} && quorumfence status && ! test -e {key}"));
+}
+
 /// An optional check: its tool is installed by whoever makes packages.
 #[test]
 fn the_package_follows_debians_rules() {
