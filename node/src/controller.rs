@@ -19,6 +19,7 @@ mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use futures_util::{FutureExt, Stream};
@@ -121,6 +122,7 @@ impl<E: Environment> Controller<E> {
             reports: Notify::new(),
             report: watch::Sender::new(Arc::default()),
             stop: Stop::new(),
+            panicked: watch::Sender::new(None),
             followed: Mutex::default(),
             tally: Mutex::default(),
         });
@@ -130,9 +132,9 @@ impl<E: Environment> Controller<E> {
         shared.board().view.boot = boot;
         shared.board().judged = now;
         let tasks = vec![
-            E::Runtime::spawn(crate::watch::run(Arc::clone(&shared))),
-            E::Runtime::spawn(crate::leader::run(Arc::clone(&shared))),
-            E::Runtime::spawn(crate::deputy::run(Arc::clone(&shared))),
+            E::Runtime::spawn(guarded(Arc::clone(&shared), "watch", crate::watch::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(guarded(Arc::clone(&shared), "leader", crate::leader::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(guarded(Arc::clone(&shared), "deputy", crate::deputy::run(Arc::clone(&shared)))),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -147,6 +149,13 @@ impl<E: Environment> Controller<E> {
                 tracing::error!(%error, "a loop of this controller failed");
             }
         }
+    }
+
+    /// Waits until a loop has panicked, and says which. The others end by themselves; the owner MUST end the replica.
+    pub async fn wait_for_fatal(&self) -> String {
+        let mut panicked = self.shared.panicked.subscribe();
+        let name = *panicked.wait_for(Option::is_some).await.expect("this handle holds the sender");
+        format!("its loop '{}' panicked", name.expect("that was waited for"))
     }
 
     /// Returns the replica.
@@ -214,6 +223,15 @@ impl<E: Environment> Controller<E> {
     }
 }
 
+/// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never be replaced.
+async fn guarded<E: Environment>(shared: Arc<Shared<E>>, name: &'static str, run: impl Future<Output = ()>) {
+    if let Err(panic) = AssertUnwindSafe(run).catch_unwind().await {
+        shared.panicked.send_modify(|first| *first = first.or(Some(name)));
+        shared.stop.stop();
+        resume_unwind(panic);
+    }
+}
+
 impl<E: Environment> Clone for Controller<E> {
     fn clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), tasks: Arc::clone(&self.tasks) }
@@ -265,6 +283,8 @@ pub(crate) struct Shared<E: Environment> {
     pub(crate) reports: Notify,
     pub(crate) report: watch::Sender<Arc<Report>>,
     pub(crate) stop: Stop,
+    /// The loop that panicked first.
+    panicked: watch::Sender<Option<&'static str>>,
     board: Mutex<Board>,
     /// The number of the last event that was said.
     followed: Mutex<u64>,

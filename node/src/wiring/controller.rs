@@ -116,7 +116,7 @@ pub enum Error {
     /// The first start could not found the cluster.
     #[error("the cluster could not be founded; start this controller again, it goes on from here")]
     Found(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The replica stopped by itself.
+    /// The replica or a loop stopped by itself.
     #[error("this controller takes no part any more: {0}")]
     Fatal(String),
     /// Signals cannot be received.
@@ -399,6 +399,7 @@ impl<E: Wired> Running<E> {
                     Told::Live => service.show_life(self.node.live()).await,
                 },
                 why = self.replica.wait_for_fatal() => break Err(Error::Fatal(why)),
+                why = self.node.controller.wait_for_fatal() => break Err(Error::Fatal(why)),
                 served = self.server.join_next() => break Err(match served {
                     Some(Ok(Err(error))) => Error::Server(error),
                     Some(Ok(Ok(())) | Err(_)) | None => Error::Fatal("its gRPC server ended".into()),

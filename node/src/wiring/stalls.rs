@@ -1,7 +1,7 @@
 //! Stall points in a laboratory: whoever passes one stands still for as long as a file says.
 //!
 //! A node whose configuration says `laboratory = true` looks into the folder `stalls` of its data directory. A file
-//! there is named after a point and holds milliseconds; it is taken away by the first who comes by. Everywhere else
+//! there is named after a point and holds milliseconds, or `panic`; it is taken away by the first who comes by. Everywhere else
 //! passing a point costs one look at a cell that is empty.
 
 use std::path::{Path, PathBuf};
@@ -36,6 +36,7 @@ fn take(folder: &Path, point: Point) -> Option<Duration> {
     let text = std::fs::read_to_string(&file).ok()?;
     // Whoever takes the file away stands still; of two who read it, one finds it gone.
     std::fs::remove_file(&file).ok()?;
+    assert!(text.trim() != "panic", "the laboratory wants a panic at {point}");
     let millis = text.trim().parse().ok()?;
     Some(Duration::from_millis(millis).min(STALL_MAX))
 }

@@ -106,6 +106,21 @@ fn a_credential_serves_for_the_cluster_key_unless_there_is_a_doubt() {
 }
 
 #[test]
+fn a_controller_whose_loop_panics_ends() {
+    let mut lab = Lab::empty();
+    lab.found();
+    let config = lab.path("c1/controller.toml");
+    let text = std::fs::read_to_string(&config).expect("it was written");
+    write(&config, &text.replace("laboratory = false", "laboratory = true"));
+    std::fs::create_dir_all(lab.path("c1/stalls")).expect("a folder");
+    write(&lab.path("c1/stalls/lead-before-first-decision"), "panic");
+    let process = lab.start_controller("c1");
+    assert_eq!(lab.ended(process), Some(1));
+    let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
+    assert!(log.contains("this controller takes no part any more: its loop 'leader' panicked"), "{log}");
+}
+
+#[test]
 fn units_leave_little_open() {
     for unit in ["controller", "agent"] {
         let path = format!("{}/../deploy/systemd/quorumfence-{unit}.service", env!("CARGO_MANIFEST_DIR"));
