@@ -39,6 +39,18 @@ tests:
         values: 0x300
       - series: quorumfence_agent_hypervisor_answers{job="agents", instance="host1"}
         values: 1x300
+      - series: quorumfence_raft_leader_changes_total{job="lab", instance="c1"}
+        values: 0x290 3x10
+      - series: quorumfence_recovery_vms{job="lab", instance="c1", result="waiting"}
+        values: 0x300
+      - series: quorumfence_recovery_vms{job="lab", instance="c1", result="stays"}
+        values: 0x300
+      - series: quorumfence_vms_unprotected{job="lab", instance="c1", reason="not_opted_in"}
+        values: 9x300
+      - series: quorumfence_vms_unprotected{job="lab", instance="c1", reason="maintenance"}
+        values: 0x300
+      - series: quorumfence_capacity_host_failures_tolerated{job="lab", instance="c1", segment="default"}
+        values: 1x300
       # Thirty days after the beginning of this test.
       - series: quorumfence_certificate_expiry_timestamp_seconds{job="lab", instance="c1"}
         values: 2592000x300
@@ -116,4 +128,34 @@ tests:
               severity="warning"}
             value: 1
           - labels: ALERTS{alertname="QuorumfenceDisarmed", alertstate="firing", job="lab", severity="warning"}
+            value: 1
+
+  - name: restless leaders and instances without cover have their alerts
+    interval: 1m
+    input_series:
+      - series: quorumfence_raft_leader_changes_total{job="lab", instance="c1"}
+        values: 0+1x300
+      - series: quorumfence_recovery_vms{job="lab", instance="c1", result="starting"}
+        values: 1x300
+      - series: quorumfence_recovery_vms{job="lab", instance="c1", result="stays"}
+        values: 1x300
+      - series: quorumfence_vms_unprotected{job="lab", instance="c1", reason="no_fencing_level"}
+        values: 1x300
+      - series: quorumfence_capacity_host_failures_tolerated{job="lab", instance="c1", segment="default"}
+        values: 0x300
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - labels: '{alertname="QuorumfenceCapacityNPlus1Lost"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceInstancesStay"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceLeaderChangesOften"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceRecoverySlow"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceUnprotectedVMs"}'
             value: 1

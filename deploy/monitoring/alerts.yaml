@@ -102,3 +102,48 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends soon and was not renewed; then nobody lets that node in."
           action: Its log says why. A node renews by itself with a month left, at any controller that reaches a quorum.
+
+      - alert: QuorumfenceLeaderChangesOften
+        expr: max by (job) (increase(quorumfence_raft_leader_changes_total[15m])) > 5
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Leadership changes again and again, and each time the wait for a silent host begins anew."
+          action: "Look for controllers that restart, and at their disks and network; raft_profile 'fast' needs quick ones."
+
+      - alert: QuorumfenceRecoverySlow
+        expr: max by (job) (sum without (result) (quorumfence_recovery_vms{result=~"waiting|starting"})) > 0
+        for: 10m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Instances of dead hosts have been on their way for ten minutes; {{ $value }} are still down."
+          action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host' says what they wait for."
+
+      - alert: QuorumfenceInstancesStay
+        expr: max by (job) (quorumfence_recovery_vms{result="stays"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Nova does not move {{ $value }} instance(s) of dead hosts."
+          action: "'quorumfence event list' says why each stays; make room, move it by hand, or bring its host back."
+
+      - alert: QuorumfenceUnprotectedVMs
+        expr: max by (job, reason) (quorumfence_vms_unprotected{reason!="not_opted_in"}) > 0
+        for: 4h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} instance(s) take part and would stay down if their host died: {{ $labels.reason }}."
+          action: "Enrol their hosts with a BMC in a segment that evacuates, or end the maintenance; see 'quorumfence doctor'."
+
+      - alert: QuorumfenceCapacityNPlus1Lost
+        expr: max by (job, segment) (quorumfence_capacity_host_failures_tolerated) == 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Segment {{ $labels.segment }} has a host whose instances would not all find room elsewhere."
+          action: "Add a host or bring one back, or take instances of low priority out."

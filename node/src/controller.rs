@@ -35,7 +35,7 @@ pub(crate) use self::inventory::{differs, listed_in};
 use self::moment::Moments;
 pub use self::moment::{Kind, Moment};
 pub(crate) use self::moment::{Mark, subject};
-pub use self::tally::{DURATIONS, Durations, Tally};
+pub use self::tally::{DURATIONS, Durations, Noticed, Tally};
 use crate::agent::{AgentMessage, ControllerMessage};
 use crate::environment::{Environment, Stop};
 
@@ -199,6 +199,11 @@ impl<E: Environment> Controller<E> {
     /// Returns what the events that were applied since the start add up to.
     pub fn tally(&self) -> Tally {
         self.shared.tally().clone()
+    }
+
+    /// Returns what this controller counted by itself since the start.
+    pub fn noticed(&self) -> Noticed {
+        self.shared.board().noticed
     }
 
     /// Returns what this controller sees of a host.

@@ -299,6 +299,7 @@ impl<E: Environment> Watch<E> {
         if leader.is_none() || leader == self.leader {
             return;
         }
+        self.shared.board().noticed.leader_changes += u64::from(self.leader.is_some());
         self.leader = leader;
         self.shared.board().view.since = self.shared.clock.now();
     }

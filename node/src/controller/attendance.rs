@@ -114,6 +114,9 @@ impl<E: Environment> Seat<E> {
             let mut board = self.shared.board();
             let last = board.view.hosts.get(&self.host).and_then(|sight| sight.heartbeat);
             let is_news = last.is_none_or(|last| last.boot != beat.boot || at - last.at > facts.suspect_after);
+            if let Some(last) = last.filter(|last| last.boot == beat.boot) {
+                board.noticed.heartbeat_gaps.add(at - last.at);
+            }
             board.view.heard(&self.host, beat.boot, at, facts.suspect_after);
             board.view.next_within(&self.host, beat.next_within);
             if let Some(presence) = board.attending.get_mut(&self.host)

@@ -8,7 +8,7 @@ use quorumfence_machine::{
 };
 use tokio::sync::mpsc;
 
-use super::Readiness;
+use super::{Noticed, Readiness};
 use crate::agent::Controllers;
 
 /// Between two looks for an outage of this controller's network when hosts that were late are heard again: each counts all.
@@ -36,6 +36,8 @@ pub(crate) struct Board {
     pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Outcome<InstanceState>>>,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
+    /// What it counted, for those who draw curves.
+    pub(crate) noticed: Noticed,
     /// Whether the controller ended.
     pub(crate) closed: bool,
     seats: u64,

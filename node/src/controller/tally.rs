@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Destination, Event, EventRecord, Millis, Outcome, ProofClass, State};
+use quorumfence_machine::{Destination, Event, EventRecord, HostId, Millis, Outcome, ProofClass, State, Token};
 
 /// The bounds that durations are counted under, each with those below it.
 pub const DURATIONS: [Millis; 9] = [
@@ -37,6 +37,19 @@ pub struct Tally {
     pub starts_refused: u64,
     /// Instances that found no place.
     pub parked: u64,
+    /// From the decisions of fences that started something until nothing was on its way any more.
+    pub recovery_durations: Durations,
+    /// Each host's last fence that is among those: a recovery finishes again whenever something parked is tried.
+    recovered: BTreeMap<HostId, Token>,
+}
+
+/// What this controller counted by itself since its start; no event tells of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Noticed {
+    /// How often another controller led than the one before.
+    pub leader_changes: u64,
+    /// Between two heartbeats of one boot, of all hosts.
+    pub heartbeat_gaps: Durations,
 }
 
 /// How long things took.
@@ -65,6 +78,14 @@ impl Tally {
                 self.attempts_unclear += 1
             }
             Event::InstanceStarted { .. } | Event::InstanceEvacuated { .. } => self.started += 1,
+            Event::RecoveryFinished { host, token, started: 1.., .. } => {
+                if self.recovered.get(host) < Some(token)
+                    && let Some(fence) = state.fence(token)
+                {
+                    self.recovered.insert(host.clone(), *token);
+                    self.recovery_durations.add(record.clock.since(fence.decided));
+                }
+            }
             Event::StartRefused { .. } => self.starts_refused += 1,
             Event::RecoveryPlanned { to: Destination::Parked(_), .. } | Event::InstanceStays { .. } => self.parked += 1,
             Event::RecoveryPlanned { to: Destination::Host { .. }, .. }
@@ -106,13 +127,13 @@ impl Tally {
             | Event::InstanceStray { .. }
             | Event::EvacuationPlanned { .. }
             | Event::EvacuationBegun { .. }
-            | Event::RecoveryFinished { .. } => {}
+            | Event::RecoveryFinished { started: 0, .. } => {}
         }
     }
 }
 
 impl Durations {
-    fn add(&mut self, duration: Millis) {
+    pub(super) fn add(&mut self, duration: Millis) {
         for (count, bound) in self.within.iter_mut().zip(DURATIONS) {
             *count += u64::from(duration <= bound);
         }

@@ -88,6 +88,13 @@ async fn silent_host_that_still_runs_is_switched_off_before_anything_starts() {
     let is_counted = |tally: &Tally| (tally.fence_durations.count, tally.started) == (1, 1);
     world.wait("the fence and the start are counted", |world| is_counted(&world.controller.tally())).await;
     assert_eq!(world.controller.tally().proven, [(ProofClass::PowerOffVerified, 1)].into());
+    world.wait("the recovery is timed", |world| world.controller.tally().recovery_durations.count == 1).await;
+    let mut tally = world.controller.tally();
+    assert!(tally.recovery_durations.sum >= tally.fence_durations.sum, "{tally:?}");
+    world.controller.replica().read(|state| state.events_from(1).for_each(|record| tally.count(record, state)));
+    assert_eq!(tally.recovery_durations.count, 1, "one that finishes again is not timed again");
+    let gaps = world.controller.noticed().heartbeat_gaps;
+    assert!((100..LATE.0).contains(&(gaps.sum.0 / gaps.count)), "five a second are sent: {gaps:?}");
     world.end().await;
 }
 

@@ -11,12 +11,13 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 27] = [
+pub(crate) const CONTROLLER: [&str; 33] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
     "quorumfence_raft_term",
     "quorumfence_raft_is_leader",
+    "quorumfence_raft_leader_changes_total",
     "quorumfence_raft_commit_index",
     "quorumfence_raft_applied_index",
     "quorumfence_raft_snapshot_index",
@@ -29,6 +30,7 @@ pub(crate) const CONTROLLER: [&str; 27] = [
     "quorumfence_host_state",
     "quorumfence_host_maintenance",
     "quorumfence_heartbeat_age_seconds",
+    "quorumfence_heartbeat_gap_seconds",
     "quorumfence_bmc_reachable",
     "quorumfence_bmc_last_verified_timestamp_seconds",
     "quorumfence_fences_open",
@@ -38,6 +40,10 @@ pub(crate) const CONTROLLER: [&str; 27] = [
     "quorumfence_instances_protected",
     "quorumfence_instances_parked",
     "quorumfence_recovery_total",
+    "quorumfence_recovery_vms",
+    "quorumfence_recovery_duration_seconds",
+    "quorumfence_vms_unprotected",
+    "quorumfence_capacity_host_failures_tolerated",
     "quorumfence_decision_blocked",
 ];
 
@@ -154,6 +160,10 @@ fn a_controller_is_ready_while_a_quorum_answers_and_lives_without_one() {
     let scrape = second_port.scrape();
     let told = ["quorumfence_armed", "quorumfence_laboratory", "quorumfence_instances_parked"];
     assert_eq!(told.map(|name| scrape.samples[name]), [0.0; 3]);
+    let changes = || second_port.scrape().samples["quorumfence_raft_leader_changes_total"];
+    let before = changes();
+    lab.must(&["leader", "transfer"]);
+    eventually("the next leader is counted", || (changes() > before).then_some(()));
 
     lab.kill(first);
     lab.kill(third);

@@ -2,6 +2,8 @@
 //!
 //! What is replicated is the same on every controller: take the maximum, not the sum.
 
+mod cover;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,10 +11,11 @@ use std::time::Duration;
 use quorumfence_machine::{ControllerId, HostId, HostState, ProofClass, Reason, RecoveryStage, Report, Stage, State};
 use quorumfence_raft::Status;
 
+use self::cover::Cover;
 use super::{Kind, Metric, Samples, expiry, seconds};
 use crate::api::Node;
 use crate::cluster::validity::Validity;
-use crate::controller::{DURATIONS, Glimpse, Tally};
+use crate::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally};
 use crate::environment::Environment;
 
 /// Writes what a controller tells at this moment. Must be called inside the environment's runtime.
@@ -32,6 +35,7 @@ struct Reading {
     sights: BTreeMap<HostId, Glimpse>,
     report: Arc<Report>,
     tally: Tally,
+    noticed: Noticed,
 }
 
 /// What a scrape takes out of the replicated state.
@@ -44,6 +48,7 @@ struct Facts {
     fences_that_need_a_human: usize,
     instances_protected: usize,
     instances_parked: usize,
+    cover: Cover,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -69,13 +74,14 @@ impl Reading {
             sights: node.controller.sights(),
             report: Arc::clone(&node.controller.report().borrow()),
             tally: node.controller.tally(),
+            noticed: node.controller.noticed(),
             raft,
         }
     }
 }
 
 impl Facts {
-    /// Applying waits for this: one pass over each table, and only the hosts' names are copied.
+    /// Applying waits for this: two passes over each table, and only the hosts' names and numbers are copied.
     fn of(state: &State) -> Self {
         let hosts = state.hosts().map(|host| HostFacts {
             id: host.id.clone(),
@@ -85,6 +91,7 @@ impl Facts {
         let mut facts = Self {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
             hosts: hosts.collect(),
+            cover: Cover::of(state),
             ..Self::default()
         };
         for fence in state.fences() {
@@ -171,6 +178,12 @@ const METRICS: &[Metric<Reading>] = &[
         kind: Kind::Gauge,
         help: "1 where this controller leads and a quorum answers it.",
         read: |reading, samples| samples.value(u8::from(reading.raft.leads)),
+    },
+    Metric {
+        name: "quorumfence_raft_leader_changes_total",
+        kind: Kind::Counter,
+        help: "How often this controller saw another one lead than before, since its start.",
+        read: |reading, samples| samples.value(reading.noticed.leader_changes),
     },
     Metric {
         name: "quorumfence_raft_commit_index",
@@ -281,6 +294,12 @@ const METRICS: &[Metric<Reading>] = &[
         },
     },
     Metric {
+        name: "quorumfence_heartbeat_gap_seconds",
+        kind: Kind::Histogram,
+        help: "Time between two heartbeats of one boot, of all hosts, as this controller heard them.",
+        read: |reading, samples| histogram(&reading.noticed.heartbeat_gaps, samples),
+    },
+    Metric {
         name: "quorumfence_bmc_reachable",
         kind: Kind::Gauge,
         help: "1 where every fencing device of some level answered this controller's last slow look, once a minute.",
@@ -341,7 +360,7 @@ const METRICS: &[Metric<Reading>] = &[
         name: "quorumfence_fence_duration_seconds",
         kind: Kind::Histogram,
         help: "From a fence's decision to its proof. Counted from the replicated events since this controller's start.",
-        read: fence_durations,
+        read: |reading, samples| histogram(&reading.tally.fence_durations, samples),
     },
     Metric {
         name: "quorumfence_instances_protected",
@@ -366,6 +385,42 @@ const METRICS: &[Metric<Reading>] = &[
         },
     },
     Metric {
+        name: "quorumfence_recovery_vms",
+        kind: Kind::Gauge,
+        help: "Instances of fenced hosts that do not run elsewhere yet, by what became of them so far.",
+        read: |reading, samples| {
+            for (result, count) in reading.facts.cover.recoveries.named() {
+                samples.labelled([("result", result)], count);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_recovery_duration_seconds",
+        kind: Kind::Histogram,
+        help: "From a fence's decision until its instances are started or parked, where one was started.",
+        read: |reading, samples| histogram(&reading.tally.recovery_durations, samples),
+    },
+    Metric {
+        name: "quorumfence_vms_unprotected",
+        kind: Kind::Gauge,
+        help: "Running instances that would stay down if their host died, by the first reason. Not Nova's.",
+        read: |reading, samples| {
+            for (reason, count) in reading.facts.cover.unprotected.named() {
+                samples.labelled([("reason", reason)], count);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_capacity_host_failures_tolerated",
+        kind: Kind::Gauge,
+        help: "Hosts that a segment may lose at once with memory left for all protected instances, 8 at most.",
+        read: |reading, samples| {
+            for (segment, losses) in reading.facts.cover.losses_tolerated() {
+                samples.labelled([("segment", segment.as_str())], losses);
+            }
+        },
+    },
+    Metric {
         name: "quorumfence_decision_blocked",
         kind: Kind::Gauge,
         help: "Hosts that are not fenced, recovered or admitted, by what holds it back. Told by the leader.",
@@ -382,8 +437,7 @@ const METRICS: &[Metric<Reading>] = &[
     },
 ];
 
-fn fence_durations(reading: &Reading, samples: &mut Samples<'_>) {
-    let durations = &reading.tally.fence_durations;
+fn histogram(durations: &Durations, samples: &mut Samples<'_>) {
     for (bound, count) in DURATIONS.into_iter().zip(durations.within) {
         samples.part("_bucket", [("le", &format!("{:?}", seconds(bound)))], count);
     }

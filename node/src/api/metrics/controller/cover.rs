@@ -1,0 +1,174 @@
+//! How well instances are covered: which would stay down, which are down, and whether there is room for the others.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BinaryHeap};
+
+use quorumfence_machine::{
+    Evacuation, EvacuationStage, Host, HostId, Instance, InstanceId, LOSSES_MAX, RecoveryMethod, RecoveryStage,
+    Segment, SegmentId, State, Stay,
+};
+
+/// What a scrape copies about instances.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Cover {
+    pub(super) unprotected: Unprotected,
+    pub(super) recoveries: Recoveries,
+    /// The hosts that take instances, in the order of their names.
+    targets: BTreeMap<SegmentId, Vec<Target>>,
+}
+
+/// Instances that would stay down if their host died, by the first reason.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Unprotected {
+    not_opted_in: usize,
+    not_enrolled: usize,
+    no_evacuation: usize,
+    no_fencing_level: usize,
+    maintenance: usize,
+}
+
+/// Instances of fenced hosts.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Recoveries {
+    waiting: usize,
+    starting: usize,
+    parked: usize,
+    /// Nova's that it does not move, although they take part.
+    stays: usize,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct Target {
+    free_mib: u64,
+    guests: Vec<Guest>,
+}
+
+/// A protected instance. They sort as a recovery places them.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Guest {
+    priority: Reverse<u16>,
+    id: InstanceId,
+    memory_mib: u64,
+}
+
+impl Cover {
+    pub(super) fn of(state: &State) -> Self {
+        let mut cover = Self { recoveries: Recoveries::of(state), ..Self::default() };
+        let hosts = state.hosts().map(|host| {
+            let segment = host.segment().and_then(|segment| state.segment(segment));
+            (&host.id, (host, segment, Target::of(host)))
+        });
+        // What Nova has on its hosts is not known before they are fenced.
+        let mut hosts: BTreeMap<&HostId, _> =
+            hosts.filter(|(_, (_, segment, _))| !segment.is_some_and(|segment| segment.platform.is_nova())).collect();
+        for row in state.instances().filter(|row| row.state.dies_with_its_owner()) {
+            let Some((host, segment, target)) = row.holder().and_then(|(id, _, _)| hosts.get_mut(id)) else { continue };
+            if row.recovery.is_none() && host.fence().is_none() {
+                cover.unprotected.count(row, host, *segment);
+            }
+            let Some(target) = target else { continue };
+            target.free_mib = target.free_mib.saturating_sub(row.memory_mib);
+            if row.ha_enabled && row.recovery.is_none() {
+                target.guests.push(Guest { priority: Reverse(row.priority), id: row.id, memory_mib: row.memory_mib });
+            }
+        }
+        for (_, segment, target) in hosts.into_values() {
+            let Some((segment, target)) = segment.filter(|row| row.evacuation_enabled).zip(target) else { continue };
+            match segment.method {
+                RecoveryMethod::Auto => cover.targets.entry(segment.id.clone()).or_default().push(target),
+            }
+        }
+        cover
+    }
+
+    /// Returns how many hosts may be lost, for each segment in which something protected runs.
+    pub(super) fn losses_tolerated(&self) -> impl Iterator<Item = (&SegmentId, usize)> {
+        let used = self.targets.iter().filter(|(_, targets)| targets.iter().any(|target| !target.guests.is_empty()));
+        used.map(|(segment, targets)| (segment, losses(targets)))
+    }
+}
+
+/// Returns what [`quorumfence_machine::capacity`] says, which copies the whole segment for each loss that it tries: too much for a
+/// scrape. Each guest goes where most is free, so as many hosts matter as there are guests. A test holds the two together.
+fn losses(targets: &[Target]) -> usize {
+    let ranked = |weight: fn(&Target) -> u64| {
+        let mut places: Vec<usize> = (0..targets.len()).collect();
+        places.sort_by_cached_key(|at| Reverse(weight(&targets[*at])));
+        places
+    };
+    let freest = ranked(|target| target.free_mib);
+    let heaviest =
+        ranked(|target| target.guests.iter().map(|guest| guest.memory_mib).fold(target.free_mib, u64::saturating_add));
+    let has_room = |lost: &[usize]| {
+        let mut displaced: Vec<&Guest> = lost.iter().flat_map(|at| &targets[*at].guests).collect();
+        displaced.sort();
+        let left = freest.iter().filter(|at| !lost.contains(at)).take(displaced.len());
+        let mut room: BinaryHeap<u64> = left.map(|at| targets[*at].free_mib).collect();
+        displaced.iter().all(|guest| {
+            let rest = room.pop().and_then(|free| free.checked_sub(guest.memory_mib));
+            room.extend(rest);
+            rest.is_some()
+        })
+    };
+    if !heaviest.chunks(1).all(has_room) {
+        return 0;
+    }
+    (1..=targets.len().min(LOSSES_MAX)).take_while(|count| has_room(&heaviest[..*count])).count()
+}
+
+impl Target {
+    fn of(host: &Host) -> Option<Self> {
+        let agent = host.agent.as_ref()?;
+        let takes = host.maintenance.is_none() && host.up_boot() == Some(agent.boot) && !agent.cannot_refuse;
+        takes.then(|| Self { free_mib: agent.memory_mib, guests: Vec::new() })
+    }
+}
+
+impl Unprotected {
+    fn count(&mut self, row: &Instance, host: &Host, segment: Option<&Segment>) {
+        match host.enrolment.as_ref().zip(segment) {
+            _ if !row.ha_enabled => self.not_opted_in += 1,
+            None => self.not_enrolled += 1,
+            Some((_, segment)) if !segment.evacuation_enabled => self.no_evacuation += 1,
+            Some((enrolment, _)) if enrolment.levels.is_empty() => self.no_fencing_level += 1,
+            Some(_) => self.maintenance += usize::from(host.maintenance.is_some()),
+        }
+    }
+
+    pub(super) fn named(&self) -> [(&'static str, usize); 5] {
+        [
+            ("not_opted_in", self.not_opted_in),
+            ("not_enrolled", self.not_enrolled),
+            ("no_evacuation", self.no_evacuation),
+            ("no_fencing_level", self.no_fencing_level),
+            ("maintenance", self.maintenance),
+        ]
+    }
+}
+
+impl Recoveries {
+    fn of(state: &State) -> Self {
+        let mut all = Self::default();
+        for recovery in state.instances().filter_map(|row| row.recovery.as_ref()) {
+            match recovery.stage {
+                RecoveryStage::Waiting | RecoveryStage::Refused { .. } => all.waiting += 1,
+                RecoveryStage::Assigned(_) => all.starting += 1,
+                RecoveryStage::Parked(_) => all.parked += 1,
+            }
+        }
+        let is_open = |row: &&Evacuation| state.host(&row.host).and_then(Host::fence) == Some(row.fence);
+        for evacuee in state.evacuations().filter(is_open).flat_map(|row| row.evacuees.values()) {
+            match evacuee.stage {
+                EvacuationStage::Waiting => all.waiting += 1,
+                EvacuationStage::Begun(_) => all.starting += 1,
+                EvacuationStage::Stays(why) => all.stays += usize::from(why != Stay::OptedOut),
+                EvacuationStage::Evacuated(_) => {}
+            }
+        }
+        all
+    }
+
+    pub(super) fn named(&self) -> [(&'static str, usize); 4] {
+        [("waiting", self.waiting), ("starting", self.starting), ("parked", self.parked), ("stays", self.stays)]
+    }
+}
