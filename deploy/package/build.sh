@@ -47,7 +47,7 @@ complete fish fish/vendor_completions.d quorumfence.fish
 
 doc=$root/usr/share/doc/quorumfence
 install -D -m 644 "$deploy/package/copyright" "$doc/copyright"
-install -D -m 644 -t "$doc" "$deploy"/docs/cli.md "$deploy"/monitoring/alerts.yaml
+install -D -m 644 -t "$doc" "$deploy"/docs/cli.md "$deploy"/docs/operations.md "$deploy"/monitoring/alerts.yaml
 # The time of the last change, so that equal sources give equal packages.
 date=$(date -u -R -d "@${SOURCE_DATE_EPOCH:-$(git -C "$deploy" log -1 --format=%ct 2>/dev/null || date +%s)}")
 maintainer="Quorumfence maintainers <maintainers@quorumfence.dev>"

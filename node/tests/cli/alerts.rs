@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorumfence_node::config::{Agent, Controller, File};
+
 use super::watching::{AGENT, CONTROLLER};
 
 fn folder() -> PathBuf {
@@ -22,6 +24,15 @@ fn alerts_ask_for_nothing_that_is_not_told() {
     assert!(asked.len() >= 10, "{asked:?}");
     let unknown: Vec<&&str> = asked.iter().filter(|name| !CONTROLLER.contains(name) && !AGENT.contains(name)).collect();
     assert!(unknown.is_empty(), "nobody tells {unknown:?}");
+}
+
+#[test]
+fn every_metric_and_every_key_can_be_looked_up() {
+    let page = std::fs::read_to_string(folder().join("../docs/operations.md")).expect("it comes with the product");
+    let metrics = CONTROLLER.iter().chain(&AGENT).map(|name| name.trim_start_matches("quorumfence_"));
+    let names = metrics.chain(Controller::KEYS.iter().chain(Agent::KEYS).copied());
+    let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
+    assert!(missing.is_empty(), "deploy/docs/operations.md lacks {missing:?}");
 }
 
 #[test]
