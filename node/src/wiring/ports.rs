@@ -15,7 +15,7 @@ use super::traces::Collector;
 use crate::api::Node;
 use crate::api::health;
 use crate::api::masakari::keystone::Keystone;
-use crate::api::masakari::tokens::Tokens;
+use crate::api::masakari::tokens::{self, Tokens};
 use crate::api::masakari::{self, Desk, Doors};
 use crate::cluster::directory::ControllerDescription;
 use crate::config::{self, OpenStack};
@@ -72,7 +72,14 @@ impl<E: Wired> Serving<E> {
     /// Puts a configuration in force with what its files say now, or nothing of it.
     pub(super) async fn reload(&mut self, config: &config::Controller) -> Result<(), Error> {
         let monitoring = Port::claim(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
-        let masakari = MasakariPort::take(self.masakari.as_ref(), config).await?;
+        let masakari = match MasakariPort::take(self.masakari.as_ref(), config).await {
+            // Whoever takes the last token out wants it to open nothing any more.
+            Err(Error::Masakari(why @ tokens::Error::Empty { .. })) => {
+                tracing::error!(%why, "Masakari's clients are not answered any more");
+                None
+            }
+            taken => taken?,
+        };
         if let Some(files) = masakari.as_ref().and_then(|port| port.files.as_ref()) {
             files.check().map_err(Error::Https)?;
         }

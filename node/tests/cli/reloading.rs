@@ -128,6 +128,19 @@ fn masakaris_files_are_read_again_and_a_request_under_way_is_answered() {
 }
 
 #[test]
+fn the_last_token_opens_nothing_once_it_is_taken_out() {
+    let (mut lab, controller) = founded();
+    let (address, token) = (free_address(), "a".repeat(32));
+    let keys = format!("masakari_listen = '{address}'\nmasakari_tokens = 'tokens'\n");
+    write_private(&lab, "tokens", &format!("ada {token}"));
+    controller.reload(&mut lab, &keys);
+    assert_eq!(status(begin(&address, &token)), Some(200));
+    write_private(&lab, "tokens", "");
+    controller.reload(&mut lab, &keys);
+    eventually("the port is closed", || TcpStream::connect(&address).err());
+}
+
+#[test]
 fn nothing_is_taken_of_a_configuration_of_which_one_part_cannot_work() {
     let (mut lab, controller) = founded();
     let [monitoring, api, other, busy] = [(); 4].map(|()| free_address());

@@ -272,7 +272,8 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let pb::SegmentSetRequest { mutation, segment, evacuation_enabled } = request.into_inner();
         let segment = convert::name(segment, "segment")?;
         self.fresh(false).await?;
-        // What Masakari's clients wrote on it stays. A segment that is not there is refused by the log.
+        // What Masakari's clients wrote on it until now stays: of two changes at once the later one wins, as between two of
+        // them. A segment that is not there is refused by the log.
         let label = self.node.controller.replica().read(|state| state.segment(&segment).map(|row| row.label.clone()));
         let label = Label { changed: Some(self.node.clock.wall()), ..label.unwrap_or_default() };
         self.change(by, mutation.as_ref(), Change::SegmentSet { segment, evacuation_enabled, label }).await
