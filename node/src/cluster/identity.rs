@@ -137,6 +137,15 @@ impl Peer {
     pub(super) fn of_certificate(certificate: &X509Certificate<'_>) -> Result<Self, Error> {
         single_name(certificate)?.parse()
     }
+
+    /// Returns the caller of a request, or nothing when it showed no certificate (somebody who joins).
+    ///
+    /// TLS has checked the certificate's signature and dates before the request came here.
+    pub fn of_request<T>(request: &tonic::Request<T>) -> Result<Option<Self>, Error> {
+        let Some(chain) = request.peer_certs() else { return Ok(None) };
+        let Some(certificate) = chain.first() else { return Ok(None) };
+        Self::from_certificate(certificate).map(Some)
+    }
 }
 
 impl fmt::Display for Peer {
@@ -336,7 +345,7 @@ impl Identity {
     /// Returns the server side of mutual TLS.
     ///
     /// A peer without a certificate gets through the handshake, because somebody who joins has none yet. Handlers
-    /// MUST ask who calls. The authority is sent with the certificate, for [`super::pin`].
+    /// MUST ask [`Peer::of_request`] who calls. The authority is sent with the certificate, for [`super::pin`].
     pub fn server_tls(&self) -> Result<Arc<ServerConfig>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = self.verifier(&provider)?;

@@ -48,8 +48,13 @@ impl Register {
     }
 
     /// Returns the entry by which the certificates of a bearer are refused, if the one that is shown is among them.
-    pub fn refused(&self, bearer: &Bearer) -> Option<LogIndex> {
-        refusal(&self.said.borrow(), bearer)
+    pub fn refused(&self, certificate: &[u8]) -> Option<(Peer, LogIndex)> {
+        let said = Arc::clone(&self.said.borrow());
+        if said.is_empty() {
+            return None;
+        }
+        let bearer = Bearer::of_der(certificate).ok()?;
+        refusal(&said, &bearer).map(|at| (bearer.peer, at))
     }
 
     /// Notes who came, and returns a future that ends when the connection is to be cut; nothing for whoever is refused at

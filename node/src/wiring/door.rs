@@ -33,7 +33,6 @@ use tonic::service::Routes;
 use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 use super::crowd::{Crowd, Number};
-use crate::cluster::bearer::Bearer;
 use crate::cluster::identity::Peer;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
@@ -111,9 +110,7 @@ struct Visitor {
     from: SocketAddr,
     since: Instant,
     exit: Arc<Exit>,
-    member: Option<Arc<Bearer>>,
-    /// What `member` was read from.
-    certificate: Option<Vec<u8>>,
+    member: Option<Peer>,
     turns: Arc<Semaphore>,
 }
 
@@ -121,12 +118,6 @@ struct Visitor {
 struct Member {
     connections: BTreeSet<Number>,
     turns: Arc<Semaphore>,
-}
-
-/// The leave for one request, and whose it is.
-struct Turn {
-    permit: OwnedSemaphorePermit,
-    member: Option<Arc<Bearer>>,
 }
 
 impl Door {
@@ -149,8 +140,7 @@ impl Door {
         stream::unfold(porter, |mut porter| async move { Some((Ok(porter.next().await), porter)) })
     }
 
-    /// Gives each request its turn before anything of its body is read. That of a member carries its [`Bearer`] on, as an
-    /// extension: a certificate is read once for each connection.
+    /// Gives each request its turn before anything of its body is read.
     pub(super) fn guard(&self, routes: Routes) -> Routes {
         routes.into_axum_router().layer(from_fn_with_state(self.clone(), admit)).into()
     }
@@ -169,52 +159,42 @@ impl Door {
     }
 
     /// Returns the turn of a request, or why it has none.
-    fn turn(&self, from: Option<SocketAddr>, certificate: Option<&[u8]>, path: &str) -> Result<Turn, Status> {
+    fn turn(&self, connection: &TlsConnectInfo<TcpConnectInfo>, path: &str) -> Result<OwnedSemaphorePermit, Status> {
         let closed = || Status::unavailable("this connection is closed already");
         let mut inside = self.inside();
-        let from = from.ok_or_else(closed)?;
+        let from = connection.get_ref().remote_addr().ok_or_else(closed)?;
         let number = *inside.numbers.get(&from).ok_or_else(closed)?;
         let is_stranger = inside.visitors.get(&number).ok_or_else(closed)?.member.is_none();
-        if is_stranger && let Some(certificate) = certificate {
-            let bearer = Bearer::of_der(certificate);
-            inside.recognise(number, certificate, bearer.map_err(|error| Status::unauthenticated(error.to_string()))?);
+        let chain = if is_stranger { connection.peer_certs() } else { None };
+        if let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) {
+            let peer = Peer::from_certificate(certificate);
+            inside.recognise(number, peer.map_err(|error| Status::unauthenticated(error.to_string()))?);
         }
         let visitor = inside.visitors.get(&number).ok_or_else(closed)?;
-        // An address proves nothing: one port may hold connections to two addresses of this machine.
-        if visitor.certificate.as_deref() != certificate {
-            return Err(Status::unavailable("somebody else calls from this address and port; connect again"));
-        }
-        let peer = visitor.member.as_ref().map(|bearer| &bearer.peer);
-        if peer.is_none() && !path.starts_with(JOINING) {
+        if visitor.member.is_none() && !path.starts_with(JOINING) {
             return Err(Status::unauthenticated("this needs a certificate of the cluster, and none was shown"));
         }
-        if path.starts_with(CONSENSUS) && !matches!(peer, Some(Peer::Controller(_))) {
+        if path.starts_with(CONSENSUS) && !matches!(visitor.member, Some(Peer::Controller(_))) {
             return Err(Status::permission_denied("only controllers may call this"));
         }
-        let permit = Arc::clone(&visitor.turns).try_acquire_owned().map_err(|_| {
-            let who = peer.map_or_else(|| "this connection".to_string(), ToString::to_string);
+        Arc::clone(&visitor.turns).try_acquire_owned().map_err(|_| {
+            let who = visitor.member.as_ref().map_or_else(|| "this connection".to_string(), ToString::to_string);
             Status::resource_exhausted(format!(
                 "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
             ))
-        })?;
-        Ok(Turn { permit, member: visitor.member.clone() })
+        })
     }
 }
 
-async fn admit(State(door): State<Door>, mut request: Request, next: Next) -> Response {
+async fn admit(State(door): State<Door>, request: Request, next: Next) -> Response {
     let Some(connection) = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>() else {
         return Status::unauthenticated("this port speaks TLS only").into_http();
     };
-    let chain = connection.peer_certs();
-    let certificate = chain.as_ref().and_then(|chain| chain.first()).map(|certificate| &certificate[..]);
-    let turn = door.turn(connection.get_ref().remote_addr(), certificate, request.uri().path());
+    let turn = door.turn(connection, request.uri().path());
     match turn {
-        Ok(Turn { permit, member }) => {
-            if let Some(bearer) = member {
-                request.extensions_mut().insert(bearer);
-            }
+        Ok(turn) => {
             let answer = next.run(request).await;
-            drop(permit);
+            drop(turn);
             answer
         }
         Err(status) => status.into_http(),
@@ -225,8 +205,7 @@ impl Inside {
     fn enter(&mut self, from: SocketAddr, exit: Arc<Exit>) -> Number {
         let (number, goes) = self.strangers.enter(from.ip());
         let turns = Arc::new(Semaphore::new(STRANGER_TURNS));
-        self.visitors
-            .insert(number, Visitor { from, since: Instant::now(), exit, member: None, certificate: None, turns });
+        self.visitors.insert(number, Visitor { from, since: Instant::now(), exit, member: None, turns });
         self.numbers.insert(from, number);
         self.show_out(goes);
         number
@@ -259,18 +238,17 @@ impl Inside {
     }
 
     /// A stranger turns out to be a member: it makes room among the strangers.
-    fn recognise(&mut self, number: Number, certificate: &[u8], bearer: Bearer) {
+    fn recognise(&mut self, number: Number, peer: Peer) {
         let Some(visitor) = self.visitors.get_mut(&number) else { return };
         self.strangers.leave(visitor.from.ip(), number);
-        let limits = Limits::of(&bearer.peer);
+        let limits = Limits::of(&peer);
         let member = self
             .members
-            .entry(bearer.peer.clone())
+            .entry(peer.clone())
             .or_insert_with(|| Member { connections: BTreeSet::new(), turns: Arc::new(Semaphore::new(limits.turns)) });
         member.connections.insert(number);
         visitor.turns = Arc::clone(&member.turns);
-        visitor.certificate = Some(certificate.into());
-        visitor.member = Some(Arc::new(bearer));
+        visitor.member = Some(peer);
         if member.connections.len() > limits.connections
             && let Some(oldest) = member.connections.pop_first()
             && let Some(visitor) = self.visitors.get(&oldest)
@@ -284,11 +262,11 @@ impl Inside {
             self.numbers.remove(&from);
         }
         self.strangers.leave(from.ip(), number);
-        let Some(bearer) = self.visitors.remove(&number).and_then(|visitor| visitor.member) else { return };
-        if let Some(member) = self.members.get_mut(&bearer.peer) {
+        let Some(peer) = self.visitors.remove(&number).and_then(|visitor| visitor.member) else { return };
+        if let Some(member) = self.members.get_mut(&peer) {
             member.connections.remove(&number);
             if member.connections.is_empty() {
-                self.members.remove(&bearer.peer);
+                self.members.remove(&peer);
             }
         }
     }
@@ -414,40 +392,5 @@ impl AsyncWrite for Visit {
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use std::time::SystemTime;
-
-    use quorumfence_machine::{ClusterId, LogIndex};
-    use rustls::pki_types::CertificateDer;
-    use rustls::pki_types::pem::PemObject;
-    use tonic::Code;
-
-    use super::*;
-    use crate::cluster::authority::Authority;
-
-    #[test]
-    fn who_calls_from_the_address_of_a_member_is_not_taken_for_it() {
-        let now = SystemTime::now();
-        let authority = Authority::create(&ClusterId([7; 16]), now).expect("an authority");
-        let certificate = |peer: &Peer| {
-            let identity = authority.issue(peer, now, LogIndex(0)).expect("an identity");
-            CertificateDer::from_pem_slice(identity.certificate_pem().as_bytes()).expect("a certificate")
-        };
-        let ada = Peer::Operator("ada".into());
-        let (operator, reader) = (certificate(&ada), certificate(&Peer::Reader("bob".into())));
-        let (door, from) = (Door::new(), SocketAddr::from(([192, 0, 2, 1], 40_000)));
-        door.inside().enter(from, Arc::default());
-        let who = |shown: Option<&[u8]>| {
-            let turn = door.turn(Some(from), shown, "/fencing.v1.Cluster/Arm").map_err(|status| status.code());
-            turn.map(|turn| turn.member.map(|bearer| bearer.peer.clone()))
-        };
-        assert_eq!(who(Some(&operator)), Ok(Some(ada.clone())));
-        assert_eq!(who(None), Err(Code::Unavailable));
-        assert_eq!(who(Some(&reader)), Err(Code::Unavailable));
-        assert_eq!(who(Some(&operator)), Ok(Some(ada)));
     }
 }

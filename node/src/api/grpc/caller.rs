@@ -1,11 +1,8 @@
 //! Who calls, from the certificate and never from the message.
 
-use std::sync::Arc;
-
 use quorumfence_machine::{Actor, HostId};
 use tonic::{Request, Status};
 
-use crate::cluster::bearer::Bearer;
 use crate::cluster::identity::Peer;
 
 /// Returns the operator who calls; refuses everybody else.
@@ -40,13 +37,8 @@ pub(super) fn agent<T>(request: &Request<T>) -> Result<HostId, Status> {
 
 /// Returns the member who calls; refuses whoever shows no certificate.
 pub(super) fn member<T>(request: &Request<T>) -> Result<Peer, Status> {
-    bearer(request).map(|bearer| bearer.peer.clone())
-}
-
-/// Returns what the caller's certificate says, as the door of the port read it. TLS has checked its signature and dates.
-pub(super) fn bearer<T>(request: &Request<T>) -> Result<&Arc<Bearer>, Status> {
-    let bearer = request.extensions().get();
-    bearer.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
+    let peer = Peer::of_request(request).map_err(|error| Status::unauthenticated(error.to_string()))?;
+    peer.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
 }
 
 fn not_a_person(other: &Peer) -> Status {

@@ -10,17 +10,18 @@ use axum::response::Response;
 use quorumfence_machine::Actor;
 use quorumfence_proto::pb;
 use tonic::Status;
+use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use super::super::Node;
-use crate::cluster::bearer::Bearer;
 use crate::cluster::identity::Peer;
 use crate::cluster::register::{Register, Shown};
 use crate::environment::Environment;
 
 /// Refuses whoever shows a certificate that was revoked, whatever it asks for.
 pub(super) async fn admit(State(register): State<Arc<Register>>, request: Request, next: Next) -> Response {
-    let bearer = request.extensions().get::<Arc<Bearer>>();
-    let refused = bearer.and_then(|bearer| register.refused(bearer).map(|at| (bearer.peer.clone(), at)));
+    let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
+    let chain = connection.and_then(TlsConnectInfo::peer_certs);
+    let refused = chain.and_then(|chain| register.refused(chain.first()?));
     match refused {
         None => next.run(request).await,
         Some((peer, at)) => Status::permission_denied(format!(

@@ -34,7 +34,9 @@ impl<E: Environment> pb::renewal_server::Renewal for Face<E> {
         let as_of = replica.linearizable().await.map_err(refusal::of_read)?;
         // Whoever was refused by then is told so by the door; here the log may be a moment ahead of it.
         replica.read(|state| self.node.register.read(state));
-        if self.node.register.refused(caller::bearer(&request)?).is_some() {
+        if let Some(chain) = request.peer_certs()
+            && chain.first().is_some_and(|certificate| self.node.register.refused(certificate).is_some())
+        {
             return Err(Status::permission_denied("the certificate was revoked a moment ago"));
         }
         let authority = &self.node.authority;

@@ -47,8 +47,7 @@ impl Service<http::Request<Body>> for WhoAmI {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let chain = tonic::Request::from_http(request).peer_certs().unwrap_or_default();
-        let caller = match chain.first().map(|certificate| Peer::from_certificate(certificate)).transpose() {
+        let caller = match Peer::of_request(&tonic::Request::from_http(request)) {
             Ok(Some(peer)) => peer.to_string(),
             Ok(None) => "nobody".into(),
             Err(error) => format!("refused: {error}"),
