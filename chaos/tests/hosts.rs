@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorumfence_chaos::observation::Seen;
 use quorumfence_chaos::script::Script;
 use quorumfence_chaos::story::{self, Story};
 use quorumfence_chaos::world::hosts::log::{runs, two_writers};
@@ -93,8 +94,10 @@ fn a_power_cut_and_a_partition_break_no_promise() {
     let wanted: Vec<String> = script.actions.iter().map(|action| action.fault.to_string()).collect();
     assert_eq!(done, wanted);
     assert!(ended.logs["app1"].len() >= 2, "app1 runs again after the power cut: {:?}", ended.logs);
-    assert_eq!(ended.judged.get("S8"), None, "nobody sees an entry or a state here");
-    for promise in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S9", "L1", "L2", "L3"] {
+    let was_seen = |is_it: fn(&Seen) -> bool| ended.history.iter().any(|row| is_it(&row.seen));
+    assert!(was_seen(|seen| matches!(seen, Seen::OffSent { .. })), "host2 was cut off, and had power");
+    assert!(was_seen(|seen| matches!(seen, Seen::Applied { digest: Some(_), .. })), "no state was compared");
+    for promise in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "L1", "L2", "L3"] {
         assert!(ended.judged[promise] > 0, "{promise} was not judged: {:?}", ended.judged);
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   nemesis or script ─▶ inflict ─▶ heal ─▶ converge ─▶ the guests' logs ──▶ S1, from data alone
-//!                                                  └──▶ account ──▶ court    power, QEMU, committed events
+//!                                                  └──▶ account ──▶ court    power, QEMU, entries, off orders
 //! ```
 //!
 //! Every guest writes its own name to a log on storage that all hosts share, with QEMU's lock on the image off: the
@@ -18,6 +18,7 @@ mod lacks;
 mod ledger;
 pub mod log;
 mod story;
+mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,13 +31,13 @@ use quorumfence_node::config;
 use quorumfence_node::demo::cluster::{Cluster, Wanted, missing};
 use quorumfence_raft::{Clock, SystemClock};
 
-use self::account::List;
 use self::clients::Clients;
 use self::facts::{Fact, Facts};
 use self::inflict::Waking;
 pub use self::lacks::{KINDS_LEFT_OUT, lacks, never, unable};
 use self::ledger::Ledger;
 pub use self::story::{Staged, tell};
+use self::witness::Witness;
 use crate::chance::Chance;
 use crate::fault::Fault;
 use crate::linear;
@@ -46,9 +47,6 @@ use crate::script::{Action, Script};
 use crate::swarm::{Plan, Profile};
 use crate::verdict::{Broken, Court};
 use crate::world::sim::asides::Aside;
-
-/// Lists of events that differ break it here too, but nobody sees an entry or a state: lists that agree do not show it kept.
-const NOT_JUDGED: &str = "S8";
 
 /// So often a controller is asked for its list at the end: this machine may be busy.
 const ASKS_MAX: usize = 3;
@@ -177,6 +175,8 @@ struct Opening<'a> {
 #[derive(Debug)]
 struct World {
     cluster: Cluster,
+    /// It ends after the controllers, which would abort without it.
+    witness: Witness,
     /// What the court hears first.
     opening: Seen,
     opened: WallMillis,
@@ -204,13 +204,15 @@ impl World {
         let records = (seconds * RECORDS_PER_SECOND).next_multiple_of(RECORDS_PER_PAGE);
         let records = u32::try_from(records).context("the run is too long")?;
         let Opening { program, profile, guests, .. } = *opening;
-        let wanted = Wanted { program, profile, guests, records };
+        let witness = Witness::open()?;
+        let wanted = Wanted { program, profile, guests, records, witness: &witness.socket() };
         let cluster = Cluster::open(&wanted).map_err(told)?;
         let mut facts = Facts::default();
         let ready = wall();
         facts.look(&cluster, ready);
         Ok(Self {
             cluster,
+            witness,
             opening: opening.opened.clone(),
             opened,
             ready,
@@ -340,11 +342,14 @@ impl World {
     fn judge(&mut self, closed: WallMillis, is_healed: bool) -> anyhow::Result<Ended> {
         let (logs, two_writers) = self.read_logs()?;
         self.facts.look(&self.cluster, wall());
-        let (lists, silent) = self.lists();
-        ensure!(!lists.is_empty(), "no controller lists what it committed, so nothing can be judged by it");
+        let silent = self.silent();
+        for id in self.cluster.running() {
+            self.cluster.kill(id).map_err(told)?;
+        }
+        self.witness.hear_out()?;
         let end = self.since(closed);
         let mut history = vec![Observation { at: Millis::ZERO, seen: self.opening.clone() }];
-        let seen = self.seen(&lists, closed)?.into_iter();
+        let seen = self.seen(closed)?.into_iter();
         history.extend(seen.filter(|observation| is_healed || observation.seen != Seen::Healed));
         history.push(Observation { at: end, seen: Seen::Closed });
         let mut court = Court::on_a_real_machine();
@@ -352,7 +357,6 @@ impl World {
             court.see(observation);
         }
         let mut judged = court.judged();
-        judged.remove(NOT_JUDGED);
         *judged.entry("S1").or_default() += u64::try_from(logs.len()).unwrap_or(u64::MAX);
         Ok(Ended {
             broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?),
@@ -368,24 +372,18 @@ impl World {
         })
     }
 
-    /// Returns what the controllers list, and one that should have answered and did not.
-    fn lists(&mut self) -> (Vec<List>, Option<ControllerId>) {
-        let (mut lists, mut silent) = (Vec::new(), None);
-        for controller in self.cluster.running().into_iter().filter(|id| !self.frozen.contains(id)) {
-            // Why it did not answer is in its own log, which is kept then.
-            match (0..ASKS_MAX).find_map(|_| self.cluster.events(controller, 0).ok()) {
-                Some(events) => lists.push(List { controller, events }),
-                None => silent = Some(controller),
-            }
-        }
-        (lists, silent)
+    /// Returns a controller that should answer and does not. Why is in its own log, which is kept then.
+    fn silent(&mut self) -> Option<ControllerId> {
+        let mut awake = self.cluster.running().into_iter().filter(|id| !self.frozen.contains(id));
+        awake.find(|id| (0..ASKS_MAX).all(|_| self.cluster.events(*id, 0).is_err()))
     }
 
-    /// Returns what was seen until then, as the rig and these lists tell it.
-    fn seen(&self, lists: &[List], until: WallMillis) -> anyhow::Result<Vec<Observation>> {
+    /// Returns what was seen until then, as the rig and the witnesses tell it.
+    fn seen(&self, until: WallMillis) -> anyhow::Result<Vec<Observation>> {
         let mut facts = self.facts.all(&self.cluster)?;
         facts.extend(self.told.iter().cloned());
-        let mut seen = account::history(facts, lists, self.opened, self.ready);
+        facts.extend(self.witness.facts()?);
+        let mut seen = account::history(facts, self.opened, self.ready);
         seen.retain(|observation| observation.at <= self.since(until));
         Ok(seen)
     }

@@ -18,7 +18,6 @@ mod clients;
 mod clock;
 mod controllers;
 pub mod disk;
-mod ear;
 pub mod enclosure;
 mod found;
 mod hosts;
@@ -116,7 +115,7 @@ pub struct Processes {
     /// Carry the laboratory's power and the processes' words.
     tasks: JoinSet<()>,
     /// Hear the witnesses; they end when all controllers are dead.
-    ears: ear::Ears,
+    ears: super::ear::Ears,
 }
 
 /// Controllers that have a seat, and where they are reached. Clones are the same list.
@@ -185,7 +184,7 @@ impl Processes {
         let mut tasks = JoinSet::new();
         let runs = laboratory.clone();
         tasks.spawn(async move { runs.run().await });
-        let ears = ear::listen(&place.join("witness"), &record).context("the witness's socket")?;
+        let ears = record.listen(&place.join("witness")).context("the witness's socket")?;
         let mut processes = Self {
             place: place.into(),
             program: program.into(),

@@ -35,6 +35,8 @@ pub struct Wanted<'a> {
     pub guests: &'a [(&'a str, u8, u16)],
     /// Room for so many records in the log of each guest, which writes five a second.
     pub records: u32,
+    /// The socket at which the controllers tell what they apply and send.
+    pub witness: &'a Path,
 }
 
 /// Three controllers, three hosts and their guests. Dropping it ends everything; its files go too unless they are kept.
@@ -68,6 +70,7 @@ impl Cluster {
         let shell = Shell::of(wanted.program, &directory, Console::Nowhere);
         let opened: Result<_, Failure> = runtime.block_on(async {
             let mut stage = Real::build(&directory, Console::Nowhere, wanted.guests, Logs::Of(wanted.records))?;
+            stage.witness = Some(wanted.witness.into());
             let remote = bootstrap::bootstrap(&mut stage, &shell, Console::Nowhere, wanted.profile).await?;
             shell.run_unseen(&["arm", "--reason", "the run begins"]).await?;
             Ok((stage, remote))

@@ -54,6 +54,8 @@ pub(super) struct Real {
     plain: Vec<Guest>,
     logs: Logs,
     console: Console,
+    /// Where a court listens to the controllers, if one does.
+    pub(super) witness: Option<PathBuf>,
 }
 
 /// Returns what this machine lacks for real mode, one sentence each.
@@ -100,7 +102,7 @@ impl Real {
             made.map_err(|error| failed(&error))?;
         }
         let plain = guests.iter().map(|(guest, _)| guest.clone()).collect();
-        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, logs, console })
+        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, logs, console, witness: None })
     }
 
     /// Returns the hosts, their BMCs and what the guests write.
@@ -172,12 +174,15 @@ impl Seats for Real {
     async fn start_controller(&mut self, shell: &Shell, id: ControllerId, config: &Path) -> Result<(), Failure> {
         let shown = shell.shorten(&config.to_string_lossy());
         self.console.say(&format!("  $ quorumfence controller run --config {shown} &"))?;
+        if let Some(socket) = &self.witness {
+            name_witness(config, socket).map_err(|error| failed(&error))?;
+        }
         let address = self.controller_address(id);
         self.controllers.start(shell, id, &address, config).await
     }
 
     fn is_laboratory(&self) -> bool {
-        false
+        self.witness.is_some()
     }
 }
 
@@ -283,6 +288,14 @@ impl Stage for Real {
             }
         }
     }
+}
+
+/// Adds the socket of a witness to a controller's configuration.
+fn name_witness(config: &Path, socket: &Path) -> std::io::Result<()> {
+    let drop_ins = config.with_extension("d");
+    fs::create_dir_all(&drop_ins)?;
+    let socket = toml::Value::from(socket.to_string_lossy().as_ref());
+    fs::write(drop_ins.join("witness.toml"), format!("laboratory_socket = {socket}\n"))
 }
 
 fn failed(error: &(dyn std::error::Error + 'static)) -> Failure {

@@ -7,13 +7,11 @@ use quorumfence_machine::{Destination, Event, EventRecord, HostId, InstanceId, M
 use crate::invariants::committed::Entry;
 use crate::invariants::fleet::{Fleet, Standing};
 
-/// The events so far. It is for the nemesis and for waiting; the court hears the lists themselves.
+/// The events so far. It is for the nemesis and for waiting; the court hears the witnesses.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
     /// The number of the last event.
     pub(super) last: u64,
-    /// The events themselves, for the log of a story that goes on.
-    pub(super) records: Vec<EventRecord>,
     fleet: Fleet,
     pub(super) is_armed: bool,
     pub(super) is_storm_closed: bool,
@@ -28,7 +26,6 @@ impl Ledger {
         let known = self.last;
         for record in records.iter().filter(|record| record.sequence > known) {
             self.last = record.sequence;
-            self.records.push(record.clone());
             let events = std::slice::from_ref(&record.event);
             self.fleet.take(&Entry { index: record.at, at: Millis(record.wall.0), events }, &record.event);
             self.note(&record.event);

@@ -6,10 +6,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{anyhow, ensure};
-use quorumfence_machine::{ControllerId, HostId, WallMillis};
+use quorumfence_machine::{HostId, WallMillis};
 use quorumfence_proto::pb;
 
-use super::account::List;
 use super::{Ended, Opening, TICK, World, pause, profile, program, unable, wall};
 use crate::fault::{Deed, Fault};
 use crate::journal::Journal;
@@ -43,7 +42,7 @@ pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
     if let Some(why) = unable(story) {
         return Err(anyhow!("{} cannot be played on hosts: {why}", story.name));
     }
-    // Nobody sees an order to a BMC here, only what comes of it.
+    // Nobody sees a BMC take an order here, only who sends it and what comes of it.
     let story = story.clone().without_orders();
     let mut world = World::set(&story, program)?;
     let began = wall();
@@ -106,9 +105,7 @@ impl World {
 
     fn log_so_far(&self, story: &Story, began: WallMillis) -> anyhow::Result<String> {
         let now = wall();
-        // A log does not say whose list an event was read in.
-        let list = List { controller: ControllerId(1), events: self.ledger.records.clone() };
-        let history = self.seen(&[list], now)?;
+        let history = self.seen(now)?;
         Ok(story.log(&self.told(&history, began, now), None))
     }
 

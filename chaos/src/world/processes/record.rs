@@ -1,6 +1,8 @@
 //! The clerk of the court: keeps what was seen with its time, and has it judged in the order of that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::ensure;
@@ -11,9 +13,8 @@ use quorumfence_node::wiring::testimony::{self, Line, Said};
 use super::clock::Bend;
 use crate::observation::{Observation, Seen};
 use crate::verdict::{Broken, Court};
+use crate::world::ear::{self, Ears, NANOS_PER_MILLI, end_of_milli};
 use crate::world::sim::told;
-
-const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// The record of one run. Clones write into the same record.
 #[derive(Debug, Clone)]
@@ -92,21 +93,23 @@ impl Record {
         self.lock().seen.push((at, word));
     }
 
+    /// Writes down what controllers say at a socket, for as long as the ears live.
+    pub(super) fn listen(&self, socket: &Path) -> io::Result<Ears> {
+        let record = self.clone();
+        ear::listen(socket, move |line| match line {
+            Ok(line) => record.hear(line),
+            Err(what) => record.lose(what),
+        })
+    }
+
     /// Writes down what a controller said.
     pub(super) fn hear(&self, line: Line) {
-        let Line { at_ns, controller, said } = line;
         let mut inner = self.lock();
-        let at_ns = inner.bends.get(&controller).map_or(at_ns, |bend| bend.straight(at_ns));
-        let (at, seen) = match said {
-            Said::Runs { applied } => (at_ns, Seen::Running { controller, applied }),
-            Said::Applied { index, content, events, digest } => {
-                inner.board.take(index, &events, at_ns);
-                (at_ns, Seen::Applied { controller, index, content, events, digest })
-            }
-            Said::Installed { index } => (at_ns, Seen::Installed { controller, index }),
-            Said::OffSent { host } => (end_of_milli(at_ns), Seen::OffSent { controller, host }),
-        };
-        inner.seen.push((at, seen));
+        let at_ns = inner.bends.get(&line.controller).map_or(line.at_ns, |bend| bend.straight(line.at_ns));
+        if let Said::Applied { index, events, .. } = &line.said {
+            inner.board.take(*index, events, at_ns);
+        }
+        inner.seen.push(ear::seen(Line { at_ns, ..line }));
     }
 
     /// Notes by which clocks a controller speaks.
@@ -195,11 +198,6 @@ impl Record {
     fn lock(&self) -> MutexGuard<'_, Inner> {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// What is known to the millisecond comes after what is known better.
-fn end_of_milli(at: u64) -> u64 {
-    at + NANOS_PER_MILLI - 1
 }
 
 impl Board {

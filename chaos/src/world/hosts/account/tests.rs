@@ -1,4 +1,4 @@
-use quorumfence_machine::{Actor, ClusterTime, Segment, Settings};
+use quorumfence_machine::{ControllerId, LogIndex, Segment, Settings};
 
 use super::*;
 use crate::invariants::sample::{
@@ -7,30 +7,31 @@ use crate::invariants::sample::{
 use crate::observation::Cause;
 use crate::verdict::Court;
 
-/// A list of events: the wall clock's milliseconds, the entry, what it changed.
-fn list(rows: &[(u64, u64, Event)]) -> List {
-    let record = |((wall, at, event), sequence): (&(u64, u64, Event), u64)| EventRecord {
-        sequence,
-        at: LogIndex(*at),
-        wall: WallMillis(*wall),
-        clock: ClusterTime(0),
-        by: Actor::Operator("test".into()),
-        event: event.clone(),
-    };
-    List { controller: ControllerId(1), events: rows.iter().zip(1..).map(record).collect() }
-}
+/// What a controller applied: the wall clock's milliseconds, the entry, what it changed.
+type List = Vec<(u64, u64, Event)>;
 
 /// Host a is cut at 1000 ms, fenced, and its instance is planned for b at 1300 ms.
 fn recovery() -> List {
-    list(&[
-        (100, 3, armed()),
-        (200, 4, admitted("a", 1)),
-        (200, 5, admitted("b", 1)),
-        (1100, 7, decided("a", 7)),
-        (1200, 9, fenced("a", 7, off_proof())),
+    vec![
+        (100, 5, armed()),
+        (200, 6, admitted("a", 1)),
+        (200, 7, admitted("b", 1)),
+        (1100, 8, decided("a", 8)),
+        (1200, 9, fenced("a", 8, off_proof())),
         (1300, 10, planned(1, "a", "b", 10)),
         (1900, 11, runs(1, "b", 10)),
-    ])
+    ]
+}
+
+/// Returns the history of the rig's facts and of what the first controllers applied.
+fn heard(mut facts: Vec<Fact>, lists: &[List]) -> Vec<Observation> {
+    for (list, controller) in lists.iter().zip((1..).map(ControllerId)) {
+        for (at, index, event) in list {
+            let (index, events) = (LogIndex(*index), vec![event.clone()]);
+            facts.push(fact(*at, Seen::Applied { controller, index, content: 0, events, digest: None }));
+        }
+    }
+    history(facts, WallMillis(0), WallMillis(500))
 }
 
 fn fact(at: u64, seen: Seen) -> Fact {
@@ -49,7 +50,7 @@ fn judged(facts: Vec<Fact>, lists: &[List]) -> Option<String> {
     let mut court = Court::default();
     let opened = Seen::Opened { run: "test".into(), settings: Settings::default(), segment: Segment::default() };
     let opened = Observation { at: Millis(0), seen: opened };
-    let history = history(facts, lists, WallMillis(0), WallMillis(500));
+    let history = heard(facts, lists);
     std::iter::once(&opened).chain(&history).find_map(|seen| court.see(seen)).map(|broken| broken.to_string())
 }
 
@@ -68,7 +69,7 @@ fn a_start_while_the_host_has_power_is_convicted_although_its_fence_is_committed
 fn a_start_that_no_plan_ordered_is_convicted() {
     let broken = judged(vec![started(300, "a"), cut(1000), started(1500, "c")], &[recovery()]);
     assert!(broken.as_ref().is_some_and(|broken| broken.contains("ordered it to b")), "{broken:?}");
-    let none = list(&[(100, 3, armed())]);
+    let none = vec![(100, 3, armed())];
     let broken = judged(vec![started(300, "a"), cut(1000), started(1500, "b")], &[none]);
     assert!(broken.as_ref().is_some_and(|broken| broken.contains("no committed recovery ordered")), "{broken:?}");
 }
@@ -88,7 +89,7 @@ fn a_start_that_the_log_tells_of_and_no_host_saw_is_convicted() {
 #[test]
 fn a_token_that_is_not_the_index_of_its_decision_is_convicted() {
     let mut list = recovery();
-    list.events[5].event = planned(1, "a", "b", 9);
+    list[5].2 = planned(1, "a", "b", 9);
     convicts(Vec::new(), &[list], ["S3", "has token #9 and is decided at #10"]);
 }
 
@@ -106,16 +107,15 @@ fn a_second_start_on_one_plan_is_convicted() {
 
 #[test]
 fn lists_that_differ_are_convicted() {
-    let second = || List { controller: ControllerId(2), ..recovery() };
-    assert_eq!(judged(vec![started(300, "a"), cut(1000), started(1500, "b")], &[recovery(), second()]), None);
-    let mut other = second();
-    other.events[2].event = admitted("c", 1);
-    convicts(Vec::new(), &[recovery(), other], ["S8", "#5 changed one thing at controller-1 and another"]);
+    assert_eq!(judged(vec![started(300, "a"), cut(1000), started(1500, "b")], &[recovery(), recovery()]), None);
+    let mut other = recovery();
+    other[2].2 = admitted("c", 1);
+    convicts(Vec::new(), &[recovery(), other], ["S8", "#7 changed one thing at controller-1 and another"]);
 }
 
 #[test]
 fn a_start_by_the_worlds_own_hand_has_no_token_and_a_later_one_has_that_of_its_plan() {
-    let seen = history(vec![started(300, "a"), started(1500, "b")], &[recovery()], WallMillis(0), WallMillis(500));
+    let seen = heard(vec![started(300, "a"), started(1500, "b")], &[recovery()]);
     let tokens: Vec<Option<Token>> = seen
         .iter()
         .filter_map(|row| if let Seen::Started { token, .. } = &row.seen { Some(*token) } else { None })
@@ -124,23 +124,15 @@ fn a_start_by_the_worlds_own_hand_has_no_token_and_a_later_one_has_that_of_its_p
 }
 
 #[test]
-fn entries_between_those_of_the_list_are_there_and_change_nothing() {
-    let list = list(&[(100, 3, armed()), (90, 5, admitted("a", 1)), (120, 5, admitted("b", 2))]);
-    let seen = history(Vec::new(), &[list], WallMillis(50), WallMillis(0));
-    let rows: Vec<(u64, u64, usize)> = seen
-        .iter()
-        .filter_map(|row| {
-            let Seen::Applied { index, events, .. } = &row.seen else { return None };
-            Some((row.at.0, index.0, events.len()))
-        })
-        .collect();
-    assert_eq!(rows, [(50, 3, 1), (50, 4, 0), (50, 5, 2)]);
+fn an_off_order_without_a_permit_is_convicted() {
+    let sent = fact(1150, Seen::OffSent { controller: ControllerId(2), host: host("a") });
+    convicts(vec![sent], &[recovery()], ["S4", "holding no permit of token #8"]);
 }
 
 #[test]
 fn what_the_hardware_did_in_the_same_millisecond_comes_before_what_rests_on_it() {
     let on = fact(1200, Seen::PowerOn { host: host("a"), boot: boot(9) });
-    let seen = history(vec![on, cut(1200)], &[recovery()], WallMillis(0), WallMillis(0));
+    let seen = heard(vec![on, cut(1200)], &[recovery()]);
     let kinds: Vec<u8> = seen.iter().filter(|row| row.at == Millis(1200)).map(|row| rank(&row.seen)).collect();
-    assert_eq!(kinds, [0, 1, 3, 3]);
+    assert_eq!(kinds, [0, 1, 3]);
 }

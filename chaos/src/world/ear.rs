@@ -5,12 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorumfence_node::wiring::testimony::Line;
+use quorumfence_node::wiring::testimony::{Line, Said};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 
-use super::record::Record;
+use crate::observation::Seen;
+
+pub(super) const NANOS_PER_MILLI: u64 = 1_000_000;
 
 /// Everybody who listens to controllers.
 #[derive(Debug)]
@@ -27,11 +29,14 @@ impl Ears {
     }
 }
 
-/// Listens at a socket until dropped.
-pub(super) fn listen(socket: &Path, record: &Record) -> io::Result<Ears> {
+/// Listens at a socket until dropped. `keep` gets each line, or what was lost of them.
+pub(super) fn listen(
+    socket: &Path,
+    keep: impl Fn(Result<Line, String>) + Clone + Send + Sync + 'static,
+) -> io::Result<Ears> {
     let listener = UnixListener::bind(socket)?;
     let open = Arc::new(AtomicU64::new(0));
-    let (record, count) = (record.clone(), Arc::clone(&open));
+    let count = Arc::clone(&open);
     let mut accepting = JoinSet::new();
     accepting.spawn(async move {
         let mut connections = JoinSet::new();
@@ -39,15 +44,15 @@ pub(super) fn listen(socket: &Path, record: &Record) -> io::Result<Ears> {
             match listener.accept().await {
                 Ok((connection, _)) => {
                     count.fetch_add(1, Ordering::SeqCst);
-                    let (record, count) = (record.clone(), Arc::clone(&count));
+                    let (keep, count) = (keep.clone(), Arc::clone(&count));
                     connections.spawn(async move {
-                        if let Err(error) = hear(connection, &record).await {
-                            record.lose(format!("a line of a witness: {error}"));
+                        if let Err(error) = hear(connection, |line| keep(Ok(line))).await {
+                            keep(Err(format!("a line of a witness: {error}")));
                         }
                         count.fetch_sub(1, Ordering::SeqCst);
                     });
                 }
-                Err(error) => record.lose(format!("the connection of a witness: {error}")),
+                Err(error) => keep(Err(format!("the connection of a witness: {error}"))),
             }
             while connections.try_join_next().is_some() {}
         }
@@ -55,7 +60,25 @@ pub(super) fn listen(socket: &Path, record: &Record) -> io::Result<Ears> {
     Ok(Ears { _accepting: accepting, open })
 }
 
-async fn hear(connection: UnixStream, record: &Record) -> io::Result<()> {
+/// Returns the moment of a line, and what the court sees in it.
+pub(super) fn seen(line: Line) -> (u64, Seen) {
+    let Line { at_ns, controller, said } = line;
+    match said {
+        Said::Runs { applied } => (at_ns, Seen::Running { controller, applied }),
+        Said::Applied { index, content, events, digest } => {
+            (at_ns, Seen::Applied { controller, index, content, events, digest })
+        }
+        Said::Installed { index } => (at_ns, Seen::Installed { controller, index }),
+        Said::OffSent { host } => (end_of_milli(at_ns), Seen::OffSent { controller, host }),
+    }
+}
+
+/// What is known to the millisecond comes after what is known better.
+pub(super) fn end_of_milli(at: u64) -> u64 {
+    at + NANOS_PER_MILLI - 1
+}
+
+async fn hear(connection: UnixStream, keep: impl Fn(Line)) -> io::Result<()> {
     let mut lines = BufReader::new(connection);
     loop {
         let mut text = String::new();
@@ -64,6 +87,6 @@ async fn hear(connection: UnixStream, record: &Record) -> io::Result<()> {
         }
         // Killed in the middle of a line: whatever it was about, nobody can have seen an effect of it.
         let Some(line) = text.strip_suffix('\n') else { return Ok(()) };
-        record.hear(serde_json::from_str::<Line>(line).map_err(io::Error::other)?);
+        keep(serde_json::from_str::<Line>(line).map_err(io::Error::other)?);
     }
 }
