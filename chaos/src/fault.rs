@@ -204,6 +204,8 @@ pub enum HypervisorTrouble {
     Late(Millis),
     /// It says so much later that it cannot start what it was told to, and lists it meanwhile.
     RefusesLate(Millis),
+    /// It obeys, and goes on listing what was true when this began. No nemesis chooses it: S1 rests on true lists.
+    Stale,
 }
 
 /// How OpenStack Nova behaves.
@@ -429,6 +431,7 @@ impl fmt::Display for HypervisorTrouble {
             Self::Hangs => f.write_str("hangs"),
             Self::LosesAnswer => f.write_str("loses-answer"),
             Self::Late(time) => write!(f, "late {}", Time(*time)),
+            Self::Stale => f.write_str("stale"),
             Self::RefusesLate(time) => write!(f, "refuses-late {}", Time(*time)),
         }
     }

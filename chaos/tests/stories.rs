@@ -85,6 +85,15 @@ fn a_word_that_changed_is_found() {
     assert!(story.difference(&played).unwrap().starts_with("the logs part at line 4\n"));
 }
 
+/// S1 rests on true lists as S2 rests on a BMC that does not lie. Where neither host tells of a move, the court says so.
+#[test]
+fn a_move_that_two_stale_hypervisors_hide_is_convicted() {
+    let mut story = Story::read(&scenarios().join("recovery/a-stale-list-names-a-guest-that-has-left")).unwrap();
+    story.script = format!("1s hypervisor host3 stale\n{}", story.script).parse().unwrap();
+    let played = story.play().unwrap();
+    assert_eq!(played.broken.map(|broken| broken.promise), Some("S1"), "{}", played.log);
+}
+
 #[test]
 fn every_rule_has_its_stories_or_a_sentence() {
     let stories = story::all(&scenarios()).unwrap();

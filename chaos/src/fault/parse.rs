@@ -228,6 +228,7 @@ fn hypervisor_trouble(words: &mut Words<'_>) -> Result<HypervisorTrouble, String
         "hangs" => Ok(HypervisorTrouble::Hangs),
         "loses-answer" => Ok(HypervisorTrouble::LosesAnswer),
         "late" => time(words).map(HypervisorTrouble::Late),
+        "stale" => Ok(HypervisorTrouble::Stale),
         "refuses-late" => time(words).map(HypervisorTrouble::RefusesLate),
         other => Err(format!("no hypervisor is '{other}'")),
     }

@@ -1,7 +1,7 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 76] = [
+const ALL: [&str; 77] = [
     "controller 2 kill",
     "controller leader power-cut",
     "controller all power-cut",
@@ -53,6 +53,7 @@ const ALL: [&str; 76] = [
     "hypervisor host2 loses-answer",
     "hypervisor host2 late 3s",
     "hypervisor host2 refuses-late 12s",
+    "hypervisor host2 stale",
     "operator arm",
     "operator disarm",
     "operator start-maintenance host2",

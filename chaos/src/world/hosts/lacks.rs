@@ -136,7 +136,8 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             HypervisorTrouble::Fails
             | HypervisorTrouble::LosesAnswer
             | HypervisorTrouble::Late(_)
-            | HypervisorTrouble::RefusesLate(_),
+            | HypervisorTrouble::RefusesLate(_)
+            | HypervisorTrouble::Stale,
         ) => Some("libvirt here works or hangs"),
     }
 }

@@ -259,6 +259,7 @@ pub(in crate::world) fn hypervisor(trouble: HypervisorTrouble) -> HypervisorMode
     match trouble {
         HypervisorTrouble::Works => HypervisorMode::Works,
         HypervisorTrouble::Fails => HypervisorMode::Fails,
+        HypervisorTrouble::Stale => HypervisorMode::Stale,
         HypervisorTrouble::Hangs => HypervisorMode::Hangs,
         HypervisorTrouble::LosesAnswer => HypervisorMode::LosesAnswer,
         HypervisorTrouble::Late(time) => HypervisorMode::Late(time.into()),

@@ -46,4 +46,6 @@ pub enum HypervisorMode {
     Late(Duration),
     /// It tries to start what it is told to, says after so long that it cannot, and lists it meanwhile. It stops at once.
     RefusesLate(Duration),
+    /// It obeys, and lists what was true when the mode was set; after a loss of power, nothing.
+    Stale,
 }

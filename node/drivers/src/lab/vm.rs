@@ -37,6 +37,7 @@ impl Hypervisor for LaboratoryHypervisor {
                 | HypervisorMode::Late(_)
                 | HypervisorMode::RefusesLate(_),
             ) => Outcome::Observed(self.laboratory.world().listed(&self.host)),
+            Some(HypervisorMode::Stale) => Outcome::Observed(self.laboratory.world().listed_then(&self.host)),
         }
     }
 
@@ -56,7 +57,7 @@ impl Hypervisor for LaboratoryHypervisor {
             }
             Some(HypervisorMode::Fails) => return Outcome::Refused(Refusal::Hypervisor),
             Some(HypervisorMode::RefusesLate(after)) => return self.refuse_late(domain, after, deadline).await,
-            Some(HypervisorMode::Works) => (pace, true),
+            Some(HypervisorMode::Works | HypervisorMode::Stale) => (pace, true),
             Some(HypervisorMode::LosesAnswer) => (pace, false),
             Some(HypervisorMode::Late(after)) => (after, true),
         };
@@ -80,7 +81,7 @@ impl Hypervisor for LaboratoryHypervisor {
                 self.laboratory.world().stop(&self.host, instance);
                 return self.silence(deadline).await;
             }
-            Some(HypervisorMode::Works | HypervisorMode::RefusesLate(_)) => Duration::ZERO,
+            Some(HypervisorMode::Works | HypervisorMode::RefusesLate(_) | HypervisorMode::Stale) => Duration::ZERO,
             Some(HypervisorMode::Late(after)) => after,
         };
         if after.is_zero() {

@@ -51,6 +51,8 @@ struct Machine {
     /// The power when the BMC's mode was set.
     power_then: Power,
     hypervisor: HypervisorMode,
+    /// What it listed when its mode was set, if that was in this boot.
+    listed_then: Vec<Domain>,
     running: BTreeMap<InstanceId, Domain>,
     /// Copies that live migrations are bringing here. They do not run, and are listed as moving.
     incoming: BTreeMap<InstanceId, Domain>,
@@ -66,7 +68,7 @@ impl Machine {
 
     fn can_move(&self) -> bool {
         match self.hypervisor {
-            HypervisorMode::Works | HypervisorMode::LosesAnswer => true,
+            HypervisorMode::Works | HypervisorMode::LosesAnswer | HypervisorMode::Stale => true,
             HypervisorMode::Fails
             | HypervisorMode::Hangs
             | HypervisorMode::Late(_)
@@ -86,6 +88,7 @@ impl World {
             bmc_asked: 0,
             power_then: Power::On,
             hypervisor: HypervisorMode::default(),
+            listed_then: Vec::new(),
             running: BTreeMap::new(),
             incoming: BTreeMap::new(),
             departed: BTreeMap::new(),
@@ -124,9 +127,15 @@ impl World {
     }
 
     pub(super) fn set_hypervisor(&mut self, host: &HostId, mode: HypervisorMode) {
+        let listed = self.listed(host);
         if let Some(machine) = self.hosts.get_mut(host) {
             machine.hypervisor = mode;
+            machine.listed_then = listed;
         }
+    }
+
+    pub(super) fn listed_then(&self, host: &HostId) -> Vec<Domain> {
+        self.hosts.get(host).map(|machine| machine.listed_then.clone()).unwrap_or_default()
     }
 
     /// Returns the power as the host's BMC tells it.
@@ -279,6 +288,7 @@ impl World {
         };
         machine.incoming.clear();
         machine.departed.clear();
+        machine.listed_then.clear();
         let ended = std::mem::take(&mut machine.running);
         self.note(Happening::PowerOff { host: host.clone(), cause });
         for instance in ended.into_keys() {
