@@ -1,5 +1,6 @@
 //! Worlds: where the production code runs to be judged.
 
+mod crash;
 mod ear;
 pub mod hosts;
 pub mod processes;

@@ -96,7 +96,7 @@ fn a_power_cut_and_a_partition_break_no_promise() {
     assert!(ended.logs["app1"].len() >= 2, "app1 runs again after the power cut: {:?}", ended.logs);
     let was_seen = |is_it: fn(&Seen) -> bool| ended.history.iter().any(|row| is_it(&row.seen));
     assert!(was_seen(|seen| matches!(seen, Seen::OffSent { .. })), "host2 was cut off, and had power");
-    assert!(was_seen(|seen| matches!(seen, Seen::Applied { digest: Some(_), .. })), "no state was compared");
+    assert!(was_seen(|seen| matches!(seen, Seen::Applied { digest: Some(_), .. })), "no state was seen");
     for promise in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "L1", "L2", "L3"] {
         assert!(ended.judged[promise] > 0, "{promise} was not judged: {:?}", ended.judged);
     }

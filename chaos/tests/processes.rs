@@ -200,6 +200,19 @@ fn a_bmc_that_says_off_of_a_running_host_is_convicted() {
 }
 
 #[test]
+fn an_agent_that_crashes_once_is_convicted_although_it_is_started_again() {
+    let place = tempfile::tempdir().unwrap();
+    let program = place.path().join("crashing");
+    let real = quorumfence_chaos::world::hosts::program().unwrap();
+    let once = r#"[ "$1 $2" = "agent run" ] && mkdir "$0.once" && ulimit -c 0 && kill -SEGV $$"#;
+    fs::write(&program, format!("#!/bin/sh\n{once}\nexec {real:?} \"$@\"\n")).unwrap();
+    fs::set_permissions(&program, fs::metadata(&real).unwrap().permissions()).unwrap();
+    let (code, report) = play("1s heal\n", "20", &["--program", program.to_str().unwrap()]);
+    assert_eq!((code, &report["promise"]), (Some(1), &"panic".into()), "{report:#}");
+    assert!(report["broken"].as_str().unwrap().contains("SIGSEGV"), "{report:#}");
+}
+
+#[test]
 fn what_this_world_cannot_do_is_an_error_that_names_it() {
     for words in ["controller 1 snapshot", "disk 1 flip log", "operator enrol host1 pdu"] {
         assert!(supports(&words.parse::<Fault>().unwrap()).is_err(), "{words}");

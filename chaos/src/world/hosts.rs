@@ -46,6 +46,7 @@ use crate::observation::{Observation, Seen};
 use crate::script::{Action, Script};
 use crate::swarm::{Plan, Profile};
 use crate::verdict::{Broken, Court};
+use crate::world::crash;
 use crate::world::sim::asides::Aside;
 
 /// So often a controller is asked for its list at the end: this machine may be busy.
@@ -189,6 +190,8 @@ struct World {
     leader: Option<ControllerId>,
     glanced: WallMillis,
     frozen: BTreeSet<ControllerId>,
+    /// The first controller that ended by itself: no fault of this world gives one a reason to.
+    crashed: Option<Broken>,
     wakings: Vec<Waking>,
     clients: Option<Clients>,
     /// What people were told.
@@ -222,6 +225,7 @@ impl World {
             leader: None,
             glanced: WallMillis(0),
             frozen: BTreeSet::new(),
+            crashed: None,
             wakings: Vec::new(),
             clients: None,
             asides: Vec::new(),
@@ -279,7 +283,10 @@ impl World {
         self.facts.look(&self.cluster, now);
         self.wake(now);
         for id in self.cluster.bury() {
-            self.tell(Seen::Fault { what: format!("{id} ended by itself") });
+            let why = format!("{id} ended by itself");
+            self.tell(Seen::Fault { what: why.clone() });
+            let at = self.since(now);
+            self.crashed.get_or_insert(Broken { promise: "panic", at, why });
         }
         if now.0 - self.glanced.0 >= GLANCE.0 {
             self.leader = self.cluster.leader();
@@ -342,11 +349,7 @@ impl World {
     fn judge(&mut self, closed: WallMillis, is_healed: bool) -> anyhow::Result<Ended> {
         let (logs, two_writers) = self.read_logs()?;
         self.facts.look(&self.cluster, wall());
-        let silent = self.silent();
-        for id in self.cluster.running() {
-            self.cluster.kill(id).map_err(told)?;
-        }
-        self.witness.hear_out()?;
+        let silent = self.end_controllers()?;
         let end = self.since(closed);
         let mut history = vec![Observation { at: Millis::ZERO, seen: self.opening.clone() }];
         let seen = self.seen(closed)?.into_iter();
@@ -359,7 +362,7 @@ impl World {
         let mut judged = court.judged();
         *judged.entry("S1").or_default() += u64::try_from(logs.len()).unwrap_or(u64::MAX);
         Ok(Ended {
-            broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?),
+            broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?).or(self.crashed.take()),
             judged,
             logs,
             clients: linear::Report::default(),
@@ -372,10 +375,21 @@ impl World {
         })
     }
 
-    /// Returns a controller that should answer and does not. Why is in its own log, which is kept then.
-    fn silent(&mut self) -> Option<ControllerId> {
-        let mut awake = self.cluster.running().into_iter().filter(|id| !self.frozen.contains(id));
-        awake.find(|id| (0..ASKS_MAX).all(|_| self.cluster.events(*id, 0).is_err()))
+    /// Ends the controllers, hears their witnesses out, and returns one that should have answered before and did not.
+    fn end_controllers(&mut self) -> anyhow::Result<Option<ControllerId>> {
+        let (mut listed, mut silent) = (Vec::new(), None);
+        for id in self.cluster.running().into_iter().filter(|id| !self.frozen.contains(id)) {
+            // Why it did not answer is in its own log, which is kept then.
+            match (0..ASKS_MAX).find_map(|_| self.cluster.events(id, 0).ok()) {
+                Some(events) => listed.extend(events.last().map(|last| (id, last.at))),
+                None => silent = Some(id),
+            }
+        }
+        ensure!(!listed.is_empty(), "no controller lists what it committed, so nobody knows whether all was seen");
+        self.witness.wait_for(&listed)?;
+        self.cluster.running().into_iter().try_for_each(|id| self.cluster.kill(id)).map_err(told)?;
+        self.witness.hear_out()?;
+        Ok(silent)
     }
 
     /// Returns what was seen until then, as the rig and the witnesses tell it.
@@ -417,15 +431,7 @@ impl World {
     fn panic(&self, at: Millis) -> anyhow::Result<Option<Broken>> {
         let controllers = self.cluster.controllers().into_iter().map(|id| self.cluster.controller_log(id));
         let agents = self.cluster.rig().hosts().iter().map(|host| host.command_log());
-        for path in controllers.chain(agents) {
-            let bytes = std::fs::read(&path).with_context(|| format!("{} cannot be read", path.display()))?;
-            let text = String::from_utf8_lossy(&bytes);
-            if let Some(line) = text.lines().find(|line| line.contains("panicked at")) {
-                let why = format!("{}: {line}", path.display());
-                return Ok(Some(Broken { promise: "panic", at, why }));
-            }
-        }
-        Ok(None)
+        crash::first(controllers.chain(agents), at)
     }
 
     /// Returns which run was where, for people; the consoles tell it.

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context, anyhow, bail};
-use quorumfence_machine::WallMillis;
-use quorumfence_node::wiring::testimony::{self, Line};
+use anyhow::{Context, anyhow, ensure};
+use quorumfence_machine::{ControllerId, LogIndex, WallMillis};
+use quorumfence_node::wiring::testimony::{self, Line, Said};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -14,8 +14,11 @@ use super::facts::Fact;
 use super::{TICK, pause};
 use crate::world::ear::{self, Ears};
 
-/// So many ticks pass at most until the last line of a killed controller is read.
+/// So many ticks pass at most until a line that was written is read.
 const TICKS_MAX: usize = 150;
+
+/// Causes and their effects are further apart here than this.
+const STEP_MAX: Duration = Duration::from_millis(10);
 
 const SOCKET: &str = "witness";
 
@@ -38,8 +41,7 @@ impl Witness {
         let kept = Arc::clone(&heard);
         let keep = move |line| kept.lock().unwrap_or_else(PoisonError::into_inner).push(line);
         let ears = runtime.block_on(async { ear::listen(&place.path().join(SOCKET), keep) })?;
-        let booted = SystemTime::UNIX_EPOCH.elapsed()? - Duration::from_nanos(testimony::now());
-        Ok(Self { heard, booted, ears, place, _runtime: runtime })
+        Ok(Self { heard, booted: booted()?, ears, place, _runtime: runtime })
     }
 
     pub(super) fn socket(&self) -> PathBuf {
@@ -48,22 +50,52 @@ impl Witness {
 
     /// Waits for the last words of controllers that are all dead.
     pub(super) fn hear_out(&self) -> anyhow::Result<()> {
-        for _ in 0..TICKS_MAX {
-            if self.ears.heard_all() {
-                return Ok(());
-            }
-            pause(TICK);
+        ensure!(soon(|| self.ears.heard_all()), "a controller that was killed still talks to the witness");
+        let step = booted()?.abs_diff(self.booted);
+        ensure!(step <= STEP_MAX, "this machine's wall clock was set by {step:?}, so nobody knows what came first");
+        Ok(())
+    }
+
+    /// Waits until each of these controllers has told of an entry that it is known to have, or of a later one.
+    pub(super) fn wait_for(&self, listed: &[(ControllerId, LogIndex)]) -> anyhow::Result<()> {
+        for (id, last) in listed {
+            let reaches = |line: &Line| match line.said {
+                Said::Runs { applied: index } | Said::Applied { index, .. } | Said::Installed { index } => {
+                    line.controller == *id && index >= *last
+                }
+                Said::OffSent { .. } => false,
+            };
+            ensure!(soon(|| self.heard().iter().flatten().any(reaches)), "{id} lists {last} and told no witness of it");
         }
-        bail!("a controller that was killed still talks to the witness")
+        Ok(())
+    }
+
+    fn heard(&self) -> Vec<Result<Line, String>> {
+        self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns what was said so far, in the order of its time.
     pub(super) fn facts(&self) -> anyhow::Result<Vec<Fact>> {
-        let heard = self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let seen: Result<Vec<_>, _> = heard.into_iter().map(|line| line.map(ear::seen)).collect();
+        let seen: Result<Vec<_>, _> = self.heard().into_iter().map(|line| line.map(ear::seen)).collect();
         let mut seen = seen.map_err(|lost| anyhow!("the history has holes, so nothing can be judged: {lost}"))?;
         seen.sort_by_key(|(at, _)| *at);
         let wall = |at| u64::try_from((self.booted + Duration::from_nanos(at)).as_millis()).map(WallMillis);
         seen.into_iter().map(|(at, seen)| Ok(Fact { at: wall(at)?, seen })).collect()
     }
+}
+
+/// Returns when this machine booted. Whoever is interrupted between the two clocks finds too early a moment, so it looks twice.
+fn booted() -> anyhow::Result<Duration> {
+    let look = || SystemTime::UNIX_EPOCH.elapsed().map(|wall| wall - Duration::from_nanos(testimony::now()));
+    Ok(look()?.max(look()?))
+}
+
+fn soon(is_so: impl Fn() -> bool) -> bool {
+    for _ in 0..TICKS_MAX {
+        if is_so() {
+            return true;
+        }
+        pause(TICK);
+    }
+    false
 }

@@ -19,6 +19,7 @@ use super::{Processes, clock};
 use crate::chance::Chance;
 use crate::fault::{DiskTrouble, Place};
 use crate::observation::{Seen, Stop};
+use crate::world::crash;
 
 /// A process that was told to stop and does not is killed.
 const STOPS_WITHIN: Duration = Duration::from_secs(15);
@@ -226,6 +227,7 @@ impl Processes {
                 None => format!("{status}: {}", last_line(seat.log())),
             };
             seat.process = None;
+            crash::note(seat.log(), status)?;
             self.record.see(Seen::Stopped { controller: *id, why: Stop::Itself(why) });
         }
         again.into_iter().try_for_each(|id| self.start(id))

@@ -18,6 +18,7 @@ use super::net::{bmc, bmc_of, host as address_of};
 use super::{Processes, clock};
 use crate::fault::{BmcTrouble, Place};
 use crate::story::{INSTANCES, Machine};
+use crate::world::crash;
 use crate::world::sim::{bmc_mode, described, first_boot, host, next_boot};
 
 /// The account of every BMC.
@@ -169,7 +170,10 @@ impl Processes {
                 station.agent.as_ref().map_or(Ok(()), |agent| signal(agent, Signal::CONT))?;
             }
             // One that ended by itself is started again, as its service manager would.
-            if station.agent.as_mut().is_some_and(|agent| !matches!(agent.try_wait(), Ok(None))) {
+            if let Some(agent) = &mut station.agent
+                && let Some(status) = agent.try_wait().context("an agent's process")?
+            {
+                crash::note(&station.directory.with_extension("log"), status)?;
                 station.end_agent();
                 station.due = Some(now + RESTART_TIME);
             }

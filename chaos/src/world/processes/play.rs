@@ -19,6 +19,7 @@ use crate::observation::Seen;
 use crate::script::{Action, Script};
 use crate::story::Scene;
 use crate::swarm::{Kind, Plan, Profile};
+use crate::world::crash;
 use crate::world::sim::{Ended, Run};
 
 /// Steps of the search for each object that concurrent clients work on.
@@ -143,14 +144,17 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     Ok(Played { ended, left_out, stalls, clients })
 }
 
+/// Returns the files with the words of all processes, also of those that left.
+fn logs(place: &Path) -> std::io::Result<Vec<PathBuf>> {
+    let mut paths = fs::read_dir(place)?.map(|entry| entry.map(|entry| entry.path())).collect::<Result<Vec<_>, _>>()?;
+    paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+    Ok(paths)
+}
+
 /// Counts in the words of all processes how often one stood still at a point.
 fn stalls_hit(place: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
     let mut hit = BTreeMap::new();
-    for entry in fs::read_dir(place)? {
-        let path = entry?.path();
-        if path.extension().is_none_or(|extension| extension != "log") {
-            continue;
-        }
+    for path in logs(place)? {
         let said = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
         for line in said.lines().filter(|line| line.contains("the laboratory holds this node at a stall point")) {
             let point = line.split_whitespace().find_map(|word| word.strip_prefix("point="));
@@ -306,7 +310,7 @@ impl Processes {
         Ok(Ended {
             script,
             history: judged.history,
-            broken: judged.broken,
+            broken: judged.broken.or(crash::first(logs(&self.place)?, simulated)?),
             judged: judged.judged,
             stood: BTreeMap::new(),
             simulated,
