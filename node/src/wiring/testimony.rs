@@ -140,6 +140,7 @@ impl Witness for Testimony {
             digest: (at.0 % DIGEST_EVERY == 0).then(|| state.digest().to_string()),
         };
         self.say(&mut voice, now(), said);
+        assert_eq!(state.check(), [], "the state contradicts itself behind {at}");
     }
 
     fn installed(&self, at: LogIndex, _state: &State) {

@@ -15,7 +15,7 @@ use crate::journal::Journal;
 use crate::observation::{Cause, Observation, Seen};
 use crate::verdict::{Broken, Court};
 
-/// The state is fingerprinted, and asked whether it contradicts itself, after every so many entries.
+/// The state is fingerprinted after every so many entries.
 const DIGEST_EVERY: u64 = 16;
 
 /// The record of one run. Clones write into the same record.
@@ -148,16 +148,13 @@ impl Witness for Clerk {
         if let Some(why) = why {
             self.record.doubt("S6", why);
         }
-        let is_looked_at = at.0 % DIGEST_EVERY == 0;
-        if is_looked_at {
-            self.record.accept(self.controller, *at, &state.check());
-        }
+        self.record.accept(self.controller, *at, &state.check());
         self.record.see(Seen::Applied {
             controller: self.controller,
             index: *at,
             content: hash(&format!("{term} {entry:?}")),
             events: events.to_vec(),
-            digest: is_looked_at.then(|| state.digest().to_string()),
+            digest: (at.0 % DIGEST_EVERY == 0).then(|| state.digest().to_string()),
         });
     }
 
