@@ -147,10 +147,10 @@ impl<E: AgentEnvironment> Agent<E> {
         });
         let errands = Errands { unkept: refused, controllers: shared.controllers.subscribe() };
         let tasks = vec![
-            E::Runtime::spawn(keeper::run(Arc::clone(&shared), errands)),
-            E::Runtime::spawn(links::run(Arc::clone(&shared))),
-            E::Runtime::spawn(orders::run(Arc::clone(&shared), taken)),
-            E::Runtime::spawn(inventory::run(Arc::clone(&shared))),
+            E::Runtime::spawn(shared.stop.clone().guard("keeper", keeper::run(Arc::clone(&shared), errands))),
+            E::Runtime::spawn(shared.stop.clone().guard("links", links::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("orders", orders::run(Arc::clone(&shared), taken))),
+            E::Runtime::spawn(shared.stop.clone().guard("inventory", inventory::run(Arc::clone(&shared)))),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -184,6 +184,11 @@ impl<E: AgentEnvironment> Agent<E> {
     /// Watches the entry of the log that the signer of this agent's certificate must have known.
     pub fn renewal_wanted(&self) -> watch::Receiver<Option<LogIndex>> {
         self.shared.renew.subscribe()
+    }
+
+    /// Waits until a loop has panicked, and says which. The others end by themselves; the owner MUST end the process.
+    pub async fn wait_for_fatal(&self) -> String {
+        self.shared.stop.panicked().await
     }
 
     /// Ends the tasks and waits for them. An order that the hypervisor is carrying out is given up.

@@ -19,8 +19,7 @@ mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::panic::{AssertUnwindSafe, resume_unwind};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::{FutureExt, Stream};
 use quorumfence_machine::{
@@ -122,7 +121,6 @@ impl<E: Environment> Controller<E> {
             reports: Notify::new(),
             report: watch::Sender::new(Arc::default()),
             stop: Stop::new(),
-            panicked: watch::Sender::new(None),
             followed: Mutex::default(),
             tally: Mutex::default(),
         });
@@ -132,9 +130,9 @@ impl<E: Environment> Controller<E> {
         shared.board().view.boot = boot;
         shared.board().judged = now;
         let tasks = vec![
-            E::Runtime::spawn(guarded(Arc::clone(&shared), "watch", crate::watch::run(Arc::clone(&shared)))),
-            E::Runtime::spawn(guarded(Arc::clone(&shared), "leader", crate::leader::run(Arc::clone(&shared)))),
-            E::Runtime::spawn(guarded(Arc::clone(&shared), "deputy", crate::deputy::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("watch", crate::watch::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("leader", crate::leader::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("deputy", crate::deputy::run(Arc::clone(&shared)))),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -142,7 +140,7 @@ impl<E: Environment> Controller<E> {
     /// Ends the loops and every agent's stream, and waits for the loops. The replica stays its owner's.
     pub async fn shutdown(&self) {
         self.shared.stop.stop();
-        self.shared.board().close();
+        self.shared.board_to_leave().close();
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
         for task in tasks {
             if let Err(error) = task.await {
@@ -153,9 +151,7 @@ impl<E: Environment> Controller<E> {
 
     /// Waits until a loop has panicked, and says which. The others end by themselves; the owner MUST end the replica.
     pub async fn wait_for_fatal(&self) -> String {
-        let mut panicked = self.shared.panicked.subscribe();
-        let name = *panicked.wait_for(Option::is_some).await.expect("this handle holds the sender");
-        format!("its loop '{}' panicked", name.expect("that was waited for"))
+        self.shared.stop.panicked().await
     }
 
     /// Returns the replica.
@@ -228,15 +224,6 @@ impl<E: Environment> Controller<E> {
     }
 }
 
-/// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never be replaced.
-async fn guarded<E: Environment>(shared: Arc<Shared<E>>, name: &'static str, run: impl Future<Output = ()>) {
-    if let Err(panic) = AssertUnwindSafe(run).catch_unwind().await {
-        shared.panicked.send_modify(|first| *first = first.or(Some(name)));
-        shared.stop.stop();
-        resume_unwind(panic);
-    }
-}
-
 impl<E: Environment> Clone for Controller<E> {
     fn clone(&self) -> Self {
         Self { shared: Arc::clone(&self.shared), tasks: Arc::clone(&self.tasks) }
@@ -288,8 +275,6 @@ pub(crate) struct Shared<E: Environment> {
     pub(crate) reports: Notify,
     pub(crate) report: watch::Sender<Arc<Report>>,
     pub(crate) stop: Stop,
-    /// The loop that panicked first.
-    panicked: watch::Sender<Option<&'static str>>,
     board: Mutex<Board>,
     /// The number of the last event that was said.
     followed: Mutex<u64>,
@@ -300,6 +285,11 @@ impl<E: Environment> Shared<E> {
     /// Locks the board. Callers that also read the state MUST lock the state first.
     pub(crate) fn board(&self) -> MutexGuard<'_, Board> {
         self.board.lock().expect("nothing panics while it holds the board")
+    }
+
+    /// Locks the board to take something off it, also after a panic left it half changed. Nothing may be decided by it.
+    pub(crate) fn board_to_leave(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that something happens to a host at this moment, after what was committed before it.

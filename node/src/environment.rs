@@ -3,9 +3,11 @@
 //! The loops name nothing else of the outside: no runtime, no clock, no chance, no network, no device.
 
 use std::fmt::Debug;
+use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use quorumfence_drivers::order::{Evacuator, FenceDevice, Hypervisor};
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
@@ -110,20 +112,41 @@ pub(crate) fn request<E: Environment>() -> RequestId {
 
 /// Tells the tasks of one owner to end. They end at their next wait.
 #[derive(Debug, Clone)]
-pub(crate) struct Stop(Arc<watch::Sender<bool>>);
+pub(crate) struct Stop {
+    told: Arc<watch::Sender<bool>>,
+    /// The loop that panicked first.
+    panicked: watch::Sender<Option<&'static str>>,
+}
 
 impl Stop {
     pub(crate) fn new() -> Self {
-        Self(Arc::new(watch::Sender::new(false)))
+        Self { told: Arc::new(watch::Sender::new(false)), panicked: watch::Sender::new(None) }
     }
 
     pub(crate) fn stop(&self) {
-        self.0.send_replace(true);
+        self.told.send_replace(true);
+    }
+
+    /// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never be
+    /// replaced, and an agent that sends heartbeats and starts nothing would be given instances.
+    pub(crate) async fn guard(self, name: &'static str, run: impl Future<Output = ()>) {
+        if let Err(panic) = AssertUnwindSafe(run).catch_unwind().await {
+            self.panicked.send_modify(|first| *first = first.or(Some(name)));
+            self.stop();
+            resume_unwind(panic);
+        }
+    }
+
+    /// Waits until a guarded loop has panicked, and says which.
+    pub(crate) async fn panicked(&self) -> String {
+        let mut panicked = self.panicked.subscribe();
+        let name = *panicked.wait_for(Option::is_some).await.expect("this handle holds the sender");
+        format!("its loop '{}' panicked", name.expect("that was waited for"))
     }
 
     /// Returns once [`Self::stop`] was called.
     pub(crate) async fn stopped(&self) {
-        let mut told = self.0.subscribe();
+        let mut told = self.told.subscribe();
         let never_closed = told.wait_for(|stop| *stop).await.is_ok();
         assert!(never_closed, "this handle holds the sender");
     }

@@ -131,7 +131,7 @@ struct Leading<E: Environment> {
 
 impl<E: Environment> Drop for Leading<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.board();
+        let mut board = self.shared.board_to_leave();
         board.view.leading = None;
         board.view.answering.clear();
         drop(board);

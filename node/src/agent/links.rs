@@ -108,7 +108,8 @@ struct Conversation<'a, E: AgentEnvironment> {
 
 impl<E: AgentEnvironment> Drop for Conversation<'_, E> {
     fn drop(&mut self) {
-        let mut outbound = self.shared.outbound();
+        // A second panic on the way out of the first would abort the process.
+        let Ok(mut outbound) = self.shared.outbound.lock() else { return };
         let is_mine = outbound.get(&self.peer.id).is_some_and(|line| line.messages.same_channel(&self.messages));
         if is_mine {
             outbound.remove(&self.peer.id);

@@ -79,7 +79,7 @@ struct Seat<E: Environment> {
 
 impl<E: Environment> Drop for Seat<E> {
     fn drop(&mut self) {
-        self.shared.board().leave(&self.host, self.number);
+        self.shared.board_to_leave().leave(&self.host, self.number);
     }
 }
 

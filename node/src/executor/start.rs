@@ -94,7 +94,7 @@ impl<E: Environment> Waiting<E> {
 
 impl<E: Environment> Drop for Waiting<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.board();
+        let mut board = self.shared.board_to_leave();
         let is_mine = board.waiting.get(&self.question).is_some_and(|sender| sender.same_channel(&self.sender));
         if is_mine {
             board.waiting.remove(&self.question);

@@ -75,6 +75,9 @@ pub enum Error {
     /// No controller is known.
     #[error("no controller is known; name one under 'controllers' in the configuration")]
     NoController,
+    /// A loop stopped by itself.
+    #[error("this agent ends, because {0}; its instances go on. Start it again before its host is taken for dead")]
+    Fatal(String),
     /// Signals cannot be received.
     #[error("signals cannot be received, so nobody could stop this agent in order")]
     Signals(#[source] std::io::Error),
@@ -152,13 +155,17 @@ fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Opt
 }
 
 impl Running {
-    /// Waits until the process is told to stop, and stops in order. `read` reads the configuration again, whenever the process
-    /// is told to.
+    /// Waits until the process is told to stop, and stops in order; or until the agent fails. `read` reads the configuration
+    /// again, whenever the process is told to.
     pub async fn until_stopped(mut self, read: impl Fn() -> Result<config::Agent, config::Error>) -> Result<(), Error> {
         let mut service = Line::begin().map_err(Error::Signals)?;
-        loop {
-            match service.told().await {
-                Told::Stop => break,
+        let ended = loop {
+            let told = tokio::select! {
+                told = service.told() => told,
+                why = self.node.agent.wait_for_fatal() => break Err(Error::Fatal(why)),
+            };
+            match told {
+                Told::Stop => break Ok(()),
                 Told::Reload => {
                     let apply = async |next: &config::Agent| {
                         let claim = Port::claim(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
@@ -168,11 +175,11 @@ impl Running {
                 }
                 Told::Live => service.show_life(self.node.live()).await,
             }
-        }
+        };
         service::ends();
         tracing::info!("agent stops");
         self.node.agent.shutdown().await;
-        Ok(())
+        ended
     }
 
     /// Returns the agent's loops.

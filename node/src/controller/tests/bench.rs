@@ -94,8 +94,9 @@ pub(crate) struct Truth {
     pub(crate) running: BTreeMap<InstanceId, String>,
     pub(crate) orders: u32,
     pub(crate) refuses_starts: bool,
+    pub(crate) driver_panics: bool,
     pub(crate) disk: Disk,
-    change: Arc<Notify>,
+    pub(crate) change: Arc<Notify>,
 }
 
 /// The disk that a host's agent keeps refusals on.
@@ -207,6 +208,8 @@ impl FenceSession for Machine {
 
 impl Hypervisor for Machine {
     async fn inventory(&self, _: Duration) -> Outcome<Vec<Domain>> {
+        let panics = self.lab.truth()[&self.host].driver_panics;
+        assert!(!panics, "the test wants it");
         let domain = |(id, definition): (&InstanceId, &String)| Domain {
             instance: *id,
             name: format!("vm-{id}"),
