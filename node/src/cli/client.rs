@@ -225,8 +225,11 @@ impl Client {
                     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it did not answer in time")))
                 };
                 let failed = |status: Status| {
-                    let is_old = status.code() == Code::Unimplemented;
-                    if is_old { status.into() } else { Failure::new(Exit::Unreachable, told(&status)) }
+                    let is_answer = matches!(
+                        status.code(),
+                        Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied | Code::ResourceExhausted
+                    );
+                    if is_answer { status.into() } else { Failure::new(Exit::Unreachable, told(&status)) }
                 };
                 (target.id, answer.await.map_err(failed))
             }

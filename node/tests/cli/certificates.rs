@@ -125,6 +125,7 @@ fn a_person_whose_certificate_is_revoked_sees_nothing_more_not_even_what_is_unde
     let refused = lab.run(&["--context", "bob.toml", "status"]);
     assert_eq!(refused.code, 1);
     assert!(refused.err.starts_with("error: the certificate of bob.operator was revoked (log #"), "{refused:?}");
+    assert_eq!(lab.run(&["--context", "bob.toml", "cluster", "status"]), refused);
     let told = || std::fs::read_to_string(lab.path("followed.log")).expect("a log");
     eventually("his stream is cut", || told().contains("the certificate of bob.operator was revoked").then_some(()));
 }

@@ -86,6 +86,9 @@ async fn asked(client: &Client) -> Answers {
 fn best(answers: &Answers) -> Result<&pb::StatusReply, Failure> {
     answers.values().flatten().max_by_key(|reply| (leads(reply), reply.term, reply.applied)).ok_or_else(|| {
         let failures = answers.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().err()?)));
+        if let Some((_, refusal)) = failures.clone().find(|(_, failure)| failure.exit != Exit::Unreachable) {
+            return refusal.clone();
+        }
         let causes = failures.map(|(id, failure)| format!("{id}: {}", failure.message)).collect();
         let message = "no controller tells how it is; check that one runs and that this machine can reach it";
         Failure { causes, ..Failure::new(Exit::Unreachable, message) }
