@@ -14,6 +14,7 @@ mod link;
 mod ports;
 mod probes;
 pub mod process;
+mod rate;
 pub(crate) mod renewal;
 mod secured;
 mod service;

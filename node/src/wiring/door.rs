@@ -33,6 +33,7 @@ use tonic::service::Routes;
 use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 
 use super::crowd::{Crowd, Number};
+use super::rate::Rates;
 use crate::cluster::identity::Peer;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
@@ -100,6 +101,7 @@ struct Inside {
     /// Who calls from an address; one that hung up may be seen to leave after the next one came.
     numbers: BTreeMap<SocketAddr, Number>,
     members: BTreeMap<Peer, Member>,
+    rates: Rates,
     /// Strangers that were pushed out since the log said so.
     pushed_out: u64,
     told: Option<Instant>,
@@ -127,6 +129,7 @@ impl Door {
             visitors: BTreeMap::new(),
             numbers: BTreeMap::new(),
             members: BTreeMap::new(),
+            rates: Rates::default(),
             pushed_out: 0,
             told: None,
         })))
@@ -158,8 +161,12 @@ impl Door {
         Visit { stream, from, number, exit, door: self.clone() }
     }
 
-    /// Returns the turn of a request, or why it has none.
-    fn turn(&self, connection: &TlsConnectInfo<TcpConnectInfo>, path: &str) -> Result<OwnedSemaphorePermit, Status> {
+    /// Returns the turn of a request and how long it waits for it, or why it has none.
+    fn turn(
+        &self,
+        connection: &TlsConnectInfo<TcpConnectInfo>,
+        path: &str,
+    ) -> Result<(OwnedSemaphorePermit, Duration), Status> {
         let closed = || Status::unavailable("this connection is closed already");
         let mut inside = self.inside();
         let from = connection.get_ref().remote_addr().ok_or_else(closed)?;
@@ -170,19 +177,22 @@ impl Door {
             let peer = Peer::from_certificate(certificate);
             inside.recognise(number, peer.map_err(|error| Status::unauthenticated(error.to_string()))?);
         }
-        let visitor = inside.visitors.get(&number).ok_or_else(closed)?;
+        let Inside { visitors, rates, .. } = &mut *inside;
+        let visitor = visitors.get(&number).ok_or_else(closed)?;
         if visitor.member.is_none() && !path.starts_with(JOINING) {
             return Err(Status::unauthenticated("this needs a certificate of the cluster, and none was shown"));
         }
         if path.starts_with(CONSENSUS) && !matches!(visitor.member, Some(Peer::Controller(_))) {
             return Err(Status::permission_denied("only controllers may call this"));
         }
-        Arc::clone(&visitor.turns).try_acquire_owned().map_err(|_| {
+        let turn = Arc::clone(&visitor.turns).try_acquire_owned().map_err(|_| {
             let who = visitor.member.as_ref().map_or_else(|| "this connection".to_string(), ToString::to_string);
             Status::resource_exhausted(format!(
                 "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
             ))
-        })
+        })?;
+        let wait = visitor.member.as_ref().map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
+        Ok((turn, wait))
     }
 }
 
@@ -192,7 +202,10 @@ async fn admit(State(door): State<Door>, request: Request, next: Next) -> Respon
     };
     let turn = door.turn(connection, request.uri().path());
     match turn {
-        Ok(turn) => {
+        Ok((turn, wait)) => {
+            if !wait.is_zero() {
+                sleep(wait).await;
+            }
             let answer = next.run(request).await;
             drop(turn);
             answer
@@ -295,7 +308,8 @@ impl Porter {
     }
 
     fn go_round(&self) {
-        let inside = self.door.inside();
+        let mut inside = self.door.inside();
+        inside.rates.forget(Instant::now());
         let strangers = inside.visitors.values().filter(|visitor| visitor.member.is_none());
         strangers.filter(|stranger| stranger.since.elapsed() > STRANGER_STAY).for_each(|stranger| stranger.exit.show());
     }

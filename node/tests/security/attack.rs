@@ -81,6 +81,16 @@ impl Attack {
         Self::TalkativeAgent,
         Self::Monitoring,
     ];
+
+    /// `QUORUMFENCE_BLOWS` asks for more of what is one small request. Millions of the others would be terabytes, or hours at an
+    /// agent's pace.
+    fn blows_wanted(self) -> u64 {
+        let is_request = matches!(self, Self::StrangersRequests | Self::Garbage | Self::OperatorsRequests);
+        match std::env::var("QUORUMFENCE_BLOWS") {
+            Ok(blows) if is_request => RAGES.max(blows.parse().expect("QUORUMFENCE_BLOWS is a number")),
+            Ok(_) | Err(_) => RAGES,
+        }
+    }
 }
 
 /// An attack that goes on until it is lifted.
@@ -113,8 +123,14 @@ impl Siege {
     }
 
     pub(crate) fn wait_until_it_rages(&self) {
+        for stretch in 1..=self.attack.blows_wanted().div_ceil(RAGES) {
+            self.wait_for(stretch * RAGES);
+        }
+    }
+
+    fn wait_for(&self, blows: u64) {
         let began = Instant::now();
-        while self.blows() < RAGES {
+        while self.blows() < blows {
             assert!(began.elapsed() < PATIENCE, "{:?} came to {} blows only", self.attack, self.blows());
             std::thread::park_timeout(Duration::from_millis(10));
         }

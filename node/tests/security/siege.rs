@@ -3,6 +3,8 @@
 //!
 //! The attacks and the cluster share one machine, so the attackers' threads are polite to its scheduler; their requests are
 //! not.
+//!
+//! With millions of requests: `QUORUMFENCE_BLOWS=1000000 cargo test --release --workspace --test security siege -- --nocapture`.
 
 use std::time::Duration;
 
