@@ -8,6 +8,7 @@ mod metrics;
 use std::fmt;
 use std::sync::Arc;
 
+use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
 
 use crate::agent::Agent;
@@ -24,6 +25,8 @@ pub struct Node<E: Environment> {
     pub controller: Controller<E>,
     /// Makes drivers of enrolled devices.
     pub devices: E::Devices,
+    /// The cloud that it asks, where there is one.
+    pub nova: Option<Arc<Nova>>,
     /// The clock of the loops.
     pub clock: E::Clock,
     /// Signs certificates of those who join, and the next ones of those who did.

@@ -16,7 +16,7 @@ use std::time::Duration;
 use axum::http::Uri;
 use axum::http::uri::Scheme;
 use quorumfence_machine::HostId;
-use quorumfence_raft::Options;
+use quorumfence_raft::{Options, SNAPSHOTS_KEPT_MIN};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -165,6 +165,9 @@ pub struct Controller {
     /// Entries that stay behind a snapshot, so that a controller that was away briefly needs none.
     #[serde(default = "default_log_kept")]
     pub log_kept: u64,
+    /// Snapshots that stay on the disk.
+    #[serde(default = "default_snapshots_kept")]
+    pub snapshots_kept: usize,
     /// For how long the certificates are good that it signs; without it 90 days for nodes and a year for people.
     #[serde(default)]
     pub certificate_life_seconds: Option<u64>,
@@ -208,7 +211,7 @@ pub struct Agent {
 }
 
 /// A renewal is tried once a second at most, and may have to wait for an election.
-const CERTIFICATE_LIFE_SECONDS_MIN: u64 = 10;
+pub(crate) const CERTIFICATE_LIFE_SECONDS_MIN: u64 = 10;
 
 /// What the URI of a simulated hypervisor begins with.
 const LABORATORY_SCHEME: &str = "laboratory:";
@@ -219,6 +222,10 @@ fn default_snapshot_after() -> u64 {
 
 fn default_log_kept() -> u64 {
     Options::default().log_kept
+}
+
+fn default_snapshots_kept() -> usize {
+    Options::default().snapshots_kept
 }
 
 fn default_hypervisor() -> String {
@@ -254,6 +261,7 @@ impl Controller {
             raft_profile: Profile::default(),
             snapshot_after: default_snapshot_after(),
             log_kept: default_log_kept(),
+            snapshots_kept: default_snapshots_kept(),
             certificate_life_seconds: None,
             laboratory: false,
             laboratory_socket: None,
@@ -263,7 +271,12 @@ impl Controller {
 
     /// Returns the timing and the retention of consensus.
     pub fn raft(&self) -> Options {
-        Options { snapshot_after: self.snapshot_after, log_kept: self.log_kept, ..self.raft_profile.raft() }
+        Options {
+            snapshot_after: self.snapshot_after,
+            log_kept: self.log_kept,
+            snapshots_kept: self.snapshots_kept,
+            ..self.raft_profile.raft()
+        }
     }
 
     /// Returns for how long certificates are good, where it is said.
@@ -295,6 +308,12 @@ impl Controller {
                 "snapshot_after is 0, so every entry would wait for a snapshot; write 1 or more, or take it out for 20000"
                     .into(),
             ));
+        }
+        if config.snapshots_kept < SNAPSHOTS_KEPT_MIN {
+            return Err(relation(format!(
+                "snapshots_kept is below {SNAPSHOTS_KEPT_MIN}, so none would be left when the disk damages the newest; write \
+                 more, or take it out"
+            )));
         }
         if config.certificate_life_seconds.is_some_and(|life| life < CERTIFICATE_LIFE_SECONDS_MIN) {
             return Err(relation(format!(
@@ -405,6 +424,7 @@ impl File for Controller {
         "raft_profile",
         "snapshot_after",
         "log_kept",
+        "snapshots_kept",
         "certificate_life_seconds",
         "laboratory",
         "laboratory_socket",
@@ -476,7 +496,7 @@ mod tests {
             refusal::<Controller>("data_dir = \"/d\"\nlisen = \"127.0.0.1:1\"\n"),
             "c.toml:2: unknown key 'lisen', did you mean 'listen'?; the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
-             masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, certificate_life_seconds, laboratory, laboratory_socket, openstack"
+             masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, laboratory, laboratory_socket, openstack"
         );
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),

@@ -41,7 +41,7 @@ pub use openraft_rt::AsyncRuntime as Runtime;
 pub use openraft_rt_tokio::TokioRuntime;
 pub use options::Options;
 pub use point::{Point, UnknownPoint};
-pub use quorumfence_storage::{Expect, Fatal, Folder, Identity, Kv, Rocks, SnapshotFiles};
+pub use quorumfence_storage::{Expect, Fatal, Folder, Identity, Kv, Rocks, SNAPSHOTS_KEPT_MIN, SnapshotFiles};
 pub use replica::{
     Backup, BackupError, Follower, Leadership, Members, Passage, Replica, Said, Setup, Status, TakeError, Witness,
 };

@@ -18,6 +18,8 @@ pub struct Options {
     pub snapshot_after: u64,
     /// Entries that stay behind a snapshot, so that a follower that was away briefly needs no snapshot.
     pub log_kept: u64,
+    /// Snapshots that stay on the disk.
+    pub snapshots_kept: usize,
     /// How long sending and installing one snapshot may take.
     pub install_timeout: Millis,
     /// How long a proposal, a linearizable read or a change of the members may take as a whole.
@@ -36,6 +38,7 @@ impl Default for Options {
             election_max: Millis(2000),
             snapshot_after: 20_000,
             log_kept: 1000,
+            snapshots_kept: crate::SNAPSHOTS_KEPT_MIN,
             install_timeout: Millis(30_000),
             call_deadline: Millis(10_000),
             speaks: Version::NEWEST,

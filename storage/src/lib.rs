@@ -36,5 +36,5 @@ pub use kv::{Batch, Column, Kv, Op, Pair, Range};
 pub use log::{DurableLog, EntryCodec, LogReader, LogStore, save_first_vote};
 pub use records::{Change, Loaded, Record, Records, Stored};
 pub use snapshot::folder::Folder;
-pub use snapshot::{Current, Skipped, Snapshot, SnapshotFiles, Snapshots};
+pub use snapshot::{Current, SNAPSHOTS_KEPT_MIN, Skipped, Snapshot, SnapshotFiles, Snapshots};
 pub use store::{Fatal, Store};

@@ -18,7 +18,7 @@ const MAGIC: &[u8; 16] = b"QFENCE-SNAPSHOT\n";
 const VERSION: u32 = 1;
 const SUFFIX: &str = ".snapshot";
 /// The newest, and one to fall back on when the disk damages it.
-const KEPT: usize = 2;
+pub const SNAPSHOTS_KEPT_MIN: usize = 2;
 
 /// Where snapshots are kept: a folder in production, a simulated disk in the simulator.
 pub trait SnapshotFiles: Clone + Send + Sync + 'static {
@@ -65,20 +65,26 @@ pub struct Current {
 #[derive(Debug, Clone)]
 pub struct Snapshots<F> {
     files: F,
+    kept: usize,
 }
 
 impl<F: SnapshotFiles> Snapshots<F> {
     /// Returns the snapshots kept in `files`.
     pub fn new(files: F) -> Snapshots<F> {
-        Snapshots { files }
+        Snapshots::keeping(files, SNAPSHOTS_KEPT_MIN)
     }
 
-    /// Publishes a snapshot, durably, and removes all but the newest two.
+    /// The same, where the newest `kept` stay, and never fewer than [`SNAPSHOTS_KEPT_MIN`].
+    pub fn keeping(files: F, kept: usize) -> Snapshots<F> {
+        Snapshots { files, kept: kept.max(SNAPSHOTS_KEPT_MIN) }
+    }
+
+    /// Publishes a snapshot, durably, and removes those that are too old to be kept.
     pub async fn publish(&self, index: u64, meta: &[u8], data: &[u8]) -> Result<(), Error> {
         let name = format!("{index:020}{SUFFIX}");
         let published = self.files.publish(&name, encode(index, meta, data)).await;
         published.map_err(|source| failed("publish", &name, source))?;
-        for old in self.newest_first()?.into_iter().skip(KEPT) {
+        for old in self.newest_first()?.into_iter().skip(self.kept) {
             self.files.remove(&old).map_err(|source| failed("remove", &old, source))?;
         }
         Ok(())

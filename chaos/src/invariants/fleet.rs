@@ -93,6 +93,7 @@ impl Fleet {
             Event::ClusterCreated { .. }
             | Event::SettingsChanged { settings: None }
             | Event::JoinTokenCreated { .. }
+            | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }

@@ -356,6 +356,7 @@ impl Desk {
             }
             Event::ClusterCreated { .. }
             | Event::JoinTokenCreated { .. }
+            | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }

@@ -26,6 +26,7 @@ macro_rules! kinds {
 kinds! {
     /// Every kind of event.
     EVENTS, event, Event:
+    ReasonGiven
     ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged
     AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
     HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced

@@ -2,8 +2,26 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use quorumfence_proto::pb;
+
+use super::client::mutation;
 use super::progress::Pause;
 use super::{Exit, Failure, Globals};
+
+/// Why something is taken away.
+#[derive(Debug, Default, clap::Args)]
+pub(super) struct Why {
+    /// Why; it stands in the history and the audit trail.
+    #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    reason: Option<String>,
+}
+
+impl Why {
+    /// Returns the frame of one change.
+    pub(super) fn mutation(&self) -> pb::Mutation {
+        mutation(self.reason.as_deref().unwrap_or_default())
+    }
+}
 
 /// Returns whether anybody can confirm what `meaning` says.
 pub(super) fn somebody_is_there(globals: &Globals, meaning: &str) -> Result<(), Failure> {

@@ -202,6 +202,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::Armed { .. }
         | Event::Disarmed { .. }
         | Event::JoinTokenCreated { .. }
+        | Event::ReasonGiven { .. }
         | Event::JoinTokenRevoked { .. }
         | Event::PersonJoined { .. }
         | Event::CertificatesEnded { .. }

@@ -95,6 +95,7 @@ impl Tally {
             | Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::JoinTokenCreated { .. }
+            | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }

@@ -233,6 +233,7 @@ impl Names<'_> {
             | Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::JoinTokenCreated { .. }
+            | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }

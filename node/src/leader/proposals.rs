@@ -124,6 +124,8 @@ fn about(change: &Change) -> Option<About> {
         | Change::Join { .. }
         | Change::SegmentCreate { .. }
         | Change::SegmentSet { .. }
+        | Change::ReasonGive { .. }
+        | Change::SegmentSwitch { .. }
         | Change::SegmentDelete { .. }
         | Change::HostPlace { .. }
         | Change::HostRelease { .. }

@@ -214,6 +214,7 @@ pub(crate) async fn start_with<E: Wired>(
     let node = Arc::new(Node {
         controller: Controller::start(setup),
         devices,
+        nova: nova.clone(),
         clock: SystemClock,
         authority,
         identity,

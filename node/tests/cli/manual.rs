@@ -70,6 +70,10 @@ fn a_configuration_is_shown_with_where_each_value_comes_from() {
     assert_eq!(row("log_kept"), Some(vec!["log_kept", "7", "c1/controller.d/10-log.toml:2"]), "{shown}");
     assert_eq!(row("data_dir"), Some(vec!["data_dir", "\"c1\"", "c1/controller.toml:1"]), "{shown}");
 
+    std::fs::copy(lab.path("c1/controller.toml"), lab.path("alone.toml")).expect("a copy");
+    let differences = lab.items(&["config", "diff", "alone.toml", "c1/controller.toml"]);
+    assert_eq!(differences, serde_json::json!([{ "key": "log_kept", "from": 1000, "to": 7 }]));
+
     write(&lab.path("agent.toml"), "data_dir = \"a1\"\nhost = \"host1\"\n");
     let items = lab.items(&["config", "show", "agent.toml"]);
     let hypervisor = items.as_array().and_then(|items| items.iter().find(|item| item["key"] == "hypervisor"));

@@ -11,7 +11,7 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 33] = [
+pub(crate) const CONTROLLER: [&str; 37] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -21,6 +21,7 @@ pub(crate) const CONTROLLER: [&str; 33] = [
     "quorumfence_raft_commit_index",
     "quorumfence_raft_applied_index",
     "quorumfence_raft_snapshot_index",
+    "quorumfence_raft_snapshot_seconds",
     "quorumfence_raft_voters",
     "quorumfence_raft_voters_answering",
     "quorumfence_raft_last_contact_seconds",
@@ -29,6 +30,7 @@ pub(crate) const CONTROLLER: [&str; 33] = [
     "quorumfence_storm_brake_closed",
     "quorumfence_host_state",
     "quorumfence_host_maintenance",
+    "quorumfence_host_suspicion",
     "quorumfence_heartbeat_age_seconds",
     "quorumfence_heartbeat_gap_seconds",
     "quorumfence_bmc_reachable",
@@ -45,6 +47,8 @@ pub(crate) const CONTROLLER: [&str; 33] = [
     "quorumfence_vms_unprotected",
     "quorumfence_capacity_host_failures_tolerated",
     "quorumfence_decision_blocked",
+    "quorumfence_cloud_api_requests_total",
+    "quorumfence_cloud_api_request_duration_seconds",
 ];
 
 /// What an agent tells.
@@ -193,6 +197,28 @@ fn a_controller_that_applies_nothing_any_more_is_not_alive() {
     let expected = "[-]entries are applied: consensus or the loop that applies entries did not answer within 3.000 s\n\
                     [+]hosts are watched\n";
     assert_eq!(hangs, expected);
+}
+
+#[test]
+fn as_many_snapshots_stay_as_are_wanted_and_the_last_one_is_timed() {
+    let mut lab = Lab::empty();
+    lab.found();
+    let port = watched(&lab, "c1/controller.toml");
+    std::fs::create_dir(lab.path("c1/controller.d")).expect("a directory");
+    write(&lab.path("c1/controller.d/kept.toml"), "snapshots_kept = 1\n");
+    let refused = lab.run(&["config", "validate", "c1/controller.toml"]);
+    assert!(refused.code == 2 && refused.err.contains("snapshots_kept is below 2"), "{refused:?}");
+    write(&lab.path("c1/controller.d/kept.toml"), "snapshots_kept = 4\nsnapshot_after = 1\n");
+    lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    let newest = || port.scrape().samples["quorumfence_raft_snapshot_index"];
+    for _ in 0..6 {
+        let before = newest();
+        lab.eventually(&["disarm", "--reason", "one more entry"], |_| newest() > before);
+    }
+    let kept = || std::fs::read_dir(lab.path("c1/store/snapshots")).expect("a folder").count();
+    eventually("four are kept", || (kept() == 4).then_some(()));
+    assert!(port.scrape().samples["quorumfence_raft_snapshot_seconds"] > 0.0);
 }
 
 #[test]

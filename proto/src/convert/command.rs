@@ -106,6 +106,7 @@ impl From<Change> for pb::Change {
                     uses,
                 })
             }
+            Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
             Change::CertificatesEnd { of, end } => Kind::CertificatesEnd(change::CertificatesEnded {
                 of: Some(of.into()),
@@ -116,6 +117,9 @@ impl From<Change> for pb::Change {
             }
             Change::SegmentCreate { segment } => {
                 Kind::SegmentCreate(change::SegmentCreate { segment: Some(segment.into()) })
+            }
+            Change::SegmentSwitch { segment, evacuation_enabled } => {
+                Kind::SegmentSwitch(change::SegmentSwitch { segment: segment.into(), evacuation_enabled })
             }
             Change::SegmentSet { segment, evacuation_enabled, label } => {
                 let (segment, label) = (segment.into(), label_message(label));
@@ -224,12 +228,16 @@ impl TryFrom<pb::Change> for Change {
             Kind::CertificatesEnd(change) => {
                 certificates_end(change).map_err(|error| error.within("certificates_end"))?
             }
+            Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },
             Kind::JoinTokenRevoke(change::JoinTokenRevoke { id }) => {
                 Self::JoinTokenRevoke { id: name(id, "join_token_revoke.id")? }
             }
             Kind::Join(change) => join(change).map_err(|error| error.within("join"))?,
             Kind::SegmentCreate(change) => {
                 Self::SegmentCreate { segment: required(change.segment, "segment_create.segment")? }
+            }
+            Kind::SegmentSwitch(change::SegmentSwitch { segment, evacuation_enabled }) => {
+                Self::SegmentSwitch { segment: name(segment, "segment_switch.segment")?, evacuation_enabled }
             }
             Kind::SegmentSet(change::SegmentSet { segment, evacuation_enabled, label: written }) => {
                 let segment = name(segment, "segment_set.segment")?;

@@ -20,6 +20,8 @@ names!(Change, CHANGE_NAMES, change_name, {
     SettingsSet => "settings_set",
     Arm => "arm",
     Disarm => "disarm",
+    ReasonGive => "reason_give",
+    SegmentSwitch => "segment_switch",
     JoinTokenCreate => "join_token_create",
     JoinTokenRevoke => "join_token_revoke",
     CertificatesEnd => "certificates_end",
@@ -85,6 +87,8 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(notices().into_iter().map(|notice| Change::NotificationCreate { notice }));
     changes.push(Change::NotificationSettle { notification: LogIndex(4711) });
     changes.extend(evacuations::changes());
+    changes.push(Change::ReasonGive { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
+    changes.push(Change::SegmentSwitch { segment: segment_id(), evacuation_enabled: true });
     named(changes, change_name)
 }
 

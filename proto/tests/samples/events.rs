@@ -16,6 +16,7 @@ names!(Event, EVENT_NAMES, event_name, {
     SettingsChanged => "settings_changed",
     Armed => "armed",
     Disarmed => "disarmed",
+    ReasonGiven => "reason_given",
     JoinTokenCreated => "join_token_created",
     JoinTokenRevoked => "join_token_revoked",
     ControllerJoined => "controller_joined",
@@ -80,6 +81,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     let settled = |finding| Event::NotificationSettled { host: host(), notification: LogIndex(4711), finding };
     events.extend(findings().map(settled));
     events.extend(evacuations::events());
+    events.push(Event::ReasonGiven { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
     named(events, event_name)
 }
 

@@ -84,6 +84,8 @@ pub enum Change {
         /// Why, in the operator's words.
         reason: String,
     },
+    /// Puts into the history what a person is about to ask for, and why. Nothing else changes.
+    ReasonGive { wish: String, reason: String },
     /// Creates a join token; only the hash of its secret enters the log.
     JoinTokenCreate {
         /// Its public half.
@@ -123,6 +125,8 @@ pub enum Change {
         /// The segment.
         segment: Segment,
     },
+    /// Changes whether a segment's instances are moved after a fence. What is written on it stays, whoever writes meanwhile.
+    SegmentSwitch { segment: SegmentId, evacuation_enabled: bool },
     /// Changes whether a segment's instances are moved after a fence, and what is written on it.
     SegmentSet {
         /// The segment.

@@ -122,6 +122,8 @@ pub enum Event {
     InstanceStays { instance: InstanceId, host: HostId, token: Token, why: Stay },
     /// A host came back before Nova said what it had there.
     EvacuationUnknown { host: HostId, token: Token },
+    /// A person said why they ask for something. What came of it is another event.
+    ReasonGiven { wish: String, reason: String },
 }
 
 impl fmt::Display for Event {
@@ -133,6 +135,7 @@ impl fmt::Display for Event {
             Self::SettingsChanged { .. } => write!(f, "settings changed"),
             Self::Armed { reason } => write!(f, "armed: {reason}"),
             Self::Disarmed { reason } => write!(f, "disarmed: {reason}"),
+            Self::ReasonGiven { wish, reason } => write!(f, "asked to {wish}: {reason}"),
             Self::JoinTokenCreated { id } => write!(f, "join token {id} created"),
             Self::JoinTokenRevoked { id } => write!(f, "join token {id} revoked"),
             Self::ControllerJoined { controller } => write!(f, "{controller} joined"),
@@ -170,10 +173,14 @@ impl fmt::Display for Event {
             Self::HostRebooted { host, boot } => write!(f, "host {host} rebooted by itself, boot {boot}"),
             Self::FenceDecided { host, token } => write!(f, "fence {host} decided, token {token}"),
             Self::PermitGranted { host, token, executor, level, attempt } => {
-                write!(f, "{executor} may fence {host}, token {token}, level {}, attempt {attempt}", level + 1)
+                write!(
+                    f,
+                    "{executor} may fence {host}, token {token}, level {}, attempt {attempt}",
+                    u16::from(*level) + 1
+                )
             }
             Self::FenceAttemptFailed { host, token, level, why } => {
-                write!(f, "level {} did not prove {host} off, token {token}: {}", level + 1, shortfall(why))
+                write!(f, "level {} did not prove {host} off, token {token}: {}", u16::from(*level) + 1, shortfall(why))
             }
             Self::FenceNeedsHuman { host, token } => {
                 write!(

@@ -17,8 +17,7 @@ mod tests;
 mod view;
 
 pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
-pub(crate) use liveness::silence_that_condemns;
-pub use liveness::{CALL_AGAIN, CAST_AGAIN, changed_votes, judge, late_after, outage, suspects};
+pub use liveness::{CALL_AGAIN, CAST_AGAIN, changed_votes, judge, late_after, outage, silence_that_condemns, suspects};
 pub use quorum::{lost_under, successors};
 pub use report::{Decision, Reason, Report};
 pub use view::{Heartbeat, Outage, PowerReading, Sight, View};

@@ -27,7 +27,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
     let mut log = LogStore::<TypeConfig<E::Runtime>, E::Kv, Codec>::open(store.clone())?;
     let durable = log.durable();
     let stored = log.get_log_state().await.map_err(|error| OpenError::Start(error.to_string()))?;
-    let (records, snapshots) = (Records::new(store), Snapshots::new(files));
+    let (records, snapshots) = (Records::new(store), Snapshots::keeping(files, options.snapshots_kept));
     let machine = StateMachine::<E>::open(records, snapshots, &stored, options.speaks, witness).await?;
     let shared = machine.shared();
     let (ended, ended_seen) = watch::channel(None);

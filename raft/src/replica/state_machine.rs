@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::{Arc, RwLock};
+use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, LogState, RaftStateMachine};
-use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
+use openraft::{EntryPayload, Instant, OptionalSend, RaftSnapshotBuilder};
 use prost::Message;
 use quorumfence_machine::{Applied, ControllerId, LogIndex, Reply, State, Version};
 use quorumfence_proto::pb;
@@ -41,6 +42,8 @@ pub(crate) struct Shared {
     events: watch::Sender<u64>,
     members: watch::Sender<Members>,
     jobs: Jobs,
+    /// How long the last snapshot took that was made here.
+    pub(super) snapshot_time: watch::Sender<Option<Duration>>,
 }
 
 impl Shared {
@@ -52,6 +55,7 @@ impl Shared {
             events: watch::Sender::new(newest),
             members: watch::Sender::new(members),
             jobs: Jobs::new(),
+            snapshot_time: watch::Sender::new(None),
         }
     }
 
@@ -277,7 +281,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
-        SnapshotBuilder { view: Some(self.view().await), snapshots: self.snapshots.clone() }
+        let (began, took) = (Instant::now(), self.shared.snapshot_time.clone());
+        SnapshotBuilder { view: Some(self.view().await), snapshots: self.snapshots.clone(), began, took }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
@@ -312,6 +317,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
 pub(crate) struct SnapshotBuilder<E: Environment> {
     view: Option<Result<Loaded, io::Error>>,
     snapshots: Snapshots<E::Files>,
+    began: <E::Runtime as Runtime>::Instant,
+    took: watch::Sender<Option<Duration>>,
 }
 
 impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
@@ -320,7 +327,9 @@ impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         E::pass(Point::SnapshotBeforePublish).await;
         let view = self.view.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
-        publish(&self.snapshots, &view).await.map_err(io::Error::other)
+        let snapshot = publish(&self.snapshots, &view).await.map_err(io::Error::other)?;
+        self.took.send_replace(Some(self.began.elapsed()));
+        Ok(snapshot)
     }
 }
 

@@ -84,6 +84,11 @@ impl<E: Environment> Replica<E> {
         if alone { Some(Duration::ZERO) } else { metrics.last_quorum_acked.map(|acked| acked.elapsed()) }
     }
 
+    /// Returns how long it took to read the state and write it as a snapshot, the last time since the start.
+    pub fn snapshot_time(&self) -> Option<Duration> {
+        *self.inner.shared.snapshot_time.borrow()
+    }
+
     /// Asks consensus and the task that applies entries something each, and returns once both have answered: neither hangs.
     ///
     /// Waits for as long as one of them takes, a snapshot's installation included; the caller limits it.

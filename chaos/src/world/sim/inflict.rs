@@ -154,9 +154,7 @@ impl Sim {
             Deed::Upgrade => Change::ClusterUpgrade { to: Version::NEWEST },
             Deed::Retire(id) => Change::ControllerRetire { controller: *id },
             Deed::LetIn(name) => return self.ask(by, admission(name)),
-            Deed::ShowOut(name) => {
-                Change::CertificatesEnd { of: Actor::Operator(name.to_string()), end: CertificatesEnd::Refused }
-            }
+            Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {
                 let (host, kind, generated) = (host.clone(), NoticeKind::HostStopped, WallMillis(0));
                 Change::NotificationCreate { notice: Notice { host, kind, generated, details: BTreeMap::new() } }
@@ -274,6 +272,12 @@ fn admission(name: &PersonId) -> Vec<Change> {
     let token = Change::JoinTokenCreate { id, secret_hash, role, life: Millis(600_000), uses: 1 };
     let id = name.as_str().parse().expect("a person's name is a name");
     vec![token, Change::Join { id, secret_hash, joiner }]
+}
+
+/// Returns what revokes a person's certificates, with a reason.
+fn dismissal(name: &PersonId) -> Vec<Change> {
+    let end = Change::CertificatesEnd { of: Actor::Operator(name.to_string()), end: CertificatesEnd::Refused };
+    vec![Change::ReasonGive { wish: end.to_string(), reason: "a laptop is lost".into() }, end]
 }
 
 /// Returns what takes a host into a segment of its own for a moment.

@@ -10,6 +10,7 @@ mod http;
 mod messages;
 mod session;
 mod tags;
+pub mod traffic;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -107,6 +108,11 @@ impl Nova {
     /// Returns the Nova of a cloud, which is described anew for each login. Logs in with the first order.
     pub fn new(source: Source) -> Self {
         Self { session: Session::new(source) }
+    }
+
+    /// Returns what Nova and its Keystone were asked so far.
+    pub fn traffic(&self) -> traffic::Traffic {
+        self.session.meter.read()
     }
 
     /// Returns who has a token of Keystone's; `None` where Keystone knows no such token.

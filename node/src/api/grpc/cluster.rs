@@ -4,11 +4,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use quorumfence_machine::{
-    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, Label, RequestId, Segment,
-};
+use quorumfence_machine::{Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, RequestId, Segment};
 use quorumfence_proto::{convert, pb, status as detail};
-use quorumfence_raft::Clock;
 use tonic::{Request, Response, Status};
 
 use super::super::Node;
@@ -59,6 +56,29 @@ impl<E: Environment> Face<E> {
 
     async fn change(&self, by: Actor, mutation: Option<&pb::Mutation>, change: Change) -> Answer<pb::MutationReply> {
         propose(&self.node, by, mutation, change).await.map(Response::new)
+    }
+
+    /// As [`Self::change`], for what takes something away and has no place for a reason of its own.
+    async fn take_away(&self, by: Actor, mutation: Option<&pb::Mutation>, change: Change) -> Answer<pb::MutationReply> {
+        self.give_reason(&by, mutation, || change.to_string()).await?;
+        self.change(by, mutation, change).await
+    }
+
+    /// Commits why somebody asks, where they say so. It goes first: no crash leaves a change without its reason.
+    async fn give_reason(
+        &self,
+        by: &Actor,
+        mutation: Option<&pb::Mutation>,
+        wish: impl FnOnce() -> String,
+    ) -> Result<(), Status> {
+        if mutation.is_none_or(|mutation| mutation.reason.is_empty()) {
+            return Ok(());
+        }
+        // Another name than that of the change, and the same whenever the request is repeated.
+        let request = RequestId(request_id(mutation)?.0.map(|byte| !byte));
+        let change = Change::ReasonGive { wish: wish(), reason: reason(mutation)? };
+        let proposed = self.node.controller.replica().propose(by.clone(), Some(request), change).await;
+        proposed.map(drop).map_err(refusal::of_proposal)
     }
 }
 
@@ -130,8 +150,9 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
 
     async fn member_demote(&self, request: Request<pb::MemberRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
-        let id = ControllerId(request.into_inner().controller);
+        let id = ControllerId(request.get_ref().controller);
         tracing::info!(controller = %id, %by, "asked to take a voter's vote");
+        self.give_reason(&by, request.get_ref().mutation.as_ref(), || format!("take the vote of {id}")).await?;
         members::demote(&self.node, id).await.map(Response::new)
     }
 
@@ -139,6 +160,8 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
         tracing::info!(controller = %ControllerId(request.controller), %by, "asked to take a controller out of the cluster");
+        let wish = || format!("remove {}", ControllerId(request.controller));
+        self.give_reason(&by, request.mutation.as_ref(), wish).await?;
         members::remove(&self.node, by, request).await.map(Response::new)
     }
 
@@ -147,6 +170,7 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let request = request.into_inner();
         let (old, new) = (ControllerId(request.old), ControllerId(request.new));
         tracing::info!(%old, %new, %by, "asked to give a voter's vote to a learner");
+        self.give_reason(&by, request.mutation.as_ref(), || format!("replace {old} by {new}")).await?;
         members::replace(&self.node, old, new).await.map(Response::new)
     }
 
@@ -173,7 +197,7 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
         let id = convert::name(request.id, "id")?;
-        self.change(by, request.mutation.as_ref(), Change::JoinTokenRevoke { id }).await
+        self.take_away(by, request.mutation.as_ref(), Change::JoinTokenRevoke { id }).await
     }
 
     async fn certificate_list(&self, request: Request<pb::ReadRequest>) -> Answer<pb::CertificateListReply> {
@@ -187,7 +211,7 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let request = request.into_inner();
         let of = convert::required(request.of, "of")?;
         let end = convert::number::<pb::CertificatesEnd, _>(request.end, "end")?;
-        self.change(by, request.mutation.as_ref(), Change::CertificatesEnd { of, end }).await
+        self.take_away(by, request.mutation.as_ref(), Change::CertificatesEnd { of, end }).await
     }
 
     async fn host_enrol(&self, request: Request<pb::HostEnrolRequest>) -> Answer<pb::MutationReply> {
@@ -240,7 +264,7 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
         let host = convert::name(request.host, "host")?;
-        self.change(by, request.mutation.as_ref(), Change::HostRelease { host }).await
+        self.take_away(by, request.mutation.as_ref(), Change::HostRelease { host }).await
     }
 
     async fn fence_test(&self, request: Request<pb::HostRequest>) -> Answer<pb::FenceTestReply> {
@@ -271,19 +295,16 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let pb::SegmentSetRequest { mutation, segment, evacuation_enabled } = request.into_inner();
         let segment = convert::name(segment, "segment")?;
-        self.fresh(false).await?;
-        // What Masakari's clients wrote on it until now stays: of two changes at once the later one wins, as between two of
-        // them. A segment that is not there is refused by the log.
-        let label = self.node.controller.replica().read(|state| state.segment(&segment).map(|row| row.label.clone()));
-        let label = Label { changed: Some(self.node.clock.wall()), ..label.unwrap_or_default() };
-        self.change(by, mutation.as_ref(), Change::SegmentSet { segment, evacuation_enabled, label }).await
+        let evacuation_enabled =
+            evacuation_enabled.ok_or_else(|| Status::invalid_argument("field 'evacuation_enabled': it is missing"))?;
+        self.change(by, mutation.as_ref(), Change::SegmentSwitch { segment, evacuation_enabled }).await
     }
 
     async fn segment_delete(&self, request: Request<pb::SegmentDeleteRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
         let segment = convert::name(request.segment, "segment")?;
-        self.change(by, request.mutation.as_ref(), Change::SegmentDelete { segment }).await
+        self.take_away(by, request.mutation.as_ref(), Change::SegmentDelete { segment }).await
     }
 
     async fn segment_list(&self, request: Request<pb::ReadRequest>) -> Answer<pb::SegmentListReply> {

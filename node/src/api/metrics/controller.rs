@@ -2,13 +2,18 @@
 //!
 //! What is replicated is the same on every controller: take the maximum, not the sum.
 
+mod cloud;
 mod cover;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{ControllerId, HostId, HostState, ProofClass, Reason, RecoveryStage, Report, Stage, State};
+use quorumfence_drivers::hypervisor::nova::traffic::Traffic;
+use quorumfence_machine::{
+    ControllerId, HostId, HostState, Millis, ProofClass, Reason, RecoveryStage, Report, Stage, State,
+    silence_that_condemns,
+};
 use quorumfence_raft::Status;
 
 use self::cover::Cover;
@@ -36,6 +41,8 @@ struct Reading {
     report: Arc<Report>,
     tally: Tally,
     noticed: Noticed,
+    snapshot_time: Option<Duration>,
+    traffic: Traffic,
 }
 
 /// What a scrape takes out of the replicated state.
@@ -56,6 +63,7 @@ struct HostFacts {
     id: HostId,
     state: &'static str,
     in_maintenance: bool,
+    silence_max: Millis,
 }
 
 impl Reading {
@@ -75,6 +83,8 @@ impl Reading {
             report: Arc::clone(&node.controller.report().borrow()),
             tally: node.controller.tally(),
             noticed: node.controller.noticed(),
+            snapshot_time: replica.snapshot_time(),
+            traffic: node.nova.as_ref().map(|nova| nova.traffic()).unwrap_or_default(),
             raft,
         }
     }
@@ -87,6 +97,7 @@ impl Facts {
             id: host.id.clone(),
             state: state_name(host.state),
             in_maintenance: host.maintenance.is_some(),
+            silence_max: silence_that_condemns(state, host),
         });
         let mut facts = Self {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
@@ -204,6 +215,12 @@ const METRICS: &[Metric<Reading>] = &[
         read: |reading, samples| samples.value(reading.raft.snapshot.map_or(0, |index| index.0)),
     },
     Metric {
+        name: "quorumfence_raft_snapshot_seconds",
+        kind: Kind::Gauge,
+        help: "How long this controller's last snapshot took, from reading the state until it was on the disk.",
+        read: |reading, samples| reading.snapshot_time.iter().for_each(|time| samples.value(time.as_secs_f64())),
+    },
+    Metric {
         name: "quorumfence_raft_voters",
         kind: Kind::Gauge,
         help: "Controllers that vote.",
@@ -278,6 +295,19 @@ const METRICS: &[Metric<Reading>] = &[
         read: |reading, samples| {
             for host in reading.facts.hosts.iter().filter(|host| host.in_maintenance) {
                 samples.labelled([("host", host.id.as_str())], 1);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_host_suspicion",
+        kind: Kind::Gauge,
+        help: "A host's silence as a share of the silence that condemns it: above 1 this controller may vote against it.",
+        read: |reading, samples| {
+            for host in &reading.facts.hosts {
+                if let Some(age) = reading.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
+                    let share = seconds(age) / seconds(host.silence_max);
+                    samples.labelled([("host", host.id.as_str()), ("channel", "heartbeat")], share);
+                }
             }
         },
     },
@@ -435,6 +465,8 @@ const METRICS: &[Metric<Reading>] = &[
             }
         },
     },
+    cloud::REQUESTS,
+    cloud::DURATIONS,
 ];
 
 fn histogram(durations: &Durations, samples: &mut Samples<'_>) {

@@ -1,5 +1,7 @@
 //! `quorumfence config`: what a node's configuration says.
 
+mod diff;
+mod schema;
 mod show;
 mod validate;
 
@@ -18,6 +20,10 @@ pub enum Verb {
     Validate(validate::Args),
     /// Show what is in force, defaults included, and where each value comes from.
     Show(show::Args),
+    /// Show in which keys two configurations differ, defaults included.
+    Diff(diff::Args),
+    /// Print the keys and their types as a JSON Schema, for editors.
+    Schema(schema::Args),
 }
 
 impl Verb {
@@ -25,6 +31,8 @@ impl Verb {
         match self {
             Self::Validate(args) => validate::run(&args, globals),
             Self::Show(args) => show::run(&args, globals),
+            Self::Diff(args) => diff::run(&args, globals),
+            Self::Schema(args) => schema::run(&args),
         }
     }
 }

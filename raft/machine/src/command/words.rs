@@ -15,6 +15,7 @@ impl fmt::Display for Change {
             Self::SettingsSet { .. } => f.write_str("change the settings"),
             Self::Arm { reason } => write!(f, "arm: {reason}"),
             Self::Disarm { reason } => write!(f, "disarm: {reason}"),
+            Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),
             Self::JoinTokenCreate { id, .. } => write!(f, "create join token {id}"),
             Self::JoinTokenRevoke { id } => write!(f, "revoke join token {id}"),
             Self::CertificatesEnd { of, end: CertificatesEnd::Refused } => write!(f, "revoke the certificates of {of}"),
@@ -32,10 +33,12 @@ impl fmt::Display for Change {
                 write!(f, "let reader {name} join with token {id}")
             }
             Self::SegmentCreate { segment } => write!(f, "create segment {}", segment.id),
-            Self::SegmentSet { segment, evacuation_enabled: Some(true), .. } => {
+            Self::SegmentSwitch { segment, evacuation_enabled: true }
+            | Self::SegmentSet { segment, evacuation_enabled: Some(true), .. } => {
                 write!(f, "change segment {segment}, with evacuation")
             }
-            Self::SegmentSet { segment, evacuation_enabled: Some(false), .. } => {
+            Self::SegmentSwitch { segment, evacuation_enabled: false }
+            | Self::SegmentSet { segment, evacuation_enabled: Some(false), .. } => {
                 write!(f, "change segment {segment}, without evacuation")
             }
             Self::SegmentSet { segment, evacuation_enabled: None, .. } => write!(f, "change segment {segment}"),
@@ -61,7 +64,7 @@ impl fmt::Display for Change {
             Self::HostAdmit { host, boot } => write!(f, "admit host {host}, boot {boot}"),
             Self::FenceDecide { host, lost_at } => write!(f, "fence {host}, lost by {lost_at}"),
             Self::PermitGrant { token, executor, level, .. } => {
-                write!(f, "let {executor} fence, token {token}, level {}", level + 1)
+                write!(f, "let {executor} fence, token {token}, level {}", u16::from(*level) + 1)
             }
             Self::FenceResult { token, outcomes, .. } => {
                 let outcomes: Vec<String> = outcomes.iter().map(|outcome| seen(outcome, "off")).collect();

@@ -123,7 +123,7 @@ fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -
 }
 
 /// Returns the silence that condemns a host whose agent knows how often heartbeats are wanted.
-pub(crate) fn silence_that_condemns(state: &State, host: &Host) -> Millis {
+pub fn silence_that_condemns(state: &State, host: &Host) -> Millis {
     silence_wanted(state, Some(host), &state.settings())
 }
 

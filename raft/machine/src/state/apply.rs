@@ -115,6 +115,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             })?;
             Ok((Reply::Done, vec![Event::Disarmed { reason: reason.clone() }]))
         }
+        Change::ReasonGive { wish, reason } => {
+            Ok((Reply::Done, vec![Event::ReasonGiven { wish: wish.clone(), reason: reason.clone() }]))
+        }
         Change::JoinTokenCreate { id, secret_hash, role, life, uses } => {
             let token = JoinToken {
                 id: id.clone(),
@@ -130,6 +133,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::CertificatesEnd { of, end } => certificates::end(state, at, of, *end),
         Change::Join { id, secret_hash, joiner } => cluster::join(state, at, id, secret_hash, joiner),
         Change::SegmentCreate { segment } => segment::create(state, segment),
+        Change::SegmentSwitch { segment, evacuation_enabled } => {
+            segment::switch(state, command.wall, segment, *evacuation_enabled)
+        }
         Change::SegmentSet { segment, evacuation_enabled, label } => {
             segment::change(state, segment, *evacuation_enabled, label)
         }

@@ -37,6 +37,12 @@ fn check_label(label: &Label) -> Result<(), Rejected> {
     Ok(())
 }
 
+pub(super) fn switch(state: &mut State, wall: crate::WallMillis, id: &SegmentId, evacuation_enabled: bool) -> Effect {
+    let segment = state.segments.get(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
+    let label = Label { changed: Some(wall), ..segment.label.clone() };
+    change(state, id, Some(evacuation_enabled), &label)
+}
+
 pub(super) fn change(state: &mut State, id: &SegmentId, evacuation_enabled: Option<bool>, label: &Label) -> Effect {
     check_label(label)?;
     let segment = state.segments.get_mut(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;

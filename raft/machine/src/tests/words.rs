@@ -190,6 +190,7 @@ fn a_change_is_told_without_what_is_sealed_or_hashed() {
     let login =
         Change::DeviceCredentials { host: host(), address, user, sealed_password: b"sealed".into(), suite: None };
     check(login, "log in to the fencing device 192.0.2.7:623 of host host1 as fencer");
+    check(Change::ReasonGive { wish: "delete it".into(), reason: "sold".into() }, "note the reason to delete it: sold");
     let id = "jt-1".parse().expect("a name");
     let joiner = Joiner::Agent { host: host() };
     check(Change::Join { id, secret_hash: [7; 32], joiner }, "let the agent of host1 join with token jt-1");

@@ -20,6 +20,7 @@ use super::clouds::Cloud;
 use super::credential::{Made, Wanted};
 use super::http::{self, Wire};
 use super::messages::{Catalogued, Explained, LoginRequest, TokenBody, Tokened, Versioned, Whose};
+use super::traffic::Meter;
 use crate::order::Leave;
 
 /// Nova's API as it is spoken here, where Nova speaks it too. From 2.95 on an evacuated instance stays stopped.
@@ -115,6 +116,7 @@ impl Error {
 pub(super) struct Session {
     source: Source,
     desk: Mutex<Desk>,
+    pub(super) meter: Meter,
 }
 
 #[derive(Default)]
@@ -157,7 +159,7 @@ impl Pass {
 
 impl Session {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, desk: Mutex::default() }
+        Self { source, desk: Mutex::default(), meter: Meter::default() }
     }
 
     /// Asks for what stands at a path.
@@ -231,12 +233,12 @@ impl Session {
         request: impl Fn(&Pass) -> Result<Request<Full<Bytes>>, Error>,
     ) -> Result<Response<Bytes>, Error> {
         let pass = self.pass(None).await.map_err(|error| Error::Login(Box::new(error)))?;
-        let answer = send(&pass.wire, request(&pass)?).await;
+        let answer = send(&pass.wire, &self.meter, request(&pass)?).await;
         if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
             return answer;
         }
         let pass = self.pass(Some(&pass)).await.map_err(|error| Error::Login(Box::new(error)))?;
-        send(&pass.wire, request(&pass)?).await
+        send(&pass.wire, &self.meter, request(&pass)?).await
     }
 
     /// Returns the present pass, or another one than `worn`. Whoever needs one meanwhile waits for the same login.
@@ -261,7 +263,7 @@ impl Session {
         let url = format!("{}/auth/tokens", cloud.auth_url);
         let request = Request::post(&url).header(CONTENT_TYPE, "application/json");
         let request = request.body(Full::new(encode(&LoginRequest::of(&cloud.login))));
-        let answer = send(&wire, request.map_err(|_| Error::Catalog)?).await?;
+        let answer = send(&wire, &self.meter, request.map_err(|_| Error::Catalog)?).await?;
         let mut token = answer.headers().get("X-Subject-Token").cloned().ok_or(Error::Catalog)?;
         token.set_sensitive(true);
         let endpoint = match cloud.compute {
@@ -273,14 +275,16 @@ impl Session {
             }
         };
         let endpoint = endpoint.trim_end_matches('/').to_string();
-        let version = version(&wire, &endpoint).await?;
+        let version = version(&wire, &self.meter, &endpoint).await?;
         Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version })
     }
 }
 
-async fn send(wire: &Wire, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+async fn send(wire: &Wire, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
     let url = request.uri().to_string();
+    let under_way = meter.begin(&request);
     let answer = wire.send(request).await.map_err(|error| Error::Unreachable(url.clone(), error))?;
+    under_way.answered(answer.status().as_u16());
     if answer.status().is_success() {
         return Ok(answer);
     }
@@ -290,12 +294,12 @@ async fn send(wire: &Wire, request: Request<Full<Bytes>>) -> Result<Response<Byt
 }
 
 /// Settles with Nova on a version of its API. It tells everybody which ones it speaks.
-async fn version(wire: &Wire, endpoint: &str) -> Result<HeaderValue, Error> {
+async fn version(wire: &Wire, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
     // Older catalogs name the project behind the version.
     let root = endpoint.find("/v2.1").map_or(endpoint, |at| &endpoint[..at + 5]);
     let url = format!("{root}/");
     let request = Request::get(&url).body(Full::default()).map_err(|_| Error::Catalog)?;
-    let Versioned { version } = parse(&url, send(wire, request).await?.body())?;
+    let Versioned { version } = parse(&url, send(wire, meter, request).await?.body())?;
     let newest = version.newest().ok_or_else(|| Error::TooOld(version.version.clone()))?;
     if newest < OLDEST {
         return Err(Error::TooOld(version.version));

@@ -2,6 +2,7 @@
 
 use std::time::SystemTime;
 
+use quorumfence_drivers::hypervisor::nova::traffic::Requests;
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, Host, Instance, InstanceId, InstanceState, Joiner, LOSSES_MAX,
     LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power, Record, Recovery, Role,
@@ -103,6 +104,8 @@ fn a_scrape_tells_of_ten_thousand_hosts() {
         report: Arc::default(),
         tally: Tally::default(),
         noticed: Noticed::default(),
+        snapshot_time: None,
+        traffic: [(("GET servers".into(), None), Requests { count: 3, ..Requests::default() })].into(),
     };
     let (text, written) = timed(|| super::super::text(METRICS, &reading));
     println!(
@@ -122,6 +125,9 @@ fn a_scrape_tells_of_ten_thousand_hosts() {
         "quorumfence_heartbeat_age_seconds{host=\"host00042\"} 1.5",
         "quorumfence_bmc_last_verified_timestamp_seconds{host=\"host00042\"} 1700000000",
         "quorumfence_certificate_expiry_timestamp_seconds 7",
+        "quorumfence_host_suspicion{host=\"host00042\",channel=\"heartbeat\"} 0.5",
+        "quorumfence_cloud_api_requests_total{op=\"GET servers\",code=\"none\"} 3",
+        "quorumfence_cloud_api_request_duration_seconds_bucket{op=\"GET servers\",code=\"none\",le=\"+Inf\"} 3",
         "quorumfence_instances_protected 20000",
         "quorumfence_raft_voters_answering 2",
         "quorumfence_raft_last_contact_seconds 0.02",

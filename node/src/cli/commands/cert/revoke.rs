@@ -3,7 +3,7 @@
 use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_proto::pb;
 
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
@@ -17,11 +17,13 @@ pub struct Args {
     #[arg(value_parser = member)]
     member: Peer,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { member, dry_run } = args;
+    let Args { member, why, dry_run } = args;
     if dry_run.is_wanted {
         let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Refused };
         return foresee(&mut globals.client()?, globals, change).await;
@@ -37,7 +39,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let mut client = globals.client()?;
     let known = listed(&mut client, false).await?.iter().map(bearer).collect::<Result<Vec<_>, _>>()?;
-    let at = end(&mut client, &member, pb::CertificatesEnd::Refused).await?;
+    let at = end(&mut client, &member, pb::CertificatesEnd::Refused, &why).await?;
     // Not every person is in the log, so a name that nobody knows may be right.
     let doubt = if known.contains(&member) {
         ""

@@ -33,6 +33,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Renewed };
         return foresee(&mut client, globals, change).await;
     }
-    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed).await?;
+    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, &super::Why::default()).await?;
     print_change(globals.output, at, format!("{member} renews its certificate as soon as it hears of this"))
 }

@@ -3,8 +3,7 @@
 use quorumfence_machine::{Change, HostId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
@@ -15,11 +14,13 @@ pub struct Args {
     /// The host. One that is lost, or whose instances are on their way, is refused.
     host: HostId,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, dry_run } = args;
+    let Args { host, why, dry_run } = args;
     let mut client = globals.client()?;
     if dry_run.is_wanted {
         return foresee(&mut client, globals, Change::HostRelease { host }).await;
@@ -29,7 +30,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
          passwords are forgotten."
     );
     typed_name(globals, host.as_str(), &meaning)?;
-    let request = pb::HostReleaseRequest { mutation: Some(mutation("")), host: host.to_string() };
+    let request = pb::HostReleaseRequest { mutation: Some(why.mutation()), host: host.to_string() };
     let reply = client.change(request, |mut client, request| async move { client.host_release(request).await }).await?;
     print_change(globals.output, reply.at, format!("host {host} is in no segment, and nobody watches it"))
 }

@@ -4,8 +4,7 @@ use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
-use super::super::super::client::mutation;
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee_member};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
@@ -16,6 +15,8 @@ pub struct Args {
     /// The controller, such as controller-2 or 2.
     controller: ControllerId,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -25,7 +26,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let meaning = format!("{} loses its vote, and the cluster bears fewer failures.", args.controller);
     typed_name(globals, &args.controller.to_string(), &meaning)?;
-    let request = pb::MemberRequest { mutation: Some(mutation("")), controller: args.controller.0 };
+    let request = pb::MemberRequest { mutation: Some(args.why.mutation()), controller: args.controller.0 };
     let mut client = globals.client()?;
     let reply =
         client.change(request, |mut client, request| async move { client.member_demote(request).await }).await?;

@@ -5,7 +5,7 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::client::{Client, mutation};
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee_member};
 use super::super::super::view::print_step;
 use super::super::super::{Exit, Failure, Globals};
@@ -20,12 +20,14 @@ pub struct Args {
     /// The controller that votes in its place, once its log has caught up. It must have joined and run.
     new: ControllerId,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 /// Every step may be repeated, so that the same command goes on where an earlier one was interrupted.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { old, new, dry_run } = args;
+    let Args { old, new, why, dry_run } = args;
     if old == new {
         return Err(Failure::new(Exit::Usage, format!("{old} cannot take its own place; name the one that does")));
     }
@@ -56,7 +58,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             client.change(request(new), |mut client, request| async move { client.member_add(request).await }).await?;
         print_step(globals.output, added.at, format!("{new} follows the log as a learner"))?;
     }
-    let voting = vote::give(&mut client, new, Vote::Of(old), Patience::Wait).await?;
+    let voting = vote::give(&mut client, new, Vote::Of(old, &why.mutation()), Patience::Wait).await?;
     print_step(globals.output, voting.at, format!("{new} votes in place of {old}"))?;
     let removed =
         client.change(request(old), |mut client, request| async move { client.member_remove(request).await }).await?;

@@ -16,11 +16,11 @@ const PAUSE: Duration = Duration::from_millis(300);
 
 /// Which vote a learner gets.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Vote {
+pub(super) enum Vote<'a> {
     /// One more than there are.
     Another,
-    /// This voter's, which becomes a learner in the same change.
-    Of(ControllerId),
+    /// This voter's, which becomes a learner in the same change. Every try has one frame, so its reason is told once.
+    Of(ControllerId, &'a pb::Mutation),
 }
 
 /// Whether to wait for a learner that is behind.
@@ -34,7 +34,7 @@ pub(super) enum Patience {
 pub(super) async fn give(
     client: &mut Client,
     learner: ControllerId,
-    vote: Vote,
+    vote: Vote<'_>,
     patience: Patience,
 ) -> Result<pb::MutationReply, Failure> {
     let until = Instant::now() + client.limit();
@@ -54,15 +54,14 @@ pub(super) async fn give(
     }
 }
 
-async fn ask(client: &mut Client, learner: ControllerId, vote: Vote) -> Result<pb::MutationReply, Failure> {
-    let mutation = Some(mutation(""));
+async fn ask(client: &mut Client, learner: ControllerId, vote: Vote<'_>) -> Result<pb::MutationReply, Failure> {
     match vote {
         Vote::Another => {
-            let request = pb::MemberRequest { mutation, controller: learner.0 };
+            let request = pb::MemberRequest { mutation: Some(mutation("")), controller: learner.0 };
             client.change(request, |mut client, request| async move { client.member_promote(request).await }).await
         }
-        Vote::Of(old) => {
-            let request = pb::MemberReplaceRequest { mutation, old: old.0, new: learner.0 };
+        Vote::Of(old, mutation) => {
+            let request = pb::MemberReplaceRequest { mutation: Some(mutation.clone()), old: old.0, new: learner.0 };
             client.change(request, |mut client, request| async move { client.member_replace(request).await }).await
         }
     }

@@ -3,8 +3,7 @@
 use quorumfence_machine::{Change, SegmentId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
@@ -15,17 +14,19 @@ pub struct Args {
     /// The segment. Take its hosts out first, with 'quorumfence host release'.
     segment: SegmentId,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, dry_run } = args;
+    let Args { segment, why, dry_run } = args;
     let mut client = globals.client()?;
     if dry_run.is_wanted {
         return foresee(&mut client, globals, Change::SegmentDelete { segment }).await;
     }
     typed_name(globals, segment.as_str(), &format!("Segment {segment} and its policy are forgotten."))?;
-    let request = pb::SegmentDeleteRequest { mutation: Some(mutation("")), segment: segment.to_string() };
+    let request = pb::SegmentDeleteRequest { mutation: Some(why.mutation()), segment: segment.to_string() };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_delete(request).await }).await?;
     print_change(globals.output, reply.at, format!("segment {segment} deleted"))

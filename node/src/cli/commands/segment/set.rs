@@ -1,6 +1,6 @@
 //! `quorumfence segment set`
 
-use quorumfence_machine::{Change, Label, SegmentId};
+use quorumfence_machine::{Change, SegmentId};
 use quorumfence_proto::pb;
 
 use super::super::super::client::mutation;
@@ -34,8 +34,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let evacuation_enabled = Some(evacuation == Switch::On);
     let mut client = globals.client()?;
     if dry_run.is_wanted {
-        // No decision depends on the label.
-        let change = Change::SegmentSet { segment, evacuation_enabled, label: Label::default() };
+        let change = Change::SegmentSwitch { segment, evacuation_enabled: evacuation == Switch::On };
         return foresee(&mut client, globals, change).await;
     }
     if evacuation == Switch::Off {

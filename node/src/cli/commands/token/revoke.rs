@@ -3,7 +3,7 @@
 use quorumfence_machine::{Change, JoinTokenId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
+use super::super::super::confirm::Why;
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
@@ -14,6 +14,8 @@ pub struct Args {
     /// The token's public half, as 'token list' shows it.
     id: JoinTokenId,
     #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -22,7 +24,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return foresee(&mut client, globals, Change::JoinTokenRevoke { id: args.id }).await;
     }
-    let request = pb::TokenRevokeRequest { mutation: Some(mutation("")), id: args.id.to_string() };
+    let request = pb::TokenRevokeRequest { mutation: Some(args.why.mutation()), id: args.id.to_string() };
     let reply = client.change(request, |mut client, request| async move { client.token_revoke(request).await }).await?;
     print_change(globals.output, reply.at, format!("join token {} admits nobody any more", args.id))
 }

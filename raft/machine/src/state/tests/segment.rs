@@ -195,12 +195,29 @@ fn nothing_starts_on_a_host_that_nobody_watches_and_what_ran_there_waits_for_a_s
 }
 
 #[test]
+fn a_switch_leaves_what_somebody_else_wrote_just_before() {
+    let (mut rig, id) = (Rig::green(), Segment::default().id);
+    rig.ok(Change::ClusterUpgrade { to: Version(2) });
+    rig.ok(Change::SegmentSet { segment: id.clone(), evacuation_enabled: None, label: label("theirs") });
+    let switch = |segment, evacuation_enabled| Change::SegmentSwitch { segment, evacuation_enabled };
+    for enabled in [false, true] {
+        rig.ok(switch(id.clone(), enabled));
+        let changed = rig.state.events_from(0).last().map(|record| record.wall);
+        let row = rig.state.segment(&id).unwrap();
+        assert_eq!((row.evacuation_enabled, &row.label), (enabled, &Label { changed, ..label("theirs") }));
+    }
+    assert_eq!(rig.refused(switch(rack(), true)), Rejected::UnknownSegment(rack()));
+}
+
+#[test]
 fn none_of_it_happens_before_every_controller_understands_it() {
     let mut rig = Rig::green();
     let changes = [
         release(1),
         place(1, Segment::default().id),
         Change::SegmentDelete { segment: rack() },
+        Change::SegmentSwitch { segment: rack(), evacuation_enabled: true },
+        Change::ReasonGive { wish: "delete it".into(), reason: "sold".into() },
         Change::SegmentSet { segment: rack(), evacuation_enabled: None, label: label("") },
         Change::NotificationCreate { notice: super::notification::stopped(1) },
         Change::NotificationSettle { notification: crate::LogIndex(1) },

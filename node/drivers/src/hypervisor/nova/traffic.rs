@@ -1,0 +1,92 @@
+//! What was asked of a cloud and how it answered, for those who draw curves.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use hyper::Request;
+use tokio::time::Instant;
+
+/// The bounds that durations are counted under, each with those below it.
+pub const BOUNDS_SECONDS: [f64; 8] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0];
+
+/// The words of a path that name a request. Ids never do: there is no end of them.
+const SUBJECTS: [&str; 7] =
+    ["action", "os-aggregates", "os-migrations", "os-server-groups", "os-services", "servers", "tokens"];
+
+/// Requests by what they asked, such as `GET servers`, and by the status of their answer; `None` where none came.
+pub type Traffic = BTreeMap<(String, Option<u16>), Requests>;
+
+/// Requests of one kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Requests {
+    /// How many took no longer than each of [`BOUNDS_SECONDS`].
+    pub within: [u64; BOUNDS_SECONDS.len()],
+    /// How many there were.
+    pub count: u64,
+    /// How long they took together.
+    pub sum: Duration,
+}
+
+/// Counts requests. Clones count together.
+#[derive(Clone, Default)]
+pub(super) struct Meter(Arc<Mutex<Traffic>>);
+
+/// One request. It is counted when it is dropped, and so also when its deadline ends it.
+pub(super) struct UnderWay<'a> {
+    meter: &'a Meter,
+    asked: String,
+    began: Instant,
+    status: Option<u16>,
+}
+
+impl Meter {
+    pub(super) fn begin<T>(&self, request: &Request<T>) -> UnderWay<'_> {
+        let subject = request.uri().path().rsplit('/').find(|word| SUBJECTS.contains(word));
+        let asked = format!("{} {}", request.method(), subject.unwrap_or("other"));
+        UnderWay { meter: self, asked, began: Instant::now(), status: None }
+    }
+
+    pub(super) fn read(&self) -> Traffic {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}
+
+impl UnderWay<'_> {
+    pub(super) fn answered(mut self, status: u16) {
+        self.status = Some(status);
+    }
+}
+
+impl Drop for UnderWay<'_> {
+    fn drop(&mut self) {
+        let took = self.began.elapsed();
+        let mut traffic = self.meter.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let requests = traffic.entry((std::mem::take(&mut self.asked), self.status)).or_default();
+        for (count, bound) in requests.within.iter_mut().zip(BOUNDS_SECONDS) {
+            *count += u64::from(took.as_secs_f64() <= bound);
+        }
+        requests.count += 1;
+        requests.sum += took;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_request_is_counted_without_its_ids_also_when_it_is_given_up() {
+        let (meter, sum) = (Meter::default(), Duration::from_secs(1));
+        let evacuate = meter.begin(&Request::post("http://nova/v2.1/servers/17/action").body(()).unwrap());
+        let look = meter.begin(&Request::get("http://nova/v2.1/servers/17?a=b").body(()).unwrap());
+        tokio::time::advance(sum).await;
+        evacuate.answered(409);
+        drop(look);
+        let one = Requests { within: [0, 0, 0, 0, 1, 1, 1, 1], count: 1, sum };
+        assert_eq!(
+            meter.read(),
+            [(("GET servers".into(), None), one), (("POST action".into(), Some(409)), one)].into()
+        );
+    }
+}

@@ -1,0 +1,102 @@
+//! `quorumfence config schema`
+//!
+//! No key at the top is required, because a file may be one of several. What keys mean for each other `config validate` checks.
+
+use std::collections::BTreeMap;
+
+use quorumfence_raft::SNAPSHOTS_KEPT_MIN;
+use serde::Serialize;
+
+use super::super::super::{Failure, output};
+use crate::config::{Agent, CERTIFICATE_LIFE_SECONDS_MIN, Controller, File};
+
+/// Arguments of `config schema`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Whose configuration.
+    #[arg(value_enum)]
+    node: Node,
+}
+
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Node {
+    Controller,
+    Agent,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(tag = "type", rename_all = "lowercase", rename_all_fields = "camelCase")]
+enum Schema {
+    String,
+    #[serde(rename = "string")]
+    Word {
+        r#enum: &'static [&'static str],
+    },
+    Boolean,
+    Integer {
+        minimum: u64,
+    },
+    Array {
+        items: Box<Schema>,
+    },
+    Object {
+        additional_properties: bool,
+        properties: BTreeMap<&'static str, Schema>,
+    },
+}
+
+pub(super) fn run(args: &Args) -> Result<(), Failure> {
+    let keys = match args.node {
+        Node::Controller => Controller::KEYS,
+        Node::Agent => Agent::KEYS,
+    };
+    output::write(&(serde_json::to_string_pretty(&table(keys)).expect("its keys are texts") + "\n"))
+}
+
+fn table(keys: &[&'static str]) -> Schema {
+    Schema::Object { additional_properties: false, properties: keys.iter().map(|key| (*key, value(key))).collect() }
+}
+
+fn value(key: &str) -> Schema {
+    match key {
+        "laboratory" | "masakari_keystone" | "shared_disks" => Schema::Boolean,
+        "log_kept" | "id" => Schema::Integer { minimum: 0 },
+        "snapshot_after" => Schema::Integer { minimum: 1 },
+        "snapshots_kept" => Schema::Integer { minimum: SNAPSHOTS_KEPT_MIN as u64 },
+        "certificate_life_seconds" => Schema::Integer { minimum: CERTIFICATE_LIFE_SECONDS_MIN },
+        "raft_profile" => Schema::Word { r#enum: &["default", "fast"] },
+        "openstack" => table(&["clouds", "cloud", "shared_disks"]),
+        "controllers" => Schema::Array { items: Box::new(table(&["id", "address"])) },
+        _ => Schema::String,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn sample(schema: &Schema) -> Value {
+        match schema {
+            Schema::String => json!("text"),
+            Schema::Word { r#enum } => json!(r#enum.last()),
+            Schema::Boolean => json!(true),
+            Schema::Integer { minimum } => json!(minimum),
+            Schema::Array { items } => json!([sample(items)]),
+            Schema::Object { properties, .. } => properties.iter().map(|(key, value)| (*key, sample(value))).collect(),
+        }
+    }
+
+    fn check<T: File + Serialize>() {
+        let sample = sample(&table(T::KEYS));
+        let read: T = serde_json::from_value(sample.clone()).expect("each key has the type that is read");
+        assert_eq!(json!(read), sample);
+    }
+
+    #[test]
+    fn the_schema_has_every_key_that_is_read_with_its_type() {
+        check::<Controller>();
+        check::<Agent>();
+    }
+}
