@@ -1,7 +1,7 @@
 #!/bin/sh
-# The whole gate: packages, format, lints, tests. What continuous integration runs is this file and nothing else.
+# The whole gate: packages, format, lints, tests, fuzzing. What continuous integration runs is this file and nothing else.
 #
-# An optional lane is left out because it needs a tool of its own: `cargo deny check` (cargo install --locked cargo-deny).
+# An optional lane is left out because it needs the internet, for the advisories: `cargo deny check` and `cargo audit`.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
@@ -62,3 +62,5 @@ echo "test: lints"
 cargo clippy --locked --release --workspace --all-targets -- -D warnings
 echo "test: tests"
 cargo nextest run --locked --release --workspace --profile gate --test-threads $(($(nproc) + 1))
+echo "test: fuzzing"
+./deploy/fuzz.sh

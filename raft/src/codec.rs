@@ -80,7 +80,9 @@ impl<R: Runtime> EntryCodec<TypeConfig<R>> for Codec {
     }
 
     fn decode_entry(bytes: &[u8]) -> Result<Entry, BoxError> {
-        Ok(entry_from_pb(pb::Entry::decode(bytes)?)?)
+        let entry = entry_from_pb(pb::Entry::decode(bytes)?)?;
+        check_next(entry.log_id.index, "a log entry")?;
+        Ok(entry)
     }
 
     fn encode_vote(vote: &Vote) -> Vec<u8> {
@@ -96,8 +98,15 @@ impl<R: Runtime> EntryCodec<TypeConfig<R>> for Codec {
     }
 
     fn decode_log_id(bytes: &[u8]) -> Result<LogId, BoxError> {
-        Ok(log_id_from_pb(&pb::LogId::decode(bytes)?))
+        let id = pb::LogId::decode(bytes)?;
+        check_next(id.index, "a place in the log")?;
+        Ok(log_id_from_pb(&id))
     }
+}
+
+/// Refuses a stored number from which nobody could count on.
+fn check_next(number: u64, what: &'static str) -> Result<(), CodecError> {
+    if number == u64::MAX { Err(CodecError::value(what, "no number follows its own")) } else { Ok(()) }
 }
 
 /// Encodes a row of the state. The cluster's own row also keeps what the audit trail's chain goes on from.
@@ -118,6 +127,7 @@ pub(crate) fn anchor(first_row: Option<&[u8]>) -> Result<Option<(u64, Link)>, Co
     let Some(pb::record::Kind::Cluster(row)) = pb::Record::decode(value)?.kind else { return Ok(None) };
     let Some(pb::AuditAnchor { event, link }) = row.audit else { return Ok(None) };
     let link = <[u8; 32]>::try_from(link).map_err(|_| CodecError::value("the audit trail's anchor", NoLink))?;
+    check_next(event, "the audit trail's anchor")?;
     Ok(Some((event, Link(link))))
 }
 

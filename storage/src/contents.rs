@@ -82,7 +82,7 @@ impl<K: Kv> Contents<K> {
             }
             is_blind = false;
             see(index, log::decode::<C, E>(index, &sealed));
-            expected = index + 1;
+            expected = index.saturating_add(1);
         });
     }
 

@@ -25,8 +25,9 @@ const RAFT: &str = "quorumfence-raft";
 const DRIVERS: &str = "quorumfence-drivers";
 const NODE: &str = "quorumfence-node";
 const CHAOS: &str = "quorumfence-chaos";
+const FUZZ: &str = "quorumfence-fuzz";
 
-const WALLS: [Wall; 7] = [
+const WALLS: [Wall; 8] = [
     Wall { package: MACHINE, ours: &[], others: Others::Only(&["serde", "thiserror"]) },
     Wall { package: PROTO, ours: &[MACHINE], others: Others::Without(&["openraft", "rocksdb", "librocksdb"]) },
     Wall { package: STORAGE, ours: &[], others: Others::Without(&["tonic", "axum"]) },
@@ -39,6 +40,11 @@ const WALLS: [Wall; 7] = [
     Wall { package: NODE, ours: &[MACHINE, PROTO, RAFT, DRIVERS], others: Others::Without(&["rocksdb", "librocksdb"]) },
     Wall {
         package: CHAOS,
+        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, NODE],
+        others: Others::Without(&["rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: FUZZ,
         ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, NODE],
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },

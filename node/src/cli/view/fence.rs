@@ -57,7 +57,7 @@ impl From<Fence> for FenceView {
         let permits = permits.map(|permit| PermitView {
             log_index: permit.at.0,
             executor: permit.executor.0,
-            level: permit.level + 1,
+            level: permit.level.saturating_add(1),
             ended: permit.ended,
         });
         Self {
@@ -66,9 +66,9 @@ impl From<Fence> for FenceView {
             boot: fence.boot,
             lost_at: fence.lost_at.0,
             stage,
-            level: fence.level + 1,
+            level: fence.level.saturating_add(1),
             attempt: fence.attempt,
-            refused_levels: fence.refused.iter().map(|level| level + 1).collect(),
+            refused_levels: fence.refused.iter().map(|level| level.saturating_add(1)).collect(),
             proof,
             permits: permits.collect(),
         }

@@ -145,10 +145,10 @@ impl fmt::Display for Proof {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::PowerOffVerified { level, ordered: true } => {
-                write!(f, "powered off and read off twice, level {}", level + 1)
+                write!(f, "powered off and read off twice, level {}", u16::from(*level) + 1)
             }
             Self::PowerOffVerified { level, ordered: false } => {
-                write!(f, "found off and read off twice, level {}", level + 1)
+                write!(f, "found off and read off twice, level {}", u16::from(*level) + 1)
             }
             Self::NewBootId { boot } => write!(f, "it reports a new boot {boot}"),
             Self::Human { operator, reason } => write!(f, "{operator} vouches: {reason}"),
