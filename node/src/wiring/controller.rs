@@ -361,7 +361,7 @@ fn serve<E: Wired>(
     listener: TcpListener,
     mut closed: watch::Receiver<bool>,
 ) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
-    let door = Door::new();
+    let door = Door::new(Arc::clone(&node.register));
     let incoming = Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?;
     let router = Server::builder()
         .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))

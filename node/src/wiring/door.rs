@@ -35,6 +35,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
 use super::crowd::{Crowd, Number};
 use super::rate::Rates;
 use crate::cluster::identity::Peer;
+use crate::cluster::register::Register;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
 /// outage pass through here one after the other.
@@ -102,6 +103,7 @@ struct Inside {
     numbers: BTreeMap<SocketAddr, Number>,
     members: BTreeMap<Peer, Member>,
     rates: Rates,
+    register: Arc<Register>,
     /// Strangers that were pushed out since the log said so.
     pushed_out: u64,
     told: Option<Instant>,
@@ -113,6 +115,9 @@ struct Visitor {
     since: Instant,
     exit: Arc<Exit>,
     member: Option<Peer>,
+    /// Whether it came with a revoked certificate. All that it asks is refused behind the door, and spends nothing of the rate
+    /// of whoever has the name since.
+    is_revoked: bool,
     turns: Arc<Semaphore>,
 }
 
@@ -123,13 +128,14 @@ struct Member {
 }
 
 impl Door {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(register: Arc<Register>) -> Self {
         Self(Arc::new(Mutex::new(Inside {
             strangers: Crowd::new(STRANGERS_MAX),
             visitors: BTreeMap::new(),
             numbers: BTreeMap::new(),
             members: BTreeMap::new(),
             rates: Rates::default(),
+            register,
             pushed_out: 0,
             told: None,
         })))
@@ -176,6 +182,8 @@ impl Door {
         if let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) {
             let peer = Peer::from_certificate(certificate);
             inside.recognise(number, peer.map_err(|error| Status::unauthenticated(error.to_string()))?);
+            let is_revoked = inside.register.refused(certificate).is_some();
+            inside.visitors.get_mut(&number).ok_or_else(closed)?.is_revoked = is_revoked;
         }
         let Inside { visitors, rates, .. } = &mut *inside;
         let visitor = visitors.get(&number).ok_or_else(closed)?;
@@ -191,7 +199,8 @@ impl Door {
                 "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
             ))
         })?;
-        let wait = visitor.member.as_ref().map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
+        let charged = visitor.member.as_ref().filter(|_| !visitor.is_revoked);
+        let wait = charged.map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
         Ok((turn, wait))
     }
 }
@@ -218,7 +227,8 @@ impl Inside {
     fn enter(&mut self, from: SocketAddr, exit: Arc<Exit>) -> Number {
         let (number, goes) = self.strangers.enter(from.ip());
         let turns = Arc::new(Semaphore::new(STRANGER_TURNS));
-        self.visitors.insert(number, Visitor { from, since: Instant::now(), exit, member: None, turns });
+        self.visitors
+            .insert(number, Visitor { from, since: Instant::now(), exit, member: None, is_revoked: false, turns });
         self.numbers.insert(from, number);
         self.show_out(goes);
         number

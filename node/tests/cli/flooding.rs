@@ -35,4 +35,13 @@ async fn a_flood_of_lists_is_refused_though_its_reader_hangs_up_between_them() {
     assert!(refused.message().starts_with("wall.reader sends more than 20 such requests a second"), "{refused}");
     lab.must(&["host", "list"]);
     lab.must(&["--context", "wall.toml", "segment", "list"]);
+
+    lab.must(&["cert", "revoke", "wall.reader", "--yes"]);
+    lab.eventually(&["--context", "wall.toml", "segment", "list"], |ran| ran.err.contains("was revoked"));
+    let tls = identity.client_tls(&Peer::Controller(ControllerId(1)));
+    let channel = connect(&known, tls, Duration::from_secs(20)).await.expect("it listens");
+    let list = async |_| ClusterClient::new(channel.clone()).host_list(pb::ReadRequest { local: true }).await;
+    for answer in join_all((0..100).map(list)).await {
+        assert_eq!(answer.expect_err("it is revoked").code(), tonic::Code::PermissionDenied, "no rate is spent");
+    }
 }

@@ -156,6 +156,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     install(&mut lab, &mut processes, 0, Release::Newest);
     lab.stop(processes[2]);
     lab.must(&["leader", "transfer", "2"]);
+    assert_eq!(lab.run(&["token", "revoke", "nosuch", "--reason", "lost"]).code, 3, "a reason holds nothing back");
     let silent = lab.run(&upgrade);
     assert!(silent.code == 7 && silent.err.starts_with("error: controller-3 does not answer"), "{silent:?}");
     start(&mut lab, "c3", Release::Newest);

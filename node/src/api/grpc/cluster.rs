@@ -77,6 +77,10 @@ impl<E: Environment> Face<E> {
         // Another name than that of the change, and the same whenever the request is repeated.
         let request = RequestId(request_id(mutation)?.0.map(|byte| !byte));
         let change = Change::ReasonGive { wish: wish(), reason: reason(mutation)? };
+        if self.node.controller.replica().version() < change.since() {
+            tracing::warn!(%by, %change, "the history takes no reason before 'quorumfence cluster upgrade'");
+            return Ok(());
+        }
         let proposed = self.node.controller.replica().propose(by.clone(), Some(request), change).await;
         proposed.map(drop).map_err(refusal::of_proposal)
     }

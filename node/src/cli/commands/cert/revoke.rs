@@ -38,10 +38,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         typed_name(globals, &member.to_string(), &meaning)?;
     }
     let mut client = globals.client()?;
-    let known = listed(&mut client, false).await?.iter().map(bearer).collect::<Result<Vec<_>, _>>()?;
+    // For a hint only: a thief who spends this name's rate of lists must not keep off the revocation.
+    let known =
+        listed(&mut client, false).await.and_then(|rows| rows.iter().map(bearer).collect::<Result<Vec<_>, _>>());
     let at = end(&mut client, &member, pb::CertificatesEnd::Refused, &why).await?;
     // Not every person is in the log, so a name that nobody knows may be right.
-    let doubt = if known.contains(&member) {
+    let doubt = if known.ok().is_none_or(|known| known.contains(&member)) {
         ""
     } else {
         "; that name was not in 'quorumfence cert list', so look whether it is right"
