@@ -14,7 +14,8 @@ const FILES: [&str; 5] = [
 ];
 
 /// Messages that hold a secret in clear; `src/secrets.rs` writes their `Debug`.
-const SECRET: [&str; 5] = [
+const SECRET: [&str; 6] = [
+    ".fencing.v1.ClearAuthority",
     ".fencing.v1.JoinRequest",
     ".fencing.v1.ControllerSecrets",
     ".fencing.v1.TokenCreateReply",

@@ -283,6 +283,8 @@ pub enum Deed {
     LetIn(PersonId),
     /// Revokes what another operator has.
     ShowOut(PersonId),
+    /// Brings the next authority, and asks at once to retire the old one.
+    Rotate,
     /// Has a monitor report that a host stopped, whether or not it did.
     Report(HostId),
     /// Takes a host into a new segment and back, which leaves it without fencing levels.
@@ -478,6 +480,7 @@ impl fmt::Display for Deed {
             Self::Retire(id) => write!(f, "retire {}", id.0),
             Self::LetIn(name) => write!(f, "let-in {name}"),
             Self::ShowOut(name) => write!(f, "show-out {name}"),
+            Self::Rotate => f.write_str("rotate"),
             Self::Report(host) => write!(f, "report {host}"),
             Self::Regroup(host) => write!(f, "regroup {host}"),
         }

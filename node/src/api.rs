@@ -12,10 +12,10 @@ use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
 
 use crate::agent::Agent;
-use crate::cluster::authority::Authority;
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::ControllerDescription;
 use crate::cluster::register::Register;
+use crate::cluster::signer::Signer;
 use crate::controller::Controller;
 use crate::environment::{AgentEnvironment, Environment};
 
@@ -30,7 +30,7 @@ pub struct Node<E: Environment> {
     /// The clock of the loops.
     pub clock: E::Clock,
     /// Signs certificates of those who join, and the next ones of those who did.
-    pub authority: Authority,
+    pub signer: Signer,
     /// What this controller proves itself with.
     pub identity: CurrentIdentity,
     /// Whose certificates are good, and who showed one.

@@ -23,6 +23,7 @@ pub mod operator;
 pub mod pin;
 pub mod refusals;
 pub mod register;
+pub mod signer;
 pub mod token;
 pub mod validity;
 

@@ -4,6 +4,7 @@
 //! [`Error`]: a missing field, an unknown number or a wrong length never becomes a default.
 
 mod agent;
+mod authority;
 mod cluster;
 mod command;
 mod evacuation;

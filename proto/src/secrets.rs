@@ -2,7 +2,9 @@
 
 use std::fmt::{Debug, Formatter, Result};
 
-use crate::pb::{ClearDevice, ControllerSecrets, HostCredentialsRequest, JoinRequest, TokenCreateReply};
+use crate::pb::{
+    ClearAuthority, ClearDevice, ControllerSecrets, HostCredentialsRequest, JoinRequest, TokenCreateReply,
+};
 
 impl Debug for JoinRequest {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
@@ -13,6 +15,12 @@ impl Debug for JoinRequest {
 impl Debug for ControllerSecrets {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("ControllerSecrets").field("id", &self.id).finish_non_exhaustive()
+    }
+}
+
+impl Debug for ClearAuthority {
+    fn fmt(&self, f: &mut Formatter<'_>) -> Result {
+        f.debug_struct("ClearAuthority").field("ca_pem", &self.ca_pem).finish_non_exhaustive()
     }
 }
 

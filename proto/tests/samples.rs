@@ -4,6 +4,7 @@
 //! until it has a name, and the test `every_variant_has_a_sample` fails until it has a sample. Their names are the
 //! names of the frozen files.
 
+mod authorities;
 mod changes;
 mod evacuations;
 mod events;

@@ -275,6 +275,7 @@ fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
         "retire" => controller(words).map(Deed::Retire),
         "let-in" => number(words.next("a name")?, "person's name").map(Deed::LetIn),
         "show-out" => number(words.next("a name")?, "person's name").map(Deed::ShowOut),
+        "rotate" => Ok(Deed::Rotate),
         "report" => host(words).map(Deed::Report),
         "regroup" => host(words).map(Deed::Regroup),
         other => Err(format!("no operator does '{other}'")),

@@ -69,6 +69,7 @@ const ALL: [&str; 77] = [
     "operator retire 4",
     "operator let-in bob",
     "operator show-out bob",
+    "operator rotate",
     "operator report host2",
     "operator regroup host2",
     "instance vm2a end",

@@ -97,6 +97,7 @@ impl Fleet {
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }
+            | Event::AuthorityChanged { .. }
             | Event::ControllerJoined { .. }
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }

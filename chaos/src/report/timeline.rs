@@ -360,6 +360,7 @@ impl Desk {
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }
+            | Event::AuthorityChanged { .. }
             | Event::ControllerJoined { .. }
             | Event::SegmentCreated { .. }
             | Event::SegmentChanged { .. }

@@ -24,6 +24,9 @@ pub const NONCE_BYTES: usize = 24;
 /// First byte of sealed secrets: XChaCha20-Poly1305, then the nonce, then ciphertext and tag.
 const FORMAT: u8 = 1;
 
+/// What an authority's key is sealed for. Whose it is, its certificate shows.
+const AUTHORITY_PURPOSE: &[u8] = b"quorumfence authority key";
+
 /// A password or key. Its Debug says nothing, its memory is overwritten when it goes, and it compares in constant time.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
 pub struct Secret(Vec<u8>);
@@ -122,16 +125,34 @@ impl ClusterKey {
         secret: &Secret,
         nonce: [u8; NONCE_BYTES],
     ) -> Result<SealedSecret, Error> {
-        let payload = Payload { msg: secret.expose(), aad: &purpose.associated_data() };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| Error::TooLong)?;
-        Ok(SealedSecret([&[FORMAT], &nonce[..], &sealed].concat()))
+        self.seal_for(&purpose.associated_data(), secret, nonce)
     }
 
     /// Opens a secret that was sealed for the same purpose.
     pub fn open(&self, purpose: &Purpose<'_>, sealed: &SealedSecret) -> Result<Secret, Error> {
-        let [FORMAT, rest @ ..] = sealed.0.as_slice() else { return Err(Error::Format) };
+        self.open_for(&purpose.associated_data(), &sealed.0)
+    }
+
+    /// Seals the key of a certificate authority. The nonce MUST be drawn at random for each call.
+    pub fn seal_authority(&self, key: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {
+        self.seal_for(AUTHORITY_PURPOSE, key, nonce)
+    }
+
+    /// Opens the key of a certificate authority.
+    pub fn open_authority(&self, sealed: &[u8]) -> Result<Secret, Error> {
+        self.open_for(AUTHORITY_PURPOSE, sealed)
+    }
+
+    fn seal_for(&self, aad: &[u8], secret: &Secret, nonce: [u8; NONCE_BYTES]) -> Result<SealedSecret, Error> {
+        let payload = Payload { msg: secret.expose(), aad };
+        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload).map_err(|_| Error::TooLong)?;
+        Ok(SealedSecret([&[FORMAT], &nonce[..], &sealed].concat()))
+    }
+
+    fn open_for(&self, aad: &[u8], sealed: &[u8]) -> Result<Secret, Error> {
+        let [FORMAT, rest @ ..] = sealed else { return Err(Error::Format) };
         let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
-        let payload = Payload { msg: sealed, aad: &purpose.associated_data() };
+        let payload = Payload { msg: sealed, aad };
         self.cipher().decrypt(XNonce::from_slice(nonce), payload).map(Secret::new).map_err(|_| Error::Closed)
     }
 

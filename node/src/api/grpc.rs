@@ -6,6 +6,7 @@
 
 mod agent;
 mod audit;
+mod authority;
 mod backup;
 mod caller;
 mod certificates;
@@ -46,6 +47,9 @@ use tonic_health::pb::health_server::HealthServer;
 
 use super::Node;
 use crate::environment::Environment;
+
+/// The header of an answer that names the entry which last changed the authority. People send no heartbeats: so they hear of it.
+pub(crate) const RENEW_HEADER: &str = "quorumfence-renew";
 
 /// Returns all services of a controller.
 pub fn routes<E: Environment>(node: &Arc<Node<E>>) -> Routes {

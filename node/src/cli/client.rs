@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::future::join_all;
 use quorumfence_machine::{ControllerId, RequestId};
 use quorumfence_proto::pb::cluster_client::ClusterClient;
+use quorumfence_proto::pb::join_client::JoinClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, convert, pb};
 use tokio::time::{Instant, sleep, timeout};
@@ -18,9 +19,10 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
 use super::{Exit, Failure};
+use crate::api::grpc::RENEW_HEADER;
 use crate::cluster::identity::Peer;
 use crate::cluster::operator::Context;
-use crate::wiring::dial::{NotConnected, connect};
+use crate::wiring::dial::{NotConnected, connect, is_foreign};
 use crate::wiring::renewal;
 
 /// A controller that does not take a connection in this time is passed over.
@@ -44,6 +46,8 @@ pub struct Client {
     leader: Option<Target>,
     channels: BTreeMap<Target, Channel>,
     renewal: Renewal,
+    /// The last change of the authority that a renewal was tried for.
+    heeded: Option<u64>,
 }
 
 /// Whether the operator gets another certificate with the next answer.
@@ -81,7 +85,7 @@ enum Verdict {
 impl Client {
     /// Creates a client that tries for at most `limit` per call. Connects with the first call.
     pub fn new(context: Context, path: PathBuf, limit: Duration) -> Self {
-        Self { context, path, limit, leader: None, channels: BTreeMap::new(), renewal: Renewal::WhenDue }
+        Self { context, path, limit, leader: None, channels: BTreeMap::new(), renewal: Renewal::WhenDue, heeded: None }
     }
 
     /// Returns how long a call may take.
@@ -256,7 +260,7 @@ impl Client {
 
     /// Gets the operator's next certificate where it is time. What was asked is answered, so trouble is only told.
     async fn renew(&mut self, target: &Target) {
-        let present = &self.context.identity;
+        let present = self.context.identity.clone();
         let is_time = match self.renewal {
             Renewal::WhenDue => present.validity().is_due(SystemTime::now()),
             Renewal::Now => true,
@@ -265,19 +269,37 @@ impl Client {
         let Some(channel) = self.channels.get(target).filter(|_| is_time) else { return };
         self.renewal = Renewal::Tried;
         let until = present.validity().until();
-        match renewal::ask(present, channel.clone()).await {
+        match renewal::ask(&present, channel.clone()).await {
             Ok(next) => {
+                let is_of_another = next.authority_pem() != present.authority_pem();
                 self.context.identity = next;
-                self.keep_context();
+                if !self.keep_context() && is_of_another {
+                    // Shown, it would count as renewed, and the file would be shut out.
+                    self.context.identity = present;
+                } else if let Err(error) = self.introduce(target).await {
+                    tracing::debug!(%error, "the next command shows the renewed certificate");
+                }
             }
             Err(error) => tracing::warn!(until, %error, "your certificate could not be renewed"),
         }
     }
 
-    fn keep_context(&self) {
-        if let Err(error) = self.context.replace(&self.path) {
+    /// Goes on under the renewed certificate, and shows it: an old authority is not retired before that.
+    async fn introduce(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
+        self.channels.clear();
+        let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
+        let channel = connect(&target.address, tls, CONNECT_LIMIT).await?;
+        timeout(CONNECT_LIMIT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
+        Ok(())
+    }
+
+    /// Returns whether the context was written.
+    fn keep_context(&self) -> bool {
+        let kept = self.context.replace(&self.path);
+        if let Err(error) = &kept {
             tracing::warn!(context = %self.path.display(), %error, "the operator context was not brought up to date");
         }
+        kept.is_ok()
     }
 
     async fn attempt<A, F>(
@@ -299,7 +321,15 @@ impl Client {
             }
         };
         match timeout(left.min(ATTEMPT_LIMIT), send(sized(channel))).await {
-            Ok(answer) => answer.map(Response::into_inner),
+            Ok(answer) => {
+                let answer = answer?;
+                let wanted: Option<u64> =
+                    answer.metadata().get(RENEW_HEADER).and_then(|at| at.to_str().ok()?.parse().ok());
+                if wanted > self.heeded.max(Some(self.context.identity.as_of().0)) {
+                    (self.renewal, self.heeded) = (Renewal::Now, wanted);
+                }
+                Ok(answer.into_inner())
+            }
             Err(_) => Err(Status::deadline_exceeded("it did not answer in time")),
         }
     }
@@ -319,7 +349,11 @@ impl Client {
     fn gave_up(&self, purpose: Purpose, asked: &BTreeMap<Target, Status>) -> Failure {
         let cluster = &self.context.cluster_name;
         let somebody_answered = asked.values().any(|status| !was_not_sent(status));
+        // A controller of the old cluster may still answer.
+        let may_be_made = purpose == Purpose::Change && asked.values().any(is_unclear);
+        let is_shut_out = asked.values().any(is_foreign) && !may_be_made;
         let (exit, message) = match (somebody_answered, purpose) {
+            _ if is_shut_out => (Exit::Unreachable, renewal::foreign_words(self.context.identity.peer())),
             (false, _) => (
                 Exit::Unreachable,
                 format!(
@@ -327,7 +361,7 @@ impl Client {
                      that this machine can reach it"
                 ),
             ),
-            (true, Purpose::Change) if asked.values().any(is_unclear) => (
+            (true, _) if may_be_made => (
                 Exit::TimedOut,
                 format!(
                     "cluster {cluster} did not answer for good in time; the change may or may not be made. Look at \

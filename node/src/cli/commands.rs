@@ -3,6 +3,7 @@
 mod agent;
 mod arm;
 mod audit;
+mod authority;
 mod bench;
 mod cert;
 mod cluster;
@@ -50,6 +51,9 @@ pub enum Command {
     /// See and end the certificates that members have.
     #[command(subcommand)]
     Cert(cert::Verb),
+    /// See and replace the authority that signs all certificates.
+    #[command(subcommand)]
+    Authority(authority::Verb),
     /// See and change the controllers that decide.
     #[command(subcommand)]
     Member(member::Verb),
@@ -129,6 +133,7 @@ impl Command {
             Self::Token(verb) => verb.run(globals).await,
             Self::Operator(verb) => verb.run(globals).await,
             Self::Cert(verb) => verb.run(globals).await,
+            Self::Authority(verb) => verb.run(globals).await,
             Self::Member(verb) => verb.run(globals).await,
             Self::Leader(verb) => verb.run(globals).await,
             Self::Status(args) => status::run(args, globals).await,

@@ -2,10 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ClusterId, ControllerId};
 use quorumfence_proto::pb::join_client::JoinClient;
-use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
+use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, convert, pb};
 use tokio::time::timeout;
+use tonic::transport::Channel;
 
 use super::client::request_id;
 use super::{Exit, Failure};
@@ -82,12 +83,26 @@ pub(crate) fn complete(
     identity.map_err(|error| Failure::of(Exit::Failed, &error))
 }
 
-async fn ask(
-    address: &str,
-    token: &JoinToken,
-    request: pb::JoinRequest,
-    limit: Duration,
-) -> Result<pb::JoinReply, Failure> {
+/// Returns which cluster a token is of, and does not use it.
+pub(super) async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, Failure> {
+    let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let mut last = Failure::new(Exit::Usage, "no controller was named");
+    for address in &target.controller {
+        let asked = async {
+            let answer = timeout(limit, reach(address, &token, limit).await?.authority(pb::AuthorityRequest {})).await;
+            let late = |_| Failure::new(Exit::TimedOut, format!("{address} did not answer in time; no token was used"));
+            let cluster = convert::uuid(answer.map_err(late)??.into_inner().cluster, "cluster");
+            cluster.map(ClusterId).map_err(|error| Failure::of(Exit::Failed, &error))
+        };
+        match asked.await {
+            Err(failure) if failure.exit == Exit::Unreachable || failure.exit == Exit::TimedOut => last = failure,
+            answer => return answer,
+        }
+    }
+    Err(last)
+}
+
+async fn reach(address: &str, token: &JoinToken, limit: Duration) -> Result<JoinClient<Channel>, Failure> {
     use crate::cluster::pin::Error as Pin;
     let pinned = fetch_authority(address, token.authority, limit).await.map_err(|error| {
         let exit = match &error {
@@ -98,7 +113,16 @@ async fn ask(
         Failure::of(exit, &error)
     })?;
     let channel = connect(address, pinned.client_tls(), limit).await.map_err(Failure::from)?;
-    let mut client = JoinClient::new(channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX);
+    Ok(JoinClient::new(channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX))
+}
+
+async fn ask(
+    address: &str,
+    token: &JoinToken,
+    request: pb::JoinRequest,
+    limit: Duration,
+) -> Result<pb::JoinReply, Failure> {
+    let mut client = reach(address, token, limit).await?;
     match timeout(limit, client.join(request)).await {
         Ok(answer) => Ok(answer.map_err(Failure::from)?.into_inner()),
         Err(_) => Err(Failure::new(

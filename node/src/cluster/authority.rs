@@ -1,5 +1,7 @@
 //! The cluster's certificate authority: it alone says which name a certificate carries.
 
+mod succession;
+
 use std::fmt;
 use std::str::FromStr;
 use std::time::{Duration, SystemTime};
@@ -75,6 +77,21 @@ pub enum Error {
     /// The clock stands before 1970.
     #[error("this machine's clock stands before 1970, so no certificate would be valid; set the clock")]
     Clock,
+    /// The key was not sealed, or not opened.
+    #[error(
+        "the authority's key in the log does not fit this controller's cluster key; copy that from another controller"
+    )]
+    Sealed(#[from] quorumfence_drivers::secret::Error),
+    /// The next authority is none.
+    #[error(
+        "this authority has the key of the one that signs already, so nothing would be replaced; bring another one"
+    )]
+    SameKey,
+    /// Members would refuse what the next authority signs.
+    #[error(
+        "the present authority cannot vouch for this one, so members would be shut out; bring one with a plain name"
+    )]
+    NoBridge,
     /// No random bytes.
     #[error(transparent)]
     Entropy(#[from] NoEntropy),
@@ -120,6 +137,7 @@ impl FromStr for Fingerprint {
 /// The authority with its private key. Its Debug shows no key.
 #[derive(Debug)]
 pub struct Authority {
+    /// Its own first; during a rotation the bridge and the old authority's follow.
     certificate: String,
     fingerprint: Fingerprint,
     issuer: Issuer<'static, KeyPair>,
@@ -165,7 +183,7 @@ impl Authority {
         Self { life, ..self }
     }
 
-    /// Returns the certificate that every member trusts.
+    /// Returns the certificates that every member trusts, its own first.
     pub fn certificate_pem(&self) -> &str {
         &self.certificate
     }
@@ -192,7 +210,7 @@ impl Authority {
         pending.complete(&reply, peer, now)
     }
 
-    /// Returns a certificate in PEM form for the request's key.
+    /// Returns a certificate in PEM form for the request's key; during a rotation the bridge follows it.
     ///
     /// Name, usage and dates are the authority's; whatever else the request asks for is dropped. `as_of` is an entry of the
     /// log that the signer knew: what the log says later about the member's certificates is about this one too.
@@ -226,9 +244,14 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&request.public_key, &self.issuer);
         certificate
-            .map(|certificate| certificate.pem())
+            .map(|certificate| certificate.pem() + certificates(&self.certificate).nth(1).unwrap_or_default())
             .map_err(|source| Error::Certificate { what: "the member's certificate", source })
     }
+}
+
+/// Returns each certificate of a PEM text that this program wrote.
+pub fn certificates(text: &str) -> impl Iterator<Item = &str> {
+    text.split_inclusive("-----END CERTIFICATE-----\n")
 }
 
 fn params(common_name: &str, now: SystemTime, life: Duration, serial: Vec<u8>) -> Result<CertificateParams, Error> {

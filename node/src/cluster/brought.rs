@@ -1,4 +1,4 @@
-//! An authority that an operator brings along. It is looked at before a cluster is built on it: no other one takes its place.
+//! An authority that an operator brings along. It is looked at before any member depends on it.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -79,14 +79,20 @@ pub enum Error {
 ///
 /// Nothing else that stands in the files is kept: the certificate goes to everybody.
 pub fn read(certificate: &Path, key: &Path, now: SystemTime) -> Result<Authority, Error> {
-    let pem = only_certificate(certificate, &file::read(certificate)?)?;
-    look_at(certificate, &pem, now)?;
+    let pem = checked_certificate(certificate, &file::read(certificate)?, now)?;
     let pair = KeyPair::from_pem(&file::read_private(key)?);
     let pair = pair.map_err(|source| Error::Key { path: key.into(), source })?;
     let authority = Authority::from_pem(&pem, &Secret::new(pair.serialize_pem()))?;
     let issued = authority.issue(&Peer::Controller(ControllerId(1)), now, LogIndex(0));
     issued.map_err(|source| Error::CannotVouch { path: certificate.into(), source })?;
     Ok(authority)
+}
+
+/// Returns the authority's certificate in a text, and nothing else of it. Errors say that the text came from `path`.
+pub fn checked_certificate(path: &Path, text: &str, now: SystemTime) -> Result<String, Error> {
+    let pem = only_certificate(path, text)?;
+    look_at(path, &pem, now)?;
+    Ok(pem)
 }
 
 fn only_certificate(path: &Path, text: &str) -> Result<String, Error> {

@@ -12,16 +12,18 @@
 //!   store/        RocksDB                  refusals       of this boot, made at the first start
 //! ```
 //!
-//! While a certificate is renewed, its key waits beside the old one (`node.key.next`, `agent.key.next`).
+//! While a certificate is renewed, its key waits beside the old one (`node.key.next`, `agent.key.next`), and so does
+//! the authority's (`ca.key.next`).
 //!
 //! Every file is written aside, synced and renamed, but the refusals, which are written in place. Nothing here replaces an identity by accident: a directory that
 //! holds anything of a member is refused, because a member that starts with another's log lies about what it promised.
 
+mod succession;
+
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
-use quorumfence_drivers::secret::{ClusterKey, Secret};
+use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{BootId, ClusterId, ControllerId, HostId, LogIndex, Refused};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -34,6 +36,7 @@ use super::{NoEntropy, hex, unguessable};
 
 const AUTHORITY_CERTIFICATE: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
+const NEXT_AUTHORITY_KEY: &str = "ca.key.next";
 const NODE_CERTIFICATE: &str = "node.pem";
 const NODE_KEY: &str = "node.key";
 const AGENT_CERTIFICATE: &str = "agent.pem";
@@ -249,21 +252,6 @@ impl ControllerDirectory {
     pub fn identity(&self) -> Result<Identity, Error> {
         let expected = Peer::Controller(self.description()?.controller);
         load_identity(&self.root, &self.identity_files(), expected)
-    }
-
-    /// Signs this controller's next certificate, and puts it in the place of the old one.
-    pub fn renew(&self, authority: &Authority, now: SystemTime, as_of: LogIndex) -> Result<Identity, Error> {
-        let me = Peer::Controller(self.description()?.controller);
-        let next = authority.issue(&me, now, as_of).map_err(|source| identity_error(&self.root, source))?;
-        replace_identity(&self.root, &self.identity_files(), &next, me)?;
-        Ok(next)
-    }
-
-    /// Returns the cluster's authority.
-    pub fn authority(&self) -> Result<Authority, Error> {
-        let certificate = file::read(&self.root.join(AUTHORITY_CERTIFICATE))?;
-        let key = Secret::new(file::read_private(&self.root.join(AUTHORITY_KEY))?);
-        Authority::from_pem(&certificate, &key).map_err(|source| Error::Authority { path: self.root.clone(), source })
     }
 
     /// Returns the key that opens the sealed passwords in the log: systemd's credential, or the file in this directory.

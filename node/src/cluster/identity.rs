@@ -9,7 +9,6 @@ use std::time::{Duration, SystemTime};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Actor, ControllerId, HostId, LogIndex, PersonId};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
-use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -229,14 +228,15 @@ impl PendingIdentity {
     pub fn complete(self, reply: &SignedCertificate<'_>, expected: &Peer, now: SystemTime) -> Result<Identity, Error> {
         let not_ours = |_| Error::NotACertificate { what: "the authority" };
         let found = Fingerprint::of_pem(reply.authority_pem).map_err(not_ours)?;
-        if found != reply.pinned {
+        let is_pinned = |one: &&str| Fingerprint::of_pem(one).is_ok_and(|one| one == reply.pinned);
+        let Some(pinned) = authority::certificates(reply.authority_pem).find(is_pinned) else {
             return Err(Error::OtherAuthority { expected: reply.pinned, found });
-        }
+        };
         let identity = Identity::from_pem(reply.certificate_pem, self.key, reply.authority_pem)?;
         if identity.peer() != expected {
             return Err(Error::OtherPeer { expected: expected.clone(), found: identity.bearer.peer });
         }
-        identity.verify(now)?;
+        identity.verify_under(pinned, now)?;
         Ok(identity)
     }
 }
@@ -246,7 +246,7 @@ impl PendingIdentity {
 pub struct SignedCertificate<'a> {
     /// The member's certificate.
     pub certificate_pem: &'a str,
-    /// The authority that signed it.
+    /// The authority that signed it, and what is trusted beside that one.
     pub authority_pem: &'a str,
     /// The authority that the join token named.
     pub pinned: Fingerprint,
@@ -335,10 +335,14 @@ impl Identity {
 
     /// Fails unless the authority signed the certificate and `now` is within its dates.
     pub fn verify(&self, now: SystemTime) -> Result<(), Error> {
+        self.verify_under(&self.authority, now)
+    }
+
+    fn verify_under(&self, trusted: &str, now: SystemTime) -> Result<(), Error> {
         let since_epoch = now.duration_since(SystemTime::UNIX_EPOCH).map_err(|_| Error::Clock)?;
-        let verifier = self.verifier(&Arc::new(rustls::crypto::ring::default_provider()))?;
-        let leaf = der(&self.certificate, "the member's certificate")?;
-        let verified = verifier.verify_client_cert(&leaf, &[], UnixTime::since_unix_epoch(since_epoch));
+        let chain = all_der(&self.certificate, "the member's certificate")?;
+        let (leaf, bridge) = chain.split_first().expect("an identity has a certificate");
+        let verified = verifier(trusted)?.verify_client_cert(leaf, bridge, UnixTime::since_unix_epoch(since_epoch));
         verified.map(drop).map_err(|source| self.not_valid(source))
     }
 
@@ -348,8 +352,9 @@ impl Identity {
     /// MUST ask [`Peer::of_request`] who calls. The authority is sent with the certificate, for [`super::pin`].
     pub fn server_tls(&self) -> Result<Arc<ServerConfig>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = self.verifier(&provider)?;
-        let chain = vec![der(&self.certificate, "the member's certificate")?, der(&self.authority, "the authority")?];
+        let verifier = verifier(&self.authority)?;
+        let mut chain = vec![der(&self.certificate, "the member's certificate")?];
+        chain.extend(all_der(&self.authority, "the authority")?);
         let key = PrivateKeyDer::from_pem_slice(self.key.expose()).map_err(|_| Error::NotAKey)?;
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
@@ -374,18 +379,34 @@ impl Identity {
             .timeout(HANDSHAKE_TIMEOUT)
     }
 
-    /// Believes the members of this identity's authority, and lets through who shows nothing.
-    fn verifier(&self, provider: &Arc<CryptoProvider>) -> Result<Arc<dyn ClientCertVerifier>, Error> {
-        let mut roots = RootCertStore::empty();
-        roots.add(der(&self.authority, "the authority")?).map_err(|source| self.not_valid(source))?;
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), Arc::clone(provider));
-        let verifier = verifier.allow_unauthenticated().build();
-        verifier.map_err(|_| Error::NotACertificate { what: "the authority" })
-    }
-
     fn not_valid(&self, source: rustls::Error) -> Error {
         Error::NotValid { peer: self.peer().clone(), source }
     }
+}
+
+/// Returns whether one of the trusted authorities signed what a peer showed, whether or not its time is over.
+pub fn is_vouched_for(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
+    let Some((leaf, bridge)) = chain.split_first() else { return false };
+    let (Ok(bearer), Ok(verifier)) = (Bearer::of_der(leaf), verifier(trusted)) else { return false };
+    let last = bearer.validity.ends.duration_since(SystemTime::UNIX_EPOCH);
+    last.is_ok_and(|last| verifier.verify_client_cert(leaf, bridge, UnixTime::since_unix_epoch(last)).is_ok())
+}
+
+/// Believes the members of these authorities, and lets through who shows nothing.
+fn verifier(trusted: &str) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+    let what = "the authority";
+    let mut roots = RootCertStore::empty();
+    for authority in all_der(trusted, what)? {
+        roots.add(authority).map_err(|_| Error::NotACertificate { what })?;
+    }
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    verifier.allow_unauthenticated().build().map_err(|_| Error::NotACertificate { what })
+}
+
+fn all_der(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, Error> {
+    let all: Result<_, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    all.map_err(|_| Error::NotACertificate { what })
 }
 
 fn der(pem: &str, what: &'static str) -> Result<CertificateDer<'static>, Error> {

@@ -4,6 +4,7 @@
 //! from the others hears of no refusal, and can change nothing either.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
@@ -29,6 +30,8 @@ pub struct Shown {
 #[derive(Debug, Default)]
 pub struct Register {
     said: watch::Sender<Arc<Said>>,
+    /// The entry that last changed which authorities are trusted; 0 while none did.
+    authority_changed: AtomicU64,
     shown: Mutex<BTreeMap<Peer, Shown>>,
 }
 
@@ -36,10 +39,16 @@ impl Register {
     /// Takes what the log says at this moment.
     pub fn read(&self, state: &State) {
         let is_known = self.said.borrow().values().eq(state.certificates());
-        if !is_known {
+        let changed = state.authority().map_or(0, |row| row.changed.0);
+        if self.authority_changed.fetch_max(changed, Ordering::SeqCst) < changed || !is_known {
             let said: Said = state.certificates().map(|row| (row.of.clone(), row.clone())).collect();
             self.said.send_replace(Arc::new(said));
         }
+    }
+
+    /// Returns the entry that last changed which authorities are trusted. Whoever watches [`Self::said`] is woken by it.
+    pub fn authority_changed(&self) -> Option<LogIndex> {
+        Some(self.authority_changed.load(Ordering::SeqCst)).filter(|at| *at > 0).map(LogIndex)
     }
 
     /// Watches what the log says.

@@ -22,6 +22,14 @@ fn authority() -> Authority {
     Authority::create(&cluster(), SystemTime::now()).expect("an authority")
 }
 
+/// Returns the authority that follows another, during the rotation and after it.
+fn successor(old: &Authority) -> (Authority, Authority) {
+    let next = authority();
+    let bridge = old.vouch_for(&next, SystemTime::now()).expect("it is another one");
+    let beside = Authority::from_pem(&format!("{}{bridge}", next.certificate_pem()), &next.key_pem());
+    (beside.expect("the key fits"), next)
+}
+
 fn controller(id: u64) -> Peer {
     Peer::Controller(ControllerId(id))
 }

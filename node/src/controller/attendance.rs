@@ -6,7 +6,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, StreamExt, stream};
-use quorumfence_machine::{Actor, AgentReport, Answer, BootId, HostId, LogIndex, Millis, State, late_after, outage};
+use quorumfence_machine::{AgentReport, Answer, BootId, HostId, LogIndex, Millis, State, late_after, outage};
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
@@ -107,7 +107,7 @@ impl<E: Environment> Seat<E> {
     fn beat(&mut self, beat: Beat) -> Ack {
         // What it has applied is looked at first: the state is at least as new.
         let applied = *self.shared.replica.applied().borrow();
-        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot));
+        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
         let at = self.shared.clock.now();
         self.note_an_outage(facts.late_after, at);
         let is_news = {
@@ -139,7 +139,7 @@ impl<E: Environment> Seat<E> {
     fn say_again(&mut self) -> Option<Ack> {
         let beat = self.last?;
         let applied = *self.shared.replica.applied().borrow();
-        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot));
+        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
         Some(self.answer_beat(&beat, &facts, applied))
     }
 
@@ -209,7 +209,7 @@ impl<E: Environment> Seat<E> {
     }
 }
 
-fn facts(state: &State, host: &HostId, boot: BootId) -> Facts {
+fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
     let (heartbeat_interval, suspect_after) = match state.cluster() {
         Some(cluster) => (cluster.settings.heartbeat_interval, cluster.settings.suspect_after),
         None => {
@@ -224,6 +224,6 @@ fn facts(state: &State, host: &HostId, boot: BootId) -> Facts {
         suspect_after,
         late_after: late_after(heartbeat_interval),
         new_boot_since: state.new_boot_since(host, boot),
-        renew: state.certificates_of(&Actor::Agent(host.clone())).and_then(|row| row.renewed),
+        renew: state.renewal_wanted(host, sequence),
     }
 }

@@ -206,6 +206,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::JoinTokenRevoked { .. }
         | Event::PersonJoined { .. }
         | Event::CertificatesEnded { .. }
+        | Event::AuthorityChanged { .. }
         | Event::ControllerJoined { .. }
         | Event::ControllerRetired { .. }
         | Event::ClusterUpgraded { .. }

@@ -99,6 +99,7 @@ impl Tally {
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }
+            | Event::AuthorityChanged { .. }
             | Event::ControllerJoined { .. }
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }

@@ -237,6 +237,7 @@ impl Names<'_> {
             | Event::JoinTokenRevoked { .. }
             | Event::PersonJoined { .. }
             | Event::CertificatesEnded { .. }
+            | Event::AuthorityChanged { .. }
             | Event::ControllerJoined { .. }
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }

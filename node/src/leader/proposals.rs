@@ -121,6 +121,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::JoinTokenCreate { .. }
         | Change::JoinTokenRevoke { .. }
         | Change::CertificatesEnd { .. }
+        | Change::Authority(_)
         | Change::Join { .. }
         | Change::SegmentCreate { .. }
         | Change::SegmentSet { .. }

@@ -34,6 +34,7 @@ use crate::api::{Node, grpc};
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::{self, ControllerDescription, ControllerDirectory};
 use crate::cluster::identity;
+use crate::cluster::signer::Signer;
 use crate::config::{self, OpenStack};
 use crate::controller::{self, Controller};
 use crate::environment::Environment;
@@ -216,7 +217,7 @@ pub(crate) async fn start_with<E: Wired>(
         devices,
         nova: nova.clone(),
         clock: SystemClock,
-        authority,
+        signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
         identity,
         register: Arc::default(),
         cluster_key,

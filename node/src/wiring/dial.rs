@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use rustls::CertificateError;
 use tokio::time::timeout;
 use tonic::Status;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
@@ -33,6 +34,17 @@ pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Re
         Ok(connected) => connected.map_err(unreachable),
         Err(_) => Err(unreachable(std::io::Error::new(std::io::ErrorKind::TimedOut, "no connection in time"))),
     }
+}
+
+/// Returns whether no connection was made because no authority that is trusted here signed for whoever answered.
+pub(crate) fn is_foreign(status: &Status) -> bool {
+    let causes = std::iter::successors(std::error::Error::source(status), |&cause| cause.source());
+    let mut of_tls = causes.filter_map(|cause| cause.downcast_ref::<std::io::Error>()?.get_ref()?.downcast_ref());
+    of_tls.any(|error: &rustls::Error| {
+        // A foreign chain with a bridge in it is found too long before it is found foreign.
+        use CertificateError::{BadSignature, Other, UnknownIssuer};
+        matches!(error, rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature | Other(_)))
+    })
 }
 
 pub(crate) fn unreachable(error: impl std::error::Error + Send + Sync + 'static) -> Status {

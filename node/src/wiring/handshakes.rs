@@ -103,7 +103,8 @@ where
             connection = incoming.next() => match connection {
                 Some(Ok(connection)) => {
                     let (register, through) = (Arc::clone(&host.register), host.through.clone());
-                    handshakes.spawn(shake_hand(connection, present.acceptor(), Host { register, through }));
+                    let (acceptor, own) = (present.acceptor(), present.identity.clone());
+                    handshakes.spawn(shake_hand(connection, acceptor, own, Host { register, through }));
                 }
                 Some(Err(error)) => {
                     tracing::warn!(%error, "a connection could not be taken");
@@ -115,13 +116,13 @@ where
     }
 }
 
-async fn shake_hand<C>(connection: C, acceptor: TlsAcceptor, host: Host<C>)
+async fn shake_hand<C>(connection: C, acceptor: TlsAcceptor, own: watch::Receiver<Arc<Identity>>, host: Host<C>)
 where
     C: AsyncRead + AsyncWrite + Unpin,
 {
     match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
         Ok(Ok(stream)) => {
-            if host.through.send(Secured::new(stream, &host.register)).await.is_err() {
+            if host.through.send(Secured::new(stream, &host.register, own)).await.is_err() {
                 tracing::debug!("a connection came while the port was being closed");
             }
         }

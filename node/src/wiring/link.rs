@@ -15,7 +15,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::dial::connect;
+use super::dial::{connect, is_foreign};
+use super::renewal::foreign_words;
 use crate::agent::{AgentMessage, BACK_OFF_MAX, ControllerMessage};
 use crate::api::grpc::message::{agent_to_wire, controller_from_wire};
 use crate::cluster::current::CurrentIdentity;
@@ -76,7 +77,12 @@ impl Link for GrpcLink {
         outbound: mpsc::Receiver<AgentMessage>,
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
-        let channel = self.dial(controller).await.map_err(ended)?;
+        let channel = self.dial(controller).await.map_err(|status| {
+            if is_foreign(&status) {
+                tracing::error!(controller = %controller.id, "{}", foreign_words(self.identity.get().peer()));
+            }
+            ended(status)
+        })?;
         let outbound = ReceiverStream::new(outbound).map(agent_to_wire);
         let mut stream = client(channel.clone()).attend(outbound).await.map_err(ended)?.into_inner();
         self.open().insert(controller.id, channel);

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures_util::FutureExt;
 use quorumfence_machine::{Actor, LogIndex};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::renewal_client::RenewalClient;
@@ -14,10 +15,10 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
-use super::dial::connect;
+use super::dial::{connect, is_foreign};
 use super::{GrpcLink, Production};
 use crate::api::{AgentNode, Node};
-use crate::cluster::authority::{Authority, Fingerprint};
+use crate::cluster::authority::{Authority, Fingerprint, certificates};
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::{self, AgentDirectory, ControllerDirectory};
 use crate::cluster::identity::{self, Identity, PendingIdentity, SignedCertificate};
@@ -27,8 +28,12 @@ use crate::environment::Environment;
 /// Why there is no next certificate yet.
 pub(crate) type Trouble = Box<dyn std::error::Error + Send + Sync>;
 
-/// What the log wants renewed and could not be is tried again this soon.
-const WANTED_AGAIN: Duration = Duration::from_secs(60);
+/// What the log wants renewed and could not be is tried again soon, as an election is short, and then half as often each time.
+const WANTED_AGAIN_MIN: Duration = Duration::from_secs(2);
+const WANTED_AGAIN_MAX: Duration = Duration::from_secs(60);
+
+/// Time between two entries of one controller about who has renewed under the next authority.
+const ROTATION_PAUSE: Duration = Duration::from_secs(1);
 
 /// Time for a controller to take a connection that says nothing.
 const INTRODUCTION_LIMIT: Duration = Duration::from_secs(5);
@@ -50,7 +55,7 @@ pub(super) fn good_identity(
         return Ok(identity);
     }
     tracing::info!(until = identity.validity().until(), "this controller signs its next certificate");
-    directory.renew(authority, now, LogIndex(0))
+    directory.renew(authority, now, identity.as_of())
 }
 
 /// Renews a controller's certificate whenever it is time.
@@ -59,13 +64,15 @@ pub(super) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory:
         let (node, directory, peers) = (Arc::clone(&node), directory.clone(), peers.clone());
         async move {
             let as_of = node.controller.replica().read(|state| state.cluster().map_or(LogIndex(0), |row| row.applied));
-            let next = spawn_blocking(move || directory.renew(&node.authority, SystemTime::now(), as_of)).await??;
+            let (as_of, authority) = (as_of.max(node.signer.as_of), node.authority()?);
+            trust_at_once(&node.identity, &authority, &peers)?;
+            let next = spawn_blocking(move || directory.renew(&authority, SystemTime::now(), as_of)).await??;
             peers.renew(&credentials(&next))?;
             Ok::<_, Trouble>(next)
         }
     };
     let me = Actor::Controller(node.description.controller);
-    let wanted = |said: &Arc<Said>| said.get(&me).and_then(|row| row.renewed);
+    let wanted = |said: &Arc<Said>| said.get(&me).and_then(|row| row.renewed).max(node.register.authority_changed());
     let others = || {
         let all = node.controller.replica().read(|state| state.controllers().cloned().collect::<Vec<_>>());
         let others = all.into_iter().filter(|row| row.id != node.description.controller);
@@ -73,8 +80,31 @@ pub(super) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory:
     };
     tokio::join!(
         keep(&node.identity, Wanted { news: node.register.said(), read: wanted }, next),
-        introduce(&node.identity, others)
+        introduce(&node.identity, others),
+        follow_rotations(&node)
     );
+}
+
+/// Trusts whom the log names before anything is written: a full disk must not keep a retired authority good.
+fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc) -> Result<(), Trouble> {
+    let present = current.get();
+    if present.authority_pem() != authority.certificate_pem() {
+        let same =
+            Identity::from_pem(present.certificate_pem(), present.key_pem().clone(), authority.certificate_pem())?;
+        peers.renew(&credentials(&same))?;
+        current.replace(same);
+    }
+    Ok(())
+}
+
+/// Tells the log who has renewed, whenever an authority is being replaced. Never returns.
+async fn follow_rotations<E: Environment>(node: &Node<E>) {
+    loop {
+        sleep(ROTATION_PAUSE).await;
+        if let Err(error) = node.tell_who_renewed().boxed().await {
+            tracing::debug!(%error, "the log has not heard who renewed; it is told again");
+        }
+    }
 }
 
 /// Returns what a controller shows to others.
@@ -127,10 +157,12 @@ pub(crate) async fn ask(present: &Identity, channel: Channel) -> Result<Identity
     let pending = PendingIdentity::generate()?;
     let request = pb::RenewRequest { csr_pem: pending.request_pem().into() };
     let reply = timeout(ANSWER_LIMIT, RenewalClient::new(channel).renew(request)).await??.into_inner();
+    // During a rotation two are trusted, and a cluster that was restored may know only the older one.
+    let shared = certificates(present.authority_pem()).find(|trusted| reply.ca_pem.contains(trusted));
     let signed = SignedCertificate {
         certificate_pem: &reply.certificate_pem,
         authority_pem: &reply.ca_pem,
-        pinned: Fingerprint::of_pem(present.authority_pem())?,
+        pinned: Fingerprint::of_pem(shared.unwrap_or(present.authority_pem()))?,
     };
     Ok(pending.complete(&signed, present.peer(), SystemTime::now())?)
 }
@@ -144,7 +176,7 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
     let mut present = identity.watch();
     loop {
         let shown = Arc::clone(&present.borrow_and_update());
-        let mut known = Vec::new();
+        let (mut known, mut foreign) = (Vec::new(), Vec::new());
         while !present.has_changed().expect("the identity that is watched is held here") {
             for controller in
                 controllers().into_iter().filter(|controller| !known.contains(controller)).collect::<Vec<_>>()
@@ -152,6 +184,10 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
                 let tls = shown.client_tls(&identity::Peer::Controller(controller.id));
                 match connect(&controller.address, tls, INTRODUCTION_LIMIT).await {
                     Ok(_) => known.push(controller),
+                    Err(error) if is_foreign(&error) && !foreign.contains(&controller) => {
+                        tracing::error!(controller = %controller.id, "{}", foreign_words(shown.peer()));
+                        foreign.push(controller);
+                    }
                     Err(error) => {
                         tracing::debug!(controller = %controller.id, %error, "it does not know this node's certificate");
                     }
@@ -160,6 +196,25 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
             sleep(INTRODUCTION_PAUSE).await;
         }
     }
+}
+
+/// Says what a member is to do that finds a controller under another authority than its own.
+pub(crate) fn foreign_words(member: &identity::Peer) -> String {
+    let remedy = match member {
+        identity::Peer::Controller(_) => {
+            "stop this controller for good, and let the machine join in an empty directory"
+        }
+        identity::Peer::Agent(_) => {
+            "stop this agent, and run 'quorumfence agent join --again' with a token, after a restoration with --new-cluster"
+        }
+        identity::Peer::Operator(_) | identity::Peer::Reader(_) => {
+            "move your context away, and run 'quorumfence operator join' with a token, or 'quorumfence operator issue' on a controller"
+        }
+    };
+    format!(
+        "a controller shows another authority than that of {member}, so neither believes the other. If the cluster was restored \
+         as a new one, or retired its authority without this member: {remedy}. If not, somebody else answers at that address"
+    )
 }
 
 /// Where the log says which entry the signer of a certificate must have known, or it is to be renewed.
@@ -190,6 +245,7 @@ where
     R: Fn(&T) -> Option<LogIndex>,
     F: Future<Output = Result<Identity, Trouble>>,
 {
+    let mut again = WANTED_AGAIN_MIN;
     loop {
         let identity = current.get();
         let is_wanted = wanted.is_about(&identity);
@@ -204,7 +260,9 @@ where
         }
         // Also after a renewal: to a clock that is ahead the next certificate is old at once.
         let pause = current.get().validity().pause(SystemTime::now());
-        let pause = if wanted.is_about(&current.get()) { pause.min(WANTED_AGAIN) } else { pause };
+        let is_still_wanted = wanted.is_about(&current.get());
+        let pause = if is_still_wanted { pause.min(again) } else { pause };
+        again = if is_still_wanted { WANTED_AGAIN_MAX.min(again * 2) } else { WANTED_AGAIN_MIN };
         tokio::select! {
             () = sleep(pause) => {}
             () = wanted.changed() => {}

@@ -1,15 +1,20 @@
-//! A connection over TLS that ends when the certificate of its other end is revoked.
+//! A connection over TLS that ends when the certificate of its other end is revoked, or its authority retired.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, select};
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TlsConnectInfo};
 
+use crate::cluster::bearer::Bearer;
+use crate::cluster::identity::{Identity, Peer, is_vouched_for};
 use crate::cluster::register::Register;
 
 /// One connection, with its handshake behind it.
@@ -21,11 +26,31 @@ pub(crate) struct Secured<C> {
 }
 
 impl<C> Secured<C> {
-    pub(super) fn new(stream: TlsStream<C>, register: &Register) -> Self {
+    /// `own` MUST have seen no later identity than the one that shook hands.
+    pub(super) fn new(stream: TlsStream<C>, register: &Register, own: watch::Receiver<Arc<Identity>>) -> Self {
         let chain = stream.get_ref().1.peer_certificates();
-        let cut = chain.and_then(|chain| register.came(chain.first()?)).map(FutureExt::boxed);
+        let cut = chain.and_then(|chain| {
+            let (revoked, retired) = (register.came(chain.first()?)?, retired(chain.to_vec(), own));
+            Some(select(revoked.boxed(), retired.boxed()).map(drop).boxed())
+        });
         Self { stream, cut, is_cut: false }
     }
+}
+
+/// Ends when this node trusts the signer of a chain no more.
+///
+/// Not for an agent: its line is months older than its certificate, and all hosts would fall silent at once. One that was left
+/// behind is revoked, which cuts it; so a certificate does not stay that names an entry to come, which no revocation reaches.
+async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<Arc<Identity>>) {
+    while own.changed().await.is_ok() {
+        let present = Arc::clone(&own.borrow_and_update());
+        let may_stay = |bearer: Bearer| matches!(bearer.peer, Peer::Agent(_)) && bearer.as_of <= present.as_of();
+        let stays = chain.first().is_some_and(|leaf| Bearer::of_der(leaf).is_ok_and(may_stay));
+        if !stays && !is_vouched_for(&chain, present.authority_pem()) {
+            return;
+        }
+    }
+    std::future::pending::<()>().await;
 }
 
 impl<C: Connected> Connected for Secured<C> {

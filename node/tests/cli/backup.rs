@@ -90,7 +90,7 @@ fn no_key_and_no_password_stands_in_a_backup() {
 }
 
 /// Saves a controller's identity and configuration, as an operator should, and loses its machine.
-fn lose(lab: &Lab, data_dir: &str) {
+pub(crate) fn lose(lab: &Lab, data_dir: &str) {
     std::fs::remove_dir_all(lab.path(data_dir).join("store")).expect("it is there");
     std::fs::remove_file(lab.path(data_dir).join("opened")).expect("it is there");
 }

@@ -18,7 +18,7 @@ fn sign_briefly(lab: &Lab, config: &str) {
 }
 
 /// Lets an agent in, which does not run yet.
-fn join_agent(lab: &Lab, known: &str, host: &str) -> Port {
+pub(crate) fn join_agent(lab: &Lab, known: &str, host: &str) -> Port {
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--controller", known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());

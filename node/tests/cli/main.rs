@@ -2,6 +2,7 @@
 
 mod alerts;
 mod auditing;
+mod authority;
 mod backup;
 mod bmc;
 mod certificates;

@@ -57,6 +57,7 @@ const MAY: [(&[&str], &[&str]); 7] = [
         &["operator", "reader"],
         &[
             "fencing.v1.Cluster/CertificateList",
+            "fencing.v1.Cluster/AuthorityShow",
             "fencing.v1.Cluster/AuditList",
             "fencing.v1.Cluster/EventList",
             "fencing.v1.Cluster/Examine",
@@ -77,6 +78,8 @@ const MAY: [(&[&str], &[&str]); 7] = [
         &["operator"],
         &[
             "fencing.v1.Cluster/Arm",
+            "fencing.v1.Cluster/AuthorityRetire",
+            "fencing.v1.Cluster/AuthorityRotate",
             "fencing.v1.Cluster/Backup",
             "fencing.v1.Cluster/CertificateEnd",
             "fencing.v1.Cluster/Disarm",

@@ -108,6 +108,7 @@ impl From<Change> for pb::Change {
             }
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
+            Change::Authority(step) => Kind::Authority(step.into()),
             Change::CertificatesEnd { of, end } => Kind::CertificatesEnd(change::CertificatesEnded {
                 of: Some(of.into()),
                 end: pb::CertificatesEnd::from(end).into(),
@@ -225,6 +226,7 @@ impl TryFrom<pb::Change> for Change {
             Kind::JoinTokenCreate(change) => {
                 join_token_create(change).map_err(|error| error.within("join_token_create"))?
             }
+            Kind::Authority(step) => Self::Authority(required(Some(step), "authority")?),
             Kind::CertificatesEnd(change) => {
                 certificates_end(change).map_err(|error| error.within("certificates_end"))?
             }

@@ -8,11 +8,11 @@ use super::cluster::{version, version_number};
 use super::{Error, byte, each, missing, name, number, optional, required, uuid};
 use crate::pb;
 use crate::pb::event::{
-    CertificatesEnded, EvacuationBegun, EvacuationPlanned, EvacuationUnknown, FenceAttemptFailed, HostBoot,
-    HostEnrolled, HostFence, HostFenced, HostLost, HostReported, InstanceEvacuated, InstanceMoved, InstanceRegistered,
-    InstanceStarted, InstanceStays, InstanceStray, Kind, MaintenanceStarted, NotificationSettled, PermitGranted,
-    RecoveryFinished, RecoveryPlanned, SegmentChanged, SettingsChanged, StartRefused, VoteCast, VotersChanged,
-    host_enrolled,
+    AuthorityChanged, CertificatesEnded, EvacuationBegun, EvacuationPlanned, EvacuationUnknown, FenceAttemptFailed,
+    HostBoot, HostEnrolled, HostFence, HostFenced, HostLost, HostReported, InstanceEvacuated, InstanceMoved,
+    InstanceRegistered, InstanceStarted, InstanceStays, InstanceStray, Kind, MaintenanceStarted, NotificationSettled,
+    PermitGranted, RecoveryFinished, RecoveryPlanned, SegmentChanged, SettingsChanged, StartRefused, VoteCast,
+    VotersChanged, host_enrolled,
 };
 
 impl From<EventRecord> for pb::EventRecord {
@@ -58,6 +58,9 @@ impl From<Event> for pb::Event {
             }
             Event::AgentJoined { host } => Kind::AgentJoined(host.into()),
             Event::PersonJoined { person } => Kind::PersonJoined(person.into()),
+            Event::AuthorityChanged { fingerprint, stage } => {
+                Kind::AuthorityChanged(AuthorityChanged { fingerprint, stage: pb::AuthorityStage::from(stage).into() })
+            }
             Event::CertificatesEnded { of, end } => Kind::CertificatesEnded(CertificatesEnded {
                 of: Some(of.into()),
                 end: pb::CertificatesEnd::from(end).into(),
@@ -205,6 +208,9 @@ fn parse(kind: Kind) -> Result<Event, Error> {
         }
         Kind::AgentJoined(host) => Event::AgentJoined { host: name(host, "")? },
         Kind::PersonJoined(person) => Event::PersonJoined { person: required(Some(person), "")? },
+        Kind::AuthorityChanged(AuthorityChanged { fingerprint, stage }) => {
+            Event::AuthorityChanged { fingerprint, stage: number::<pb::AuthorityStage, _>(stage, "stage")? }
+        }
         Kind::CertificatesEnded(CertificatesEnded { of, end }) => {
             Event::CertificatesEnded { of: required(of, "of")?, end: number::<pb::CertificatesEnd, _>(end, "end")? }
         }
@@ -359,6 +365,7 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::VotersChanged(_) => "voters_changed",
         Kind::AgentJoined(_) => "agent_joined",
         Kind::PersonJoined(_) => "person_joined",
+        Kind::AuthorityChanged(_) => "authority_changed",
         Kind::CertificatesEnded(_) => "certificates_ended",
         Kind::SegmentCreated(_) => "segment_created",
         Kind::SegmentChanged(_) => "segment_changed",

@@ -35,6 +35,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Certificates(of) => (10, member_key(of)),
         RecordKey::Notification(at) => (15, at.0.to_be_bytes().into()),
         RecordKey::Evacuation(fence) => (21, fence.0.0.to_be_bytes().into()),
+        RecordKey::Authority => (60, Vec::new()),
     }
 }
 
@@ -62,6 +63,7 @@ impl From<Record> for pb::Record {
             Record::Request(row) => Kind::Request(row.into()),
             Record::Event(row) => Kind::Event(row.into()),
             Record::Certificates(row) => Kind::Certificates(row.into()),
+            Record::Authority(row) => Kind::Authority(row.into()),
             Record::Notification(row) => Kind::Notification(row.into()),
             Record::Evacuation(row) => Kind::Evacuation(row.into()),
         };
@@ -83,6 +85,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::Request(row) => Self::Request(required(Some(row), "request")?),
             Kind::Event(row) => Self::Event(required(Some(row), "event")?),
             Kind::Certificates(row) => Self::Certificates(required(Some(row), "certificates")?),
+            Kind::Authority(row) => Self::Authority(required(Some(row), "authority")?),
             Kind::Notification(row) => Self::Notification(required(Some(row), "notification")?),
             Kind::Evacuation(row) => Self::Evacuation(required(Some(row), "evacuation")?),
         })

@@ -25,6 +25,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     JoinTokenCreate => "join_token_create",
     JoinTokenRevoke => "join_token_revoke",
     CertificatesEnd => "certificates_end",
+    Authority => "authority",
     Join => "join",
     SegmentCreate => "segment_create",
     HostEnrol => "host_enrol",
@@ -89,6 +90,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(evacuations::changes());
     changes.push(Change::ReasonGive { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
     changes.push(Change::SegmentSwitch { segment: segment_id(), evacuation_enabled: true });
+    changes.extend(super::authorities::changes());
     named(changes, change_name)
 }
 

@@ -24,6 +24,7 @@ names!(Event, EVENT_NAMES, event_name, {
     AgentJoined => "agent_joined",
     PersonJoined => "person_joined",
     CertificatesEnded => "certificates_ended",
+    AuthorityChanged => "authority_changed",
     SegmentCreated => "segment_created",
     HostEnrolled => "host_enrolled",
     MaintenanceStarted => "maintenance_started",
@@ -82,6 +83,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(findings().map(settled));
     events.extend(evacuations::events());
     events.push(Event::ReasonGiven { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
+    events.extend(super::authorities::events());
     named(events, event_name)
 }
 

@@ -27,6 +27,7 @@ names!(Record, RECORD_NAMES, record_name, {
     Request => "request",
     Event => "event",
     Certificates => "certificates",
+    Authority => "authority",
     Notification => "notification",
     Evacuation => "evacuation",
 });
@@ -81,6 +82,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(hosts().into_iter().take(1).map(|host| Record::Host(Host { label: label(), ..host })));
     records.extend(notifications().into_iter().map(Record::Notification));
     records.extend(evacuations::records());
+    records.extend(super::authorities::records());
     named(records, record_name)
 }
 

@@ -1,5 +1,6 @@
 //! Commands: wishes to change the replicated state. Nothing else enters the log.
 
+mod authority;
 mod vote;
 mod words;
 
@@ -7,6 +8,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     BootId, ClusterId, ClusterTime, ControllerId, Ending, HostId, InstanceId, InstanceState, JoinTokenId, Label,
@@ -111,6 +113,8 @@ pub enum Change {
         /// How.
         end: CertificatesEnd,
     },
+    /// Replaces the certificate authority, step by step.
+    Authority(AuthorityStep),
     /// Uses a join token: allocates a controller's id, or binds a host's or a person's name to one certificate.
     Join {
         /// The token's public half.

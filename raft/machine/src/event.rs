@@ -5,9 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Actor, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding, HostId, InstanceId,
-    JoinTokenId, LogIndex, NoticeKind, Outcome, Proof, Refusal, SegmentId, Settings, Stay, Token, Verdict, Version,
-    WallMillis,
+    Actor, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding, HostId,
+    InstanceId, JoinTokenId, LogIndex, NoticeKind, Outcome, Proof, Refusal, SegmentId, Settings, Stay, Token, Verdict,
+    Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -124,6 +124,8 @@ pub enum Event {
     EvacuationUnknown { host: HostId, token: Token },
     /// A person said why they ask for something. What came of it is another event.
     ReasonGiven { wish: String, reason: String },
+    /// Another certificate authority signs, or the one before it was retired.
+    AuthorityChanged { fingerprint: String, stage: AuthorityStage },
 }
 
 impl fmt::Display for Event {
@@ -147,6 +149,7 @@ impl fmt::Display for Event {
             Self::AgentJoined { host } => write!(f, "agent of {host} joined"),
             Self::PersonJoined { person } => write!(f, "{person} joined"),
             Self::CertificatesEnded { of, end } => write!(f, "certificates of {of} {end}"),
+            Self::AuthorityChanged { fingerprint, stage } => write!(f, "authority {fingerprint} {stage}"),
             Self::SegmentCreated { segment } => write!(f, "segment {segment} created"),
             Self::SegmentChanged { segment, evacuation_enabled: true } => {
                 write!(f, "segment {segment} changed: evacuation is on")

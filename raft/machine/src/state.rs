@@ -4,6 +4,7 @@
 //! every controller. What it refuses changes nothing but the cluster's clock and the record of the request.
 
 mod apply;
+mod authority;
 mod certificates;
 mod changes;
 mod check;
@@ -28,6 +29,7 @@ mod vote;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use authority::{AuthorityRecord, Rotation};
 pub use certificates::Certificates;
 pub use changes::{Record, RecordKey};
 pub use check::Flaw;
@@ -69,6 +71,7 @@ pub struct State {
     requests_by_age: BTreeSet<(LogIndex, RequestId)>,
     events: Table<u64, EventRecord>,
     certificates: Table<Actor, Certificates>,
+    authority: Table<(), AuthorityRecord>,
     notifications: Table<LogIndex, Notification>,
     evacuations: Table<Token, Evacuation>,
 }

@@ -10,6 +10,7 @@
 //! | 2 | a controller that left is retired: its address is free for another one, its id is not |
 //! | 2 | people join, to operate or to look; certificates are revoked, and renewed on demand |
 //! | 2 | people say why they take something away |
+//! | 2 | the certificate authority is replaced |
 //! | 2 | controllers that run on a host say so in their votes |
 //! | 2 | segments are changed and deleted, hosts leave them, and monitors report about hosts |
 //! | 2 | instances of a segment may belong to OpenStack Nova, which moves them |
@@ -69,6 +70,7 @@ impl Change {
             Self::ControllerRetire { .. }
             | Self::DeviceCredentials { .. }
             | Self::CertificatesEnd { .. }
+            | Self::Authority(_)
             | Self::SegmentSet { .. }
             | Self::SegmentDelete { .. }
             | Self::ReasonGive { .. }

@@ -169,7 +169,7 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
         Record::Host(row) => {
             Some(Record::Host(Host { agent: None, state: HostState::New, votes: BTreeMap::new(), ..row }))
         }
-        Record::Segment(_) | Record::Event(_) | Record::Certificates(_) => Some(record),
+        Record::Segment(_) | Record::Event(_) | Record::Certificates(_) | Record::Authority(_) => Some(record),
         Record::Controller(_)
         | Record::JoinToken(_)
         | Record::Instance(_)

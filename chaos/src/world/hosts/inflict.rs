@@ -177,6 +177,7 @@ impl World {
             | Deed::Retire(_)
             | Deed::LetIn(_)
             | Deed::ShowOut(_)
+            | Deed::Rotate
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 return Err(anyhow!("this world cannot do it"));

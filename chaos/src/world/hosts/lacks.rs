@@ -98,6 +98,7 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             | Deed::Retire(_)
             | Deed::LetIn(_)
             | Deed::ShowOut(_)
+            | Deed::Rotate
             | Deed::Report(_)
             | Deed::Regroup(_),
         ) => Some("the people of this world do not"),

@@ -24,7 +24,7 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
         Fault::Operator(Deed::Upgrade) => Err("the product founds a cluster with the newest version"),
-        Fault::Operator(Deed::LetIn(_)) => Err("one person operates this world"),
+        Fault::Operator(Deed::LetIn(_) | Deed::Rotate) => Err("one person operates this world"),
         Fault::Operator(Deed::Report(_) | Deed::Regroup(_)) => {
             Err("the controllers of this world do not speak Masakari's API")
         }
@@ -184,7 +184,7 @@ impl Processes {
                 return self.operator.begin(&["--yes", "member", "remove", &id.0.to_string()]).context("a deed");
             }
             Deed::RevokeToken(id) => return self.operator.begin(&["token", "revoke", id.as_str()]).context("a deed"),
-            Deed::LetIn(_) | Deed::Report(_) | Deed::Regroup(_) => bail!("this world cannot do it"),
+            Deed::LetIn(_) | Deed::Rotate | Deed::Report(_) | Deed::Regroup(_) => bail!("this world cannot do it"),
             Deed::ShowOut(name) => {
                 let member = format!("{name}.operator");
                 return self.operator.begin(&["--yes", "cert", "revoke", &member]).context("a deed");

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorumfence_drivers::lab::{BmcMode, HypervisorMode};
 use quorumfence_machine::{
-    Actor, BootId, CertificatesEnd, Change, ControllerId, HostId, Joiner, Label, Millis, Notice, NoticeKind, PersonId,
-    Platform, Role, Segment, Settings, State, Version, WallMillis,
+    Actor, AuthorityStep, BootId, CertificatesEnd, Change, ControllerId, HostId, Joiner, Label, Millis, Notice,
+    NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, Version, WallMillis,
 };
 use quorumfence_raft::{Expect, Point};
 use quorumfence_storage::Column;
@@ -154,6 +154,7 @@ impl Sim {
             Deed::Upgrade => Change::ClusterUpgrade { to: Version::NEWEST },
             Deed::Retire(id) => Change::ControllerRetire { controller: *id },
             Deed::LetIn(name) => return self.ask(by, admission(name)),
+            Deed::Rotate => return self.ask(by, rotation()),
             Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {
                 let (host, kind, generated) = (host.clone(), NoticeKind::HostStopped, WallMillis(0));
@@ -296,4 +297,11 @@ fn regrouping(host: &HostId, platform: Platform) -> Vec<Change> {
         place(old),
         Change::SegmentDelete { segment: id },
     ]
+}
+
+/// Nobody has a certificate in this world, so nobody renews one.
+fn rotation() -> Vec<Change> {
+    let next = SealedAuthority { fingerprint: "b0".into(), certificate: String::new(), sealed_key: Vec::new() };
+    let begin = AuthorityStep::Begin { next, bridge: String::new(), after: None, people: Vec::new() };
+    [begin, AuthorityStep::Retire].map(Change::Authority).into()
 }

@@ -23,7 +23,11 @@ pub(super) async fn admit(State(register): State<Arc<Register>>, request: Reques
     let chain = connection.and_then(TlsConnectInfo::peer_certs);
     let refused = chain.and_then(|chain| register.refused(chain.first()?));
     match refused {
-        None => next.run(request).await,
+        None => {
+let mut answer = next.run(request).await;
+if let Some(changed) = register.authority_changed() { answer.headers_mut().insert(super::RENEW_HEADER, changed.0.into()); }
+answer
+}
         Some((peer, at)) => Status::permission_denied(format!(
             "the certificate of {peer} was revoked (log {at}), so nothing was done; join again with a token that an operator \
              makes for you"
@@ -37,6 +41,8 @@ pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::CertificateReport>
     let mut members: BTreeMap<Actor, bool> = node.controller.replica().read(|state| {
         node.register.read(state);
         let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
+        // A name of the cluster that this one was restored from is free, and not revoked.
+        let people = people.filter(|row| row.joined || row.refused.is_some());
         let people = people.map(|row| (row.of.clone(), row.joined));
         let controllers = state.controllers().map(|row| (Actor::Controller(row.id), true));
         let agents = state.hosts().map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));

@@ -13,8 +13,8 @@ use super::audit::AuditStream;
 use super::backup::BackupStream;
 use super::events::EventStream;
 use super::{
-    audit, backup, caller, certificates, enrolment, events, examination, fences, foresight, hosts, instances, members,
-    refusal, settings, status, tokens, upgrade,
+    audit, authority, backup, caller, certificates, enrolment, events, examination, fences, foresight, hosts,
+    instances, members, refusal, settings, status, tokens, upgrade,
 };
 use crate::environment::Environment;
 
@@ -216,6 +216,24 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let of = convert::required(request.of, "of")?;
         let end = convert::number::<pb::CertificatesEnd, _>(request.end, "end")?;
         self.take_away(by, request.mutation.as_ref(), Change::CertificatesEnd { of, end }).await
+    }
+
+    async fn authority_show(&self, request: Request<pb::ReadRequest>) -> Answer<pb::AuthorityShowReply> {
+        caller::person(&request)?;
+        self.fresh(request.get_ref().local).await?;
+        authority::show(&self.node).map(Response::new)
+    }
+
+    async fn authority_rotate(&self, request: Request<pb::AuthorityRotateRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        self.fresh_at_leader(false).await?;
+        authority::rotate(&self.node, by, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn authority_retire(&self, request: Request<pb::Mutation>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        self.fresh_at_leader(false).await?;
+        authority::retire(&self.node, by, request.get_ref()).await.map(Response::new)
     }
 
     async fn host_enrol(&self, request: Request<pb::HostEnrolRequest>) -> Answer<pb::MutationReply> {

@@ -8,7 +8,7 @@ use tonic::Status;
 
 use super::super::Node;
 use super::cluster::checked_reason;
-use super::{enrolment, members, upgrade};
+use super::{authority, enrolment, members, upgrade};
 use crate::controller::{Controller, Foresight};
 use crate::environment::Environment;
 
@@ -20,6 +20,7 @@ pub(super) async fn reply<E: Environment>(
     let change: Change = match request.wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
+        Some(Wish::AuthorityRotate(request)) => authority::beginning(node, request.brought)?,
         Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::foresee(node, by, wish).await,
         Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
             Some(to) => Change::ClusterUpgrade { to },

@@ -38,7 +38,7 @@ impl<E: Environment> pb::join_server::Join for Face<E> {
     async fn authority(&self, _: Request<pb::AuthorityRequest>) -> Result<Response<pb::AuthorityReply>, Status> {
         let node = &self.node;
         Ok(Response::new(pb::AuthorityReply {
-            ca_pem: node.authority.certificate_pem().into(),
+            ca_pem: node.authority()?.certificate_pem().into(),
             cluster: node.description.cluster.0.to_vec(),
             name: node.description.cluster_name.clone(),
         }))
@@ -56,8 +56,9 @@ impl<E: Environment> pb::join_server::Join for Face<E> {
         let bound = bound_request(&request);
         let replica = node.controller.replica();
         let _turn = self.turns.acquire().await.expect("nobody closes the semaphore");
-        replica.linearizable().await.map_err(refusal::of_read)?;
+        let known = replica.linearizable().await.map_err(refusal::of_read)?;
         let first = replica.read(|state| state.answered(&bound).map(|stored| (stored.at, stored.reply.clone())));
+        let is_repeated = first.is_some();
         let (at, reply) = match first {
             Some((at, reply)) => (at, reply.map_err(|rejected| status::rejected(&rejected))?),
             None => {
@@ -70,7 +71,19 @@ impl<E: Environment> pb::join_server::Join for Face<E> {
             }
         };
         let peer = admitted(&joiner, reply)?;
-        node.reply(&request.csr_pem, &peer, at).map(Response::new)
+        // A request that was kept would fetch the key of every later authority.
+        let is_outdated = replica.read(|state| {
+            state.authority().is_some_and(|row| row.changed > at)
+                || matches!(&peer, Peer::Controller(id) if state.has_left(*id))
+        });
+        if is_repeated && is_outdated {
+            return Err(Status::permission_denied(
+                "this join was answered before the authority changed or its controller left, so nothing was signed; have \
+                 the member revoked or removed, and join with another token",
+            ));
+        }
+        // This controller may not have applied the join yet, nor a change of the authority just before it.
+        node.reply(&request.csr_pem, &peer, at.min(known)).map(Response::new)
     }
 }
 
@@ -97,18 +110,19 @@ impl<E: Environment> Node<E> {
             // The log has not given the id out; a request that can be signed for one can be signed for every other.
             Joiner::Controller { .. } => Peer::Controller(self.controller.replica().id()),
         };
-        let trial = self.authority.sign(csr_pem, &peer, SystemTime::now(), LogIndex(0));
+        let trial = self.authority()?.sign(csr_pem, &peer, SystemTime::now(), LogIndex(0));
         trial.map(drop).map_err(|error| Status::invalid_argument(error.to_string()))
     }
 
-    fn reply(&self, csr_pem: &str, peer: &Peer, joined_at: LogIndex) -> Result<pb::JoinReply, Status> {
-        let signed = self.authority.sign(csr_pem, peer, SystemTime::now(), joined_at);
+    fn reply(&self, csr_pem: &str, peer: &Peer, as_of: LogIndex) -> Result<pb::JoinReply, Status> {
+        let authority = self.authority()?;
+        let signed = authority.sign(csr_pem, peer, SystemTime::now(), as_of);
         let certificate_pem = signed.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let controller = match peer {
             Peer::Controller(id) => Some(pb::ControllerSecrets {
                 id: id.0,
                 cluster_key: self.cluster_key.expose().to_vec(),
-                ca_key_pem: String::from_utf8_lossy(self.authority.key_pem().expose()).into_owned(),
+                ca_key_pem: String::from_utf8_lossy(authority.key_pem().expose()).into_owned(),
             }),
             Peer::Agent(_) | Peer::Operator(_) | Peer::Reader(_) => None,
         };
@@ -119,7 +133,7 @@ impl<E: Environment> Node<E> {
         });
         Ok(pb::JoinReply {
             certificate_pem,
-            ca_pem: self.authority.certificate_pem().into(),
+            ca_pem: authority.certificate_pem().into(),
             cluster: self.description.cluster.0.to_vec(),
             cluster_name: self.description.cluster_name.clone(),
             peers,

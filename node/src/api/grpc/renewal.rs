@@ -8,7 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::super::Node;
 use super::{caller, refusal};
-use crate::cluster::identity::Peer;
+use crate::cluster::identity::{Peer, is_vouched_for};
 use crate::environment::Environment;
 
 /// Answers those who have a certificate that is still good.
@@ -39,7 +39,11 @@ impl<E: Environment> pb::renewal_server::Renewal for Face<E> {
         {
             return Err(Status::permission_denied("the certificate was revoked a moment ago"));
         }
-        let authority = &self.node.authority;
+        let authority = self.node.authority()?;
+        // An agent's connection outlives the authority that it was opened under.
+        if !request.peer_certs().is_some_and(|chain| is_vouched_for(&chain, authority.certificate_pem())) {
+            return Err(Status::permission_denied("the certificate's authority was retired; join again with a token"));
+        }
         let signed = authority.sign(&request.get_ref().csr_pem, &peer, SystemTime::now(), as_of);
         let certificate_pem = signed.map_err(|error| Status::invalid_argument(error.to_string()))?;
         tracing::info!(%peer, "signed the next certificate of a member");

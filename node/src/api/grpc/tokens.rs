@@ -32,7 +32,7 @@ pub(super) async fn create<E: Environment>(
     let change = Change::JoinTokenCreate { id: id.clone(), secret_hash, role, life, uses: request.uses };
     let proposed = node.controller.replica().propose(by, Some(name), change).await;
     let (at, _) = proposed.map_err(refusal::of_proposal)?;
-    let ca_fingerprint = node.authority.fingerprint().0.to_vec();
+    let ca_fingerprint = node.authority()?.fingerprint().0.to_vec();
     Ok(pb::TokenCreateReply { at: at.0, id: id.into(), secret, ca_fingerprint })
 }
 

@@ -2,6 +2,7 @@
 
 mod backup;
 mod gone;
+mod heritage;
 mod init;
 mod recover;
 mod restore;
@@ -20,7 +21,7 @@ pub enum Verb {
     ///
     /// Every controller is asked for itself, so this answers without a quorum too. Only the leader has a lease.
     Status(status::Args),
-    /// Save everything that the cluster knows to a file. No key is in it; keep it like one all the same.
+    /// Save everything that the cluster knows to a file. No key is in it in clear; keep it like one all the same.
     ///
     /// Passwords of fencing devices and definitions of instances are sealed in it, and cluster.key opens them.
     Backup(backup::Args),

@@ -241,6 +241,7 @@ pub(in super::super) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::Request(_) => "requests",
             Record::Event(_) => "events",
             Record::Certificates(_) => "certificates",
+            Record::Authority(_) => "authorities",
             Record::Notification(_) => "notifications",
             Record::Evacuation(_) => "evacuations",
         };

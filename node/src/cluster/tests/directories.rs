@@ -14,7 +14,7 @@ use super::super::directory::{
 use super::super::file;
 use super::super::identity::Identity;
 use super::super::operator::{self, Context};
-use super::{authority, cluster, controller, member, peer};
+use super::{authority, cluster, controller, member, peer, successor};
 
 struct Founder {
     authority: Authority,
@@ -276,4 +276,23 @@ fn a_mistake_in_a_context_is_told_without_its_key() {
     let error = Context::load(&path).expect_err("a mistake");
     let source = std::error::Error::source(&error).expect("the mistake");
     assert!(!format!("{error} {error:?} {source}").contains("SECRET"));
+}
+
+#[test]
+fn a_controller_starts_wherever_a_crash_cut_the_change_of_its_authority() {
+    let founder = founder();
+    let (next, _) = successor(&founder.authority);
+    let key = next.key_pem();
+    let steps = [("ca.key.next", key.expose()), ("ca.pem", next.certificate_pem().as_bytes())];
+    for (done, expect) in [(1, &founder.authority), (2, &next)] {
+        let place = tempfile::tempdir().expect("a directory");
+        let directory = founder.create(place.path(), Entry::Founds).expect("nothing is there");
+        for (name, text) in &steps[..done] {
+            file::replace(&place.path().join(name), text, file::Readers::Owner).expect("it can be written");
+        }
+        assert_eq!(directory.authority().expect("a key fits").fingerprint(), expect.fingerprint());
+        directory.identity().expect("it is whole").verify(SystemTime::now()).expect("it is still good");
+        directory.renew(&next, SystemTime::now(), LogIndex(7)).expect("it is done again");
+        assert_eq!(read_to_string(place.path().join("ca.key")).expect("a key").as_bytes(), key.expose());
+    }
 }

@@ -23,7 +23,7 @@ use super::super::authority::Authority;
 use super::super::current::CurrentIdentity;
 use super::super::identity::{Identity, Peer};
 use super::super::pin::{self, fetch_authority};
-use super::{authority, controller, expired, member, peer};
+use super::{authority, controller, expired, member, peer, successor};
 use crate::wiring::handshakes::Handshakes;
 
 const DEADLINE: Duration = Duration::from_secs(10);
@@ -140,6 +140,49 @@ async fn the_next_certificate_is_for_the_next_connection_and_open_ones_go_on() {
     identity.replace(member(&authority, &controller(9)));
     assert_eq!(ask(server.address, client.client_tls(&controller(9))).await.expect("a member"), "controller-2");
     assert_eq!(call(&mut open).await.expect("it goes on"), "controller-2");
+}
+
+#[tokio::test]
+async fn members_hear_each_other_unless_a_whole_rotation_lies_between_them() {
+    let old = authority();
+    old.vouch_for(&old, std::time::SystemTime::now()).expect_err("it does not follow itself");
+    let (beside, alone) = successor(&old);
+    let (later, _) = successor(&alone);
+    let stages = [old, beside, alone, later];
+    let mut heard = [[false; 4]; 4];
+    for (row, serving) in heard.iter_mut().zip(&stages) {
+        let server = serve(&member(serving, &controller(1))).await;
+        for (is_heard, calling) in row.iter_mut().zip(&stages) {
+            let tls = member(calling, &peer("h1.agent")).client_tls(&controller(1));
+            *is_heard = ask(server.address, tls).await.is_ok();
+        }
+    }
+    assert_eq!(heard, [[true, true, false, false], [true; 4], [false, true, true, true], [false, true, true, true]]);
+}
+
+#[tokio::test]
+async fn a_retired_authority_opens_nothing_and_only_agents_keep_their_lines() {
+    let old = authority();
+    let (beside, alone) = successor(&old);
+    let identity = CurrentIdentity::new(member(&beside, &controller(1)));
+    let server = serve_as(&identity).await;
+    // Whoever has the old key trusts what they like.
+    let tls = |name| {
+        let own = member(&old, &peer(name));
+        let trusting = Identity::from_pem(own.certificate_pem(), own.key_pem().clone(), beside.certificate_pem());
+        trusting.expect("the key fits").client_tls(&controller(1))
+    };
+    let mut open = Vec::new();
+    for name in ["controller-2", "ada.operator", "h1.agent"] {
+        let mut channel = connect(server.address, tls(name)).await.expect("a member");
+        assert_eq!(call(&mut channel).await.expect("an answer"), name);
+        open.push((name, channel));
+    }
+    identity.replace(member(&alone, &controller(1)));
+    for (name, mut channel) in open {
+        ask(server.address, tls(name)).await.expect_err("its authority is retired");
+        assert_eq!(call(&mut channel).await.is_ok(), name == "h1.agent", "{name}");
+    }
 }
 
 #[tokio::test]

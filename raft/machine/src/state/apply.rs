@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, State, StoredReply, certificates, cluster,
-    evacuation, fence, host, notification, recovery, segment, vote,
+    Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, State, StoredReply, authority, certificates,
+    cluster, evacuation, fence, host, notification, recovery, segment, vote,
 };
 use crate::{
     Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected, Reply,
@@ -131,6 +131,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         }
         Change::JoinTokenRevoke { id } => cluster::revoke_join_token(state, id),
         Change::CertificatesEnd { of, end } => certificates::end(state, at, of, *end),
+        Change::Authority(step) => authority::take(state, at, step),
         Change::Join { id, secret_hash, joiner } => cluster::join(state, at, id, secret_hash, joiner),
         Change::SegmentCreate { segment } => segment::create(state, segment),
         Change::SegmentSwitch { segment, evacuation_enabled } => {

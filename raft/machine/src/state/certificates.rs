@@ -23,7 +23,8 @@ pub struct Certificates {
 }
 
 impl Certificates {
-    fn new(of: Actor) -> Self {
+    /// Returns the record of a member about whom nothing is said.
+    pub fn new(of: Actor) -> Self {
         Self { of, joined: false, refused: None, renewed: None, is_silent: false }
     }
 

@@ -1,7 +1,8 @@
 //! Records: the state cut into rows, for disk and for snapshots.
 
 use super::{
-    Certificates, Cluster, Controller, Evacuation, Fence, Host, Instance, JoinToken, Notification, State, StoredReply,
+    AuthorityRecord, Certificates, Cluster, Controller, Evacuation, Fence, Host, Instance, JoinToken, Notification,
+    State, StoredReply,
 };
 use crate::{
     Actor, ControllerId, EventRecord, HostId, InstanceId, JoinTokenId, LogIndex, RequestId, Segment, SegmentId, Token,
@@ -35,6 +36,8 @@ pub enum Record {
     Notification(Notification),
     /// The evacuation of a fenced host.
     Evacuation(Evacuation),
+    /// The certificate authority.
+    Authority(AuthorityRecord),
 }
 
 /// The name of a row.
@@ -64,6 +67,8 @@ pub enum RecordKey {
     Notification(LogIndex),
     /// An evacuation, by its fence.
     Evacuation(Token),
+    /// The certificate authority.
+    Authority,
 }
 
 impl Record {
@@ -82,6 +87,7 @@ impl Record {
             Self::Certificates(row) => RecordKey::Certificates(row.of.clone()),
             Self::Notification(row) => RecordKey::Notification(row.at),
             Self::Evacuation(row) => RecordKey::Evacuation(row.fence),
+            Self::Authority(_) => RecordKey::Authority,
         }
     }
 }
@@ -102,6 +108,7 @@ impl State {
         records.extend(self.certificates.values().cloned().map(Record::Certificates));
         records.extend(self.notifications.values().cloned().map(Record::Notification));
         records.extend(self.evacuations.values().cloned().map(Record::Evacuation));
+        records.extend(self.authority.values().cloned().map(Record::Authority));
         records
     }
 
@@ -125,6 +132,7 @@ impl State {
                 Record::Certificates(row) => state.certificates.load(row.of.clone(), row),
                 Record::Notification(row) => state.notifications.load(row.at, row),
                 Record::Evacuation(row) => state.evacuations.load(row.fence, row),
+                Record::Authority(row) => state.authority.load((), row),
             }
         }
         state
@@ -152,6 +160,7 @@ impl State {
         take!(certificates, Certificates, RecordKey::Certificates);
         take!(notifications, Notification, RecordKey::Notification);
         take!(evacuations, Evacuation, RecordKey::Evacuation);
+        take!(authority, Authority, |()| RecordKey::Authority);
         changes
     }
 }

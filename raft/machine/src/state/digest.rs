@@ -39,6 +39,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.evacuations.len() > 0 {
         feed!(evacuations);
     }
+    if state.authority().is_some() {
+        feed!(authority);
+    }
     Digest(fnv.0)
 }
 

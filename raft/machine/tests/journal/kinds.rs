@@ -21,7 +21,7 @@ macro_rules! kinds {
 kinds! {
     CHANGES, change, Change:
     ReasonGive SegmentSwitch
-ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd
+ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
     SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
     EvacuationResult
 }
@@ -29,7 +29,7 @@ ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join Segmen
 kinds! {
     EVENTS, event, Event:
     ReasonGiven
-    ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged
+    ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
     AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
     HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted

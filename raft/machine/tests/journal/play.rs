@@ -218,6 +218,7 @@ fn fingerprint(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Request(id) => format!("request {id}"),
         RecordKey::Event(number) => format!("event {number}"),
         RecordKey::Certificates(of) => format!("certificates of {of}"),
+        RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),
     };

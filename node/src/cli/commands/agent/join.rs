@@ -6,7 +6,7 @@ use quorumfence_machine::{ClusterId, HostId, LogIndex};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::join::{Target, controllers, join};
+use super::super::super::join::{Target, cluster_of, controllers, join};
 use super::super::super::output::{self, Printed};
 use super::super::super::{Exit, Failure, Globals, places};
 use super::super::controller::{check_config_place, write_config};
@@ -34,6 +34,9 @@ pub struct Args {
     /// Give the agent in DIR another certificate, because its old one ended or was revoked. All else stays as it is.
     #[arg(long, conflicts_with_all = ["config", "hypervisor"])]
     again: bool,
+    /// With --again: the cluster has another id, because it was restored with --new-cluster.
+    #[arg(long, requires = "again")]
+    new_cluster: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -91,14 +94,23 @@ async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
             format!("{} is the agent's of host {}, so no token was used", args.data_dir.display(), known.host);
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(args.host.to_string())) };
-    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(args.host.clone())), globals.timeout).await?;
-    if admitted.reply.cluster != known.cluster.0 {
-        let message =
-            format!("this token is of another cluster than {}, which stays as it was", args.data_dir.display());
+    let cluster = cluster_of(&args.target, globals.timeout).await?;
+    if cluster != known.cluster && !args.new_cluster {
+        let message = format!(
+            "this token is of another cluster than {}, so it was not used; a cluster that lives fences a host whose agent leaves \
+             it. If that one is gone and was restored as this one, add --new-cluster",
+            args.data_dir.display()
+        );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    directory.renew(&admitted.identity).map_err(|error| failed(&error))?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(args.host.to_string())) };
+    let admitted = join(&args.target, joiner, |_| Ok(Peer::Agent(args.host.clone())), globals.timeout).await?;
+    let description = if cluster == known.cluster {
+        known
+    } else {
+        AgentDescription { cluster, controllers: controllers(&admitted.reply), controllers_at: LogIndex(0), ..known }
+    };
+    directory.rejoin(&description, &admitted.identity).map_err(|error| failed(&error))?;
     let until = admitted.identity.validity().until();
     output::write(&format!("The agent of {} has another certificate, until {until}. Start it.\n", args.host))
 }

@@ -8,6 +8,7 @@ use quorumfence_raft::offline;
 use super::super::super::foresight::DryRun;
 use super::super::super::{Exit, Failure, Globals};
 use super::super::store::Whose;
+use super::heritage::Heritage;
 use super::successor::{Successor, Vouched};
 use crate::wiring::controller;
 
@@ -41,7 +42,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let files = args.whose.files()?;
     let known = offline::survivor(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
-    let successor = Successor::new(data_dir, known)?;
+    let successor = Successor::new(data_dir, known, Heritage::SameCluster)?;
     if args.dry_run.is_wanted {
         return successor.foresee(&args.vouched).await?.print(globals);
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use super::super::super::foresight::DryRun;
 use super::super::super::{Exit, Failure, Globals, places};
 use super::backup;
+use super::heritage::Heritage;
 use super::successor::{Successor, Vouched};
 use crate::wiring::controller;
 
@@ -17,6 +18,9 @@ pub struct Args {
     /// A saved copy of one controller's directory, without its store: who it is, and the cluster's keys.
     #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
+    /// Begin under another cluster id and another authority: no member of the old cluster is let in before it joins again.
+    #[arg(long)]
+    new_cluster: bool,
     #[command(flatten)]
     vouched: Vouched,
     #[command(flatten)]
@@ -24,7 +28,8 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let successor = Successor::new(&args.data_dir, backup::open(&args.file)?)?;
+    let heritage = if args.new_cluster { Heritage::NewCluster } else { Heritage::SameCluster };
+    let successor = Successor::new(&args.data_dir, backup::open(&args.file)?, heritage)?;
     let place = controller::place_in(&successor.store);
     if args.dry_run.is_wanted {
         let foreseen = successor.foresee(&args.vouched).await?;
@@ -32,6 +37,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foreseen.print(globals);
     }
     successor.confirm(&args.vouched, "this backup", globals).await?;
-    let words = format!("restored from a backup: {}", args.vouched.reason);
+    let how = if args.new_cluster { " as a new cluster" } else { "" };
+    let words = format!("restored from a backup{how}: {}", args.vouched.reason);
     successor.begin(&place, &args.vouched, words).await?.print(globals)
 }

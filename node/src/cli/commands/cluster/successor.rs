@@ -1,9 +1,11 @@
 //! The controller that begins the cluster again, alone: what a restoration and a recovery have in common.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::SystemTime;
 
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::HostId;
+use quorumfence_machine::{ClusterId, HostId};
 use quorumfence_raft::offline::{self, Beginning, Place, Restoration};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
@@ -13,8 +15,11 @@ use super::super::super::foresight::Foreseen;
 use super::super::super::output::{self, Printed};
 use super::super::super::{Exit, Failure, Globals};
 use super::gone::Dead;
+use super::heritage::{self, Heritage};
+use crate::cluster::authority::Authority;
 use crate::cluster::directory::{ControllerDescription, ControllerDirectory};
 use crate::cluster::file::{self, Readers};
+use crate::cluster::signer::Signer;
 use crate::wiring::controller;
 
 /// Where the definitions of instances go, below the data directory.
@@ -40,6 +45,9 @@ pub(super) struct Successor {
     pub(super) store: PathBuf,
     description: ControllerDescription,
     cluster_key: ClusterKey,
+    directory: ControllerDirectory,
+    signer: Signer,
+    heritage: Heritage,
     own: Peer,
     /// What it knows.
     backup: Backup,
@@ -54,6 +62,9 @@ pub(super) struct Begun {
     log_index: u64,
     /// The definitions of all instances, below the hosts that had them.
     instances: PathBuf,
+    /// Where the files of the old cluster are kept, if this is another one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    old_identity: Option<PathBuf>,
 }
 
 impl Printed for Begun {
@@ -62,15 +73,26 @@ impl Printed for Begun {
 
 impl Successor {
     /// Returns the controller of a directory; refuses one that could not start, or open a password.
-    pub(super) fn new(data_dir: &Path, backup: Backup) -> Result<Self, Failure> {
+    pub(super) fn new(data_dir: &Path, backup: Backup, heritage: Heritage) -> Result<Self, Failure> {
         let unusable = |error| Failure::of(Exit::Failed, &error);
         let directory = ControllerDirectory::open(data_dir).map_err(unusable)?;
         let description = directory.description().map_err(unusable)?;
-        let keys = directory.identity().and_then(|_| directory.authority()).and_then(|_| directory.cluster_key());
-        let cluster_key = keys.map_err(unusable)?;
+        let as_of = directory.identity().map_err(unusable)?.as_of();
+        let signer = Signer { found: Arc::new(directory.authority().map_err(unusable)?), as_of, life: None };
+        let cluster_key = directory.cluster_key().map_err(unusable)?;
         let own = member(&backup, &description)?;
         offline::require_own(data_dir).map_err(|error| Failure::of(Exit::Usage, &error))?;
-        Ok(Self { data_dir: data_dir.into(), store: directory.store(), description, cluster_key, own, backup })
+        Ok(Self {
+            data_dir: data_dir.into(),
+            store: directory.store(),
+            description,
+            cluster_key,
+            directory,
+            signer,
+            heritage,
+            own,
+            backup,
+        })
     }
 
     /// Makes sure that no other controller lives, as far as anybody can, and that a person wants it. `from` says what it begins with.
@@ -98,26 +120,47 @@ impl Successor {
             format!("{instances} instance(s) are forgotten until their hosts list them"),
             "old tokens, permits and join tokens are void".into(),
         ];
+        if self.heritage == Heritage::NewCluster {
+            events.push("it has another id and another authority: every agent and person has to join again".into());
+        }
         let others = members.peers.iter().filter(|peer| peer.id != own);
         events.extend(others.map(|peer| format!("{} leaves for good", peer.id)));
         Ok(Foreseen { events, next: Vec::new() })
     }
 
     /// Writes its store. `words` stand in the history.
-    pub(super) async fn begin(self, place: &Place, vouched: &Vouched, words: String) -> Result<Begun, Failure> {
+    #[expect(clippy::disallowed_methods, reason = "a cluster is restored once, by hand")]
+    pub(super) async fn begin(mut self, place: &Place, vouched: &Vouched, words: String) -> Result<Begun, Failure> {
         let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
         let instances =
             save_instances(&self.data_dir, &self.backup, &self.cluster_key).map_err(|error| failed(&error))?;
         let (by, now) = (vouched.operator.to_string(), SystemClock.wall());
+        let at = Beginning::after(&self.backup, now).map_err(|error| failed(&error))?.at;
+        let new_id = (self.heritage == Heritage::NewCluster).then(|| ClusterId(rand::random()));
+        self.backup.state = match new_id {
+            Some(id) => heritage::new_cluster(&self.backup.state, id),
+            None => heritage::same_cluster(&self.backup.state, &self.signer, &self.cluster_key, at)
+                .map_err(|error| failed(&error))?,
+        };
         let restoration = Restoration { controller: self.own, by, reason: words, now };
         let restored = offline::restore(place, &self.backup, &restoration).await;
         let beginning = restored.map_err(|error| failed(&error))?;
         controller::has_opened(&self.data_dir).map_err(|error| failed(&error))?;
+        // Last: until the directory is that of the store's cluster, no controller starts on them.
+        let old_identity = new_id.map(|id| {
+            let unfinished = |error: &(dyn std::error::Error + 'static)| {
+                let message = format!("the new cluster has no keys; remove {} and restore again", self.store.display());
+                Failure::new(Exit::Failed, message).because(Some(error))
+            };
+            let authority = Authority::create(&id, SystemTime::now()).map_err(|error| unfinished(&error))?;
+            self.directory.refound(id, &authority, SystemTime::now()).map_err(|error| unfinished(&error))
+        });
         Ok(Begun {
             cluster: self.description.cluster_name,
             controller: self.description.controller.to_string(),
             log_index: beginning.at.0,
             instances,
+            old_identity: old_identity.transpose()?,
         })
     }
 }
@@ -170,9 +213,18 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
 }
 
 fn next_steps(begun: &Begun) -> String {
+    let members = begun.old_identity.as_ref().map_or_else(|| "Agents find it where it was.".into(), |kept| {
+        format!(
+            "It is a new cluster, and lets no old member in.\n   \
+             Move your context away, and get another with 'quorumfence operator issue'. On each host stop the agent, run\n   \
+             'quorumfence agent join --again --new-cluster' with a token, and start it; no host is fenced before that.\n   \
+             Save this directory and a backup anew. Its files of the old cluster are in {}.",
+            kept.display()
+        )
+    });
     format!(
         "Cluster {} begins again with {}, at log #{}. Old tokens, permits and join tokens are void.\n\n\
-         1. Start it here, and on no other machine: 'quorumfence controller run'. Agents find it where it was.\n\
+         1. Start it here, and on no other machine: 'quorumfence controller run'. {members}\n\
          2. Wait until 'quorumfence host list' shows the hosts up. Instances are known again once their hosts list them.\n\
          3. A host that stays away may still run its instances. Switch it off at its BMC, see that it is off, and keep it off \
          until its\n   own copies are removed; only then start them elsewhere. Their definitions are in\n   {}/HOST.\n\

@@ -1,0 +1,45 @@
+//! `quorumfence authority rotate`
+
+use std::path::PathBuf;
+use std::time::SystemTime;
+
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::foresee_request::Wish;
+
+use super::super::super::client::mutation;
+use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::view::print_change;
+use super::super::super::{Exit, Failure, Globals};
+use crate::cluster::brought;
+
+/// Arguments of `authority rotate`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The certificate of an authority of your own, in PEM form, which signs for nothing else; without it the cluster makes one.
+    #[arg(long, value_name = "FILE", requires = "ca_key")]
+    ca_cert: Option<PathBuf>,
+    /// Its key, in PEM form. Every controller gets it.
+    #[arg(long, value_name = "FILE", requires = "ca_cert")]
+    ca_key: Option<PathBuf>,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let own =
+        args.ca_cert.zip(args.ca_key).map(|(certificate, key)| brought::read(&certificate, &key, SystemTime::now()));
+    let brought = own.transpose().map_err(|error| Failure::of(Exit::Usage, &error))?.map(|own| pb::ClearAuthority {
+        ca_pem: own.certificate_pem().into(),
+        ca_key_pem: String::from_utf8_lossy(own.key_pem().expose()).into_owned(),
+    });
+    let request = pb::AuthorityRotateRequest { mutation: Some(mutation("")), brought };
+    let mut client = globals.client()?;
+    if args.dry_run.is_wanted {
+        return foreseen(&mut client, Wish::AuthorityRotate(request)).await?.print(globals);
+    }
+    let reply =
+        client.change(request, |mut client, request| async move { client.authority_rotate(request).await }).await?;
+    let words =
+        "the next authority signs; take a backup, and see with 'quorumfence authority show' who has still to renew";
+    print_change(globals.output, reply.at, words)
+}

@@ -1,0 +1,56 @@
+//! `quorumfence authority show`
+
+use quorumfence_machine::Actor;
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use super::super::super::client::{Client, understood};
+use super::super::super::listing::Look;
+use super::super::super::output::{self, Printed};
+use super::super::super::{Failure, Globals};
+use crate::cluster::identity::Peer;
+
+/// Arguments of `authority show`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    look: Look,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AuthorityView {
+    signs: String,
+    also_trusted: Option<String>,
+    not_renewed: Vec<String>,
+}
+
+impl Printed for AuthorityView {
+    const KIND: &'static str = "Authority";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let view = async |client: &mut Client| {
+        let reply = ask(client).await?;
+        let name = |member| understood::<_, Actor>(member).map(|member| Peer::from(member).to_string());
+        let not_renewed = reply.unrenewed.into_iter().map(name).collect::<Result<_, Failure>>()?;
+        Ok(vec![AuthorityView { signs: reply.fingerprint, also_trusted: reply.old_fingerprint, not_renewed }])
+    };
+    args.look.print(globals, view, |shown| shown.iter().map(facts).collect()).await
+}
+
+pub(super) async fn ask(client: &mut Client) -> Result<pb::AuthorityShowReply, Failure> {
+    let request = pb::ReadRequest { local: false };
+    client.read(request, |mut client, request| async move { client.authority_show(request).await }).await
+}
+
+fn facts(view: &AuthorityView) -> String {
+    let signs = ("signs", view.signs.clone());
+    let Some(old) = &view.also_trusted else { return output::facts(&[signs]) };
+    let awaited = if view.not_renewed.is_empty() {
+        "nobody; go on with 'quorumfence authority retire'".into()
+    } else {
+        view.not_renewed.join(", ")
+    };
+    output::facts(&[signs, ("also trusted", old.clone()), ("not renewed", awaited)])
+}
