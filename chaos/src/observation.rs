@@ -20,6 +20,10 @@ pub struct Observation {
 /// What was seen. Hardware tells the truth; controllers and clients tell what they did.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "seen", rename_all = "kebab-case")]
+#[expect(
+    clippy::large_enum_variant,
+    reason = "the opening is matched by its fields everywhere, and histories are short"
+)]
 pub enum Seen {
     /// The run begins. First in every history.
     Opened {

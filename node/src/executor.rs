@@ -7,6 +7,7 @@
 
 pub(crate) mod evacuate;
 pub(crate) mod fence;
+pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod stop;
 mod turn;
@@ -72,9 +73,11 @@ impl Tasks {
                     WorkId::Fence { token: *token, attempt: 0 }..=WorkId::Fence { token: *token, attempt: u32::MAX };
                 self.running.range(of_token).next().is_none()
             }
-            WorkId::Start { .. } | WorkId::Stop { .. } | WorkId::Survey { .. } | WorkId::Evacuate { .. } => {
-                !self.running.contains_key(id)
-            }
+            WorkId::Start { .. }
+            | WorkId::Stop { .. }
+            | WorkId::Survey { .. }
+            | WorkId::Evacuate { .. }
+            | WorkId::Service { .. } => !self.running.contains_key(id),
         };
         let room = TASKS_MAX.saturating_sub(self.running.len());
         wanted.filter(is_free).filter(|id| !self.resting.contains_key(id)).take(room).cloned().collect()

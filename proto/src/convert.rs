@@ -19,6 +19,7 @@ mod record;
 mod recovery;
 mod reply;
 mod segment;
+mod service;
 mod settings;
 mod vote;
 

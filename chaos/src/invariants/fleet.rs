@@ -105,6 +105,8 @@ impl Fleet {
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }
             | Event::SegmentChanged { .. }
+            | Event::RecoveryChanged { .. }
+            | Event::ServiceChanged { .. }
             | Event::SegmentDeleted { .. }
             | Event::HostReported { .. }
             | Event::NotificationSettled { .. }

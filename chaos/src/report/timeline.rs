@@ -319,6 +319,7 @@ impl Desk {
             | Event::MaintenanceEnded { host }
             | Event::AgentJoined { host }
             | Event::HostEnrolled { host, .. }
+            | Event::ServiceChanged { host, .. }
             | Event::HostReleased { host }
             | Event::HostReported { host, .. }
             | Event::NotificationSettled { host, .. }
@@ -364,6 +365,7 @@ impl Desk {
             | Event::ControllerJoined { .. }
             | Event::SegmentCreated { .. }
             | Event::SegmentChanged { .. }
+            | Event::RecoveryChanged { .. }
             | Event::SegmentDeleted { .. } => return,
         };
         let track = self.hosts.entry(host.clone()).or_default();

@@ -48,6 +48,8 @@ pub struct Scene {
     pub snapshot_after: u64,
     /// The hosts, `host1` first.
     pub machines: Vec<Machine>,
+    /// Those of them that are reserved.
+    pub reserved: Vec<HostId>,
     /// Why only the simulation can play it, where a real world could by the words of the script.
     pub only_simulated: Option<String>,
 }
@@ -151,6 +153,8 @@ struct HostRow {
     #[serde(default)]
     ping: bool,
     controller: Option<u8>,
+    #[serde(default)]
+    reserved: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -205,6 +209,7 @@ impl Scene {
             drift: file.drift,
             snapshot_after: file.snapshot_after.unwrap_or(SNAPSHOT_AFTER),
             machines,
+            reserved: file.host.iter().filter(|(_, row)| row.reserved).map(|(host, _)| host.clone()).collect(),
             only_simulated: file.only_simulated,
         })
     }
@@ -258,6 +263,7 @@ impl Scene {
             drift: shape.drift.clone(),
             snapshot_after: shape.snapshot_after,
             machines: (1..=shape.hosts).map(machine).collect(),
+            reserved: Vec::new(),
             only_simulated: None,
         }
     }

@@ -33,6 +33,7 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
+    RecoveryChanged ServiceChanged
 }
 
 kinds! {
@@ -40,7 +41,7 @@ kinds! {
     REASONS, reason, Reason:
     Disarmed Maintenance NotEnrolled NoFencingLevel FencesInFlight StormBrake MinimumHealthy WaitsForNewBoot
     WaitsForPermits WaitsForInstances WaitsForHeartbeats WaitsForCopies NobodyCanTell NeedsHuman ProofNotEnough
-    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove
+    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService
 }
 
 kinds! {
@@ -91,7 +92,8 @@ impl Shown {
                 | Reason::ProofNotEnough { .. }
                 | Reason::WaitsForNova { .. }
                 | Reason::InstancesStay { .. }
-                | Reason::InstancesMove { .. } => None,
+                | Reason::InstancesMove { .. }
+                | Reason::WaitsForService { .. } => None,
             }));
         }
     }

@@ -261,7 +261,7 @@ impl Sim {
     /// Opens a Nova where a segment's instances are its.
     fn host_nova(&mut self, segment: &Segment) {
         let (laboratory, record) = (self.laboratory().clone(), self.record.clone());
-        self.nova = segment.platform.is_nova().then(|| Nova::new(laboratory, record));
+        self.nova = segment.platform.is_nova().then(|| Nova::new(laboratory, record, &segment.rules));
     }
 
     /// Creates the one segment. One whose instances are Nova's needs the newest cluster version, which is put in force as soon as

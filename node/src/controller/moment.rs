@@ -168,6 +168,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
     match event {
         Event::AgentJoined { host }
         | Event::HostEnrolled { host, .. }
+        | Event::ServiceChanged { host, .. }
         | Event::HostReleased { host }
         | Event::HostReported { host, .. }
         | Event::NotificationSettled { host, .. }
@@ -213,6 +214,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::VotersChanged { .. }
         | Event::SegmentCreated { .. }
         | Event::SegmentChanged { .. }
+        | Event::RecoveryChanged { .. }
         | Event::SegmentDeleted { .. } => None,
     }
 }

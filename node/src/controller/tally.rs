@@ -107,6 +107,8 @@ impl Tally {
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }
             | Event::SegmentChanged { .. }
+            | Event::RecoveryChanged { .. }
+            | Event::ServiceChanged { .. }
             | Event::SegmentDeleted { .. }
             | Event::HostReleased { .. }
             | Event::HostReported { .. }

@@ -245,6 +245,8 @@ impl Names<'_> {
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }
             | Event::SegmentChanged { .. }
+            | Event::RecoveryChanged { .. }
+            | Event::ServiceChanged { .. }
             | Event::SegmentDeleted { .. }
             | Event::HostReleased { .. }
             | Event::HostReported { .. }

@@ -15,8 +15,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::order::{Called, Evacuator, Leave, Sight};
 use quorumfence_machine::{
-    Actor, Change, Ending, EvacuateWork, HostId, InstanceId, LogIndex, Millis, Outcome, Refusal, Reply, SurveyWork,
-    Token,
+    Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, Outcome, Refusal, Reply, SurveyWork,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -52,15 +51,15 @@ const LOST_AFTER: Millis = Millis(24 * 3_600_000);
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
 /// Leave to call once, on this controller's own clock.
-struct Intent {
-    at: LogIndex,
+pub(super) struct Intent {
+    pub(super) at: LogIndex,
     until: Millis,
-    deadline: Millis,
+    pub(super) deadline: Millis,
 }
 
 impl Intent {
     /// Returns leave to send a call until the intent ends.
-    fn leave<E: Environment>(&self, shared: &Shared<E>) -> Leave {
+    pub(super) fn leave<E: Environment>(&self, shared: &Shared<E>) -> Leave {
         let (clock, until) = (shared.clock.clone(), self.until);
         Leave::new(move || clock.now() < until)
     }
@@ -90,7 +89,8 @@ async fn take_down<E: Environment>(
     nova: &E::Evacuator,
     work: &SurveyWork,
 ) -> Option<(LogIndex, Outcome<()>)> {
-    let intent = ask_intent(shared, &work.host, work.token, None).await?;
+    let of_life = |life| Change::EvacuationIntent { token: work.token, instance: None, life };
+    let intent = ask_intent(shared, &work.host, of_life).await?;
     if shared.clock.now() >= intent.until {
         return None;
     }
@@ -106,8 +106,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
         (None, Some(nova)) => {
             leader::reach_cluster_time(&shared, work.not_before).await;
             let is_up = if work.is_retry { speaks::<E>(nova, &work.host).await } else { Outcome::Observed(false) };
+            let of_life = |life| Change::EvacuationIntent { token, instance: Some(instance), life };
             // Where nobody can tell, that is noted too: it would stay first in the queue, and stop all others.
-            let Some(intent) = ask_intent(&shared, &work.host, token, Some(instance)).await else { return };
+            let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
             let called = match is_up {
                 Outcome::Observed(false) => call(&shared, nova, &work, &intent).await,
                 Outcome::Observed(true) | Outcome::Unknown(_) => Called::NotSent,
@@ -140,31 +141,31 @@ async fn speaks<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<b
     }
 }
 
-fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> Option<&'a E::Evacuator> {
+pub(super) fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> Option<&'a E::Evacuator> {
     if shared.nova.is_none() {
         tracing::error!(%host, "the instances of this host are Nova's, and this leader's configuration has no [openstack]");
     }
     shared.nova.as_deref()
 }
 
-async fn ask_intent<E: Environment>(
+/// Commits the intent that `of_life` makes.
+pub(super) async fn ask_intent<E: Environment>(
     shared: &Shared<E>,
     host: &HostId,
-    token: Token,
-    instance: Option<InstanceId>,
+    of_life: impl FnOnce(Millis) -> Change,
 ) -> Option<Intent> {
     let asked = shared.clock.now();
     let life = shared.replica.read(|state| state.settings().permit_life);
     let deadline = CALL_DEADLINE.min(Millis(life.0 / 2));
-    let intent = Change::EvacuationIntent { token, instance, life };
-    match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent).await {
+    let intent = of_life(life);
+    match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent.clone()).await {
         Ok((_, Reply::Permit(at))) => Some(Intent { at, until: asked + (life - deadline), deadline }),
         Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_)))) => {
             tracing::error!(%host, %at, ?reply, "an intent was answered by something else");
             None
         }
         Err(error) => {
-            tracing::warn!(%host, ?instance, %error, "no intent to have Nova change anything");
+            tracing::warn!(%host, %intent, %error, "no intent to have Nova change anything");
             None
         }
     }
@@ -184,7 +185,13 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Ev
     if shared.clock.now() >= intent.until || shared.replica.read(|state| state.lives_again(&work.host)) {
         return Called::NotSent;
     }
-    nova.evacuate(work, &intent.leave(shared), intent.deadline.into()).await
+    // The intent says where to: a reserved host may have come or gone since this task began.
+    let to = shared.replica.read(|state| {
+        let evacuee = state.evacuee(&work.token, &work.instance).filter(|row| row.intent() == Some(intent.at));
+        evacuee.map(|row| row.route.to.clone())
+    });
+    let Some(to) = to else { return Called::NotSent };
+    nova.evacuate(work, to.as_ref(), &intent.leave(shared), intent.deadline.into()).await
 }
 
 /// Looks until it is known what became of the instance, or until nobody can expect to know; `None` when the log has forgotten it.

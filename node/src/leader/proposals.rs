@@ -26,6 +26,7 @@ pub(super) enum About {
     Recovery(Token),
     Report(HostId),
     Notification(LogIndex),
+    Reserve(HostId),
 }
 
 /// A proposal that ended.
@@ -112,6 +113,7 @@ fn about(change: &Change) -> Option<About> {
         Change::RecoveryPlan { token, .. } => Some(About::Recovery(*token)),
         Change::AgentReport { host, .. } => Some(About::Report(host.clone())),
         Change::NotificationSettle { notification } => Some(About::Notification(*notification)),
+        Change::HostService { host, .. } => Some(About::Reserve(host.clone())),
         Change::ClusterCreate { .. }
         | Change::ClusterUpgrade { .. }
         | Change::ControllerRetire { .. }
@@ -127,6 +129,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::SegmentSet { .. }
         | Change::ReasonGive { .. }
         | Change::SegmentSwitch { .. }
+        | Change::SegmentRecovery { .. }
         | Change::SegmentDelete { .. }
         | Change::HostPlace { .. }
         | Change::HostRelease { .. }

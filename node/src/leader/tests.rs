@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Change, ClusterTime, Decision, Destination, Host, HostState, Instance, InstanceId, InstanceState, Label, LogIndex,
-    Millis, Parking, Reason, Record, Recovery, RecoveryStage, Segment, State, Token, View, decide,
+    Availability, Change, ClusterTime, Decision, Destination, Host, HostState, Instance, InstanceId, InstanceState,
+    Label, LogIndex, Millis, Parking, Reason, Record, Recovery, RecoveryStage, Segment, State, Token, View, decide,
 };
 use rustix::time::{ClockId, clock_gettime};
 
@@ -48,6 +48,7 @@ fn a_brake_that_holds_thousands_of_hosts_is_looked_at_once() {
         Record::Host(Host {
             id,
             agent_joined: true,
+            service: Availability::default(),
             enrolment,
             agent: None,
             maintenance: None,

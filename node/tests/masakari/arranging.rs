@@ -86,6 +86,13 @@ fn a_host_joins_a_segment_once_its_agent_has_joined_the_cluster() {
     assert_eq!(api.get(&format!("{hosts}?on_maintenance=no")).body["hosts"], json!([]));
     assert_eq!(api.get(&format!("/v1/segments/{second}/hosts/{uuid}")).status, 404, "it is in the other one");
 
+    let method = api.put(&format!("/v1/segments/{first}"), &json!({"segment": {"recovery_method": "rh_priority"}}));
+    assert_eq!(method.body["segment"]["recovery_method"], json!("rh_priority"));
+    for reserved in [true, false] {
+        let changed = api.put(&member, &json!({"host": {"reserved": reserved}}));
+        assert_eq!(api.get(&format!("{hosts}?reserved={reserved}")).body["hosts"], json!([changed.body["host"]]));
+    }
+
     assert_eq!(api.ask("DELETE", &member, "").status, 204);
     assert_eq!((api.get(&member).status, api.get(&hosts).body), (404, json!({"hosts": []})));
     assert_eq!(api.ask("DELETE", &format!("/v1/segments/{first}"), "").status, 204);

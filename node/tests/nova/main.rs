@@ -9,4 +9,5 @@ mod examining;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod serving;
 mod site;

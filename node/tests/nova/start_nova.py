@@ -10,6 +10,13 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     POST /_box/stop/UUID              stops a server, as its owner would
     POST /_box/delete/UUID            deletes a server, as its owner would
     POST /_box/cut/HOST               cuts a host's power: its nova-compute and its guests are gone
+    POST /_box/start/HOST             starts its nova-compute again
+    POST /_box/tag/UUID/KEY/VALUE     writes a server's metadata
+    POST /_box/make/UUID/HOW          leaves a server paused, locked or broken
+    GET  /_box/locked/UUID            whether a server is locked
+    POST /_box/gather/HOST            makes an aggregate of one host
+    GET  /_box/aggregates             the hosts of each aggregate
+    GET  /_box/service/HOST           its compute service: ["enabled", whether it is forced down]
     POST /_box/lose/COUNT             the next calls to evacuate are carried out, and their answers are lost
 """
 
@@ -128,6 +135,33 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         if host not in self.cut:
             self.cut.add(host)
             self.computes[host].stop()
+
+    def box_start(self, host):
+        self.computes[host] = self.restart_compute_service(self.computes[host])
+        self.cut.discard(host)
+
+    def box_tag(self, uuid, key, value):
+        self.admin_api.api_post(f'/servers/{uuid}/metadata', {'metadata': {key: value}})
+
+    def box_make(self, uuid, how):
+        action, state = {'paused': ({'pause': None}, 'PAUSED'), 'locked': ({'lock': None}, 'ACTIVE'),
+                         'broken': ({'os-resetState': {'state': 'error'}}, 'ERROR')}[how]
+        self.admin_api.post_server_action(uuid, action)
+        self._wait_for_state_change({'id': uuid}, state, wait_for_fault_key=False)
+
+    def box_locked(self, uuid):
+        return self.admin_api.get_server(uuid)['locked']
+
+    def box_gather(self, host):
+        aggregate = self.admin_api.post_aggregate({'aggregate': {'name': host}})
+        self.admin_api.add_host_to_aggregate(aggregate['id'], host)
+
+    def box_aggregates(self):
+        return sorted(sorted(row['hosts']) for row in self.admin_api.api_get('/os-aggregates').body['aggregates'])
+
+    def box_service(self, host):
+        service, = self.admin_api.get_services(host=host, binary='nova-compute')
+        return service['status'], service['forced_down']
 
     def box_lose(self, count):
         self.to_lose = int(count)

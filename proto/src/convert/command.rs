@@ -127,6 +127,14 @@ impl From<Change> for pb::Change {
                 Kind::SegmentSet(change::SegmentSet { segment, evacuation_enabled, label })
             }
             Change::SegmentDelete { segment } => Kind::SegmentDelete(segment.into()),
+            Change::SegmentRecovery { segment, method, rules } => Kind::SegmentRecovery(pb::SegmentRecovery {
+                segment: segment.into(),
+                method: method.map(|method| pb::RecoveryMethod::from(method).into()),
+                rules: rules.map(Into::into),
+            }),
+            Change::HostService { host, step } => {
+                Kind::HostService(change::HostService { host: host.into(), step: Some(step.into()) })
+            }
             Change::HostPlace { host, segment, label, is_there } => {
                 let (host, segment, label) = (host.into(), segment.into(), label_message(label));
                 Kind::HostPlace(change::HostPlace { host, segment, label, is_there })
@@ -252,6 +260,10 @@ impl TryFrom<pb::Change> for Change {
                 label: label(written),
                 is_there,
             },
+            Kind::SegmentRecovery(recovery) => required(Some(recovery), "segment_recovery")?,
+            Kind::HostService(change::HostService { host, step }) => {
+                Self::HostService { host: name(host, "host_service.host")?, step: required(step, "host_service.step")? }
+            }
             Kind::HostRelease(host) => Self::HostRelease { host: name(host, "host_release")? },
             Kind::NotificationCreate(notice) => {
                 Self::NotificationCreate { notice: required(Some(notice), "notification_create")? }

@@ -1,15 +1,15 @@
 //! What Nova has on fenced hosts, and what became of it.
 
 use quorumfence_machine::{
-    ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, InstanceId, LogIndex, NovaInstance, Outcome, Stay,
-    Teller, Token,
+    ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, InstanceId, LogIndex, NovaInstance, Outcome, Route,
+    Stay, Teller, Token,
 };
 
 use super::outcome::outcome;
 use super::{Error, list, missing, name, number, optional, plain_enum, required, sorted, uuid};
 use crate::pb;
 
-plain_enum!(NovaState { Running, Stopped, Other, Moving, OptedOut });
+plain_enum!(NovaState { Running, Stopped, Other, Moving, OptedOut, NotOptedIn, Broken, Paused, Resized, Shelved });
 
 outcome!(
     Vec<NovaInstance>,
@@ -88,6 +88,12 @@ impl From<Stay> for pb::Stay {
             Stay::HostSpeaks => Kind::HostSpeaks(pb::Unit {}),
             Stay::OptedOut => Kind::OptedOut(pb::Unit {}),
             Stay::NoAnswer => Kind::NoAnswer(pb::Unit {}),
+            Stay::NotOptedIn => Kind::NotOptedIn(pb::Unit {}),
+            Stay::Broken => Kind::Broken(pb::Unit {}),
+            Stay::Paused => Kind::Paused(pb::Unit {}),
+            Stay::Resized => Kind::Resized(pb::Unit {}),
+            Stay::Shelved => Kind::Shelved(pb::Unit {}),
+            Stay::NoReservedHost => Kind::NoReservedHost(pb::Unit {}),
         };
         Self { kind: Some(kind) }
     }
@@ -111,6 +117,12 @@ impl TryFrom<pb::Stay> for Stay {
             Kind::HostSpeaks(pb::Unit {}) => Self::HostSpeaks,
             Kind::OptedOut(pb::Unit {}) => Self::OptedOut,
             Kind::NoAnswer(pb::Unit {}) => Self::NoAnswer,
+            Kind::NotOptedIn(pb::Unit {}) => Self::NotOptedIn,
+            Kind::Broken(pb::Unit {}) => Self::Broken,
+            Kind::Paused(pb::Unit {}) => Self::Paused,
+            Kind::Resized(pb::Unit {}) => Self::Resized,
+            Kind::Shelved(pb::Unit {}) => Self::Shelved,
+            Kind::NoReservedHost(pb::Unit {}) => Self::NoReservedHost,
         })
     }
 }
@@ -165,7 +177,7 @@ impl TryFrom<pb::Evacuation> for Evacuation {
 
 impl From<Evacuee> for pb::Evacuee {
     fn from(row: Evacuee) -> Self {
-        let Evacuee { instance, stage, failures, not_before, quiet_from, told } = row;
+        let Evacuee { instance, stage, failures, not_before, quiet_from, told, route } = row;
         Self {
             instance: Some(instance.into()),
             stage: Some(stage.into()),
@@ -173,6 +185,8 @@ impl From<Evacuee> for pb::Evacuee {
             not_before_ms: not_before.0,
             quiet_from_ms: quiet_from.0,
             told: told.map(Into::into),
+            to: route.to.map(Into::into),
+            tried: route.tried.into_iter().map(|way| way.map_or_else(String::new, Into::into)).collect(),
         }
     }
 }
@@ -180,7 +194,9 @@ impl From<Evacuee> for pb::Evacuee {
 impl TryFrom<pb::Evacuee> for Evacuee {
     type Error = Error;
     fn try_from(message: pb::Evacuee) -> Result<Self, Error> {
-        let pb::Evacuee { instance, stage, failures, not_before_ms, quiet_from_ms, told } = message;
+        let pb::Evacuee { instance, stage, failures, not_before_ms, quiet_from_ms, told, to, tried } = message;
+        let way = |host: String| (!host.is_empty()).then(|| name(host, "tried")).transpose();
+        let tried = sorted(tried, "tried")?.into_iter().map(way).collect::<Result<_, _>>()?;
         Ok(Self {
             instance: required(instance, "instance")?,
             stage: required(stage, "stage")?,
@@ -188,6 +204,7 @@ impl TryFrom<pb::Evacuee> for Evacuee {
             not_before: ClusterTime(not_before_ms),
             quiet_from: ClusterTime(quiet_from_ms),
             told: optional(told, "told")?,
+            route: Route { to: to.map(|host| name(host, "to")).transpose()?, tried },
         })
     }
 }

@@ -11,8 +11,8 @@ use crate::pb::event::{
     AuthorityChanged, CertificatesEnded, EvacuationBegun, EvacuationPlanned, EvacuationUnknown, FenceAttemptFailed,
     HostBoot, HostEnrolled, HostFence, HostFenced, HostLost, HostReported, InstanceEvacuated, InstanceMoved,
     InstanceRegistered, InstanceStarted, InstanceStays, InstanceStray, Kind, MaintenanceStarted, NotificationSettled,
-    PermitGranted, RecoveryFinished, RecoveryPlanned, SegmentChanged, SettingsChanged, StartRefused, VoteCast,
-    VotersChanged, host_enrolled,
+    PermitGranted, RecoveryChanged, RecoveryFinished, RecoveryPlanned, SegmentChanged, ServiceChanged, SettingsChanged,
+    StartRefused, VoteCast, VotersChanged, host_enrolled,
 };
 
 impl From<EventRecord> for pb::EventRecord {
@@ -165,6 +165,14 @@ impl From<Event> for pb::Event {
                 to: to.into(),
                 token: token.0.0,
             }),
+            Event::RecoveryChanged { segment, method, rules } => Kind::RecoveryChanged(RecoveryChanged {
+                segment: segment.into(),
+                method: pb::RecoveryMethod::from(method).into(),
+                rules: Some(rules.into()),
+            }),
+            Event::ServiceChanged { host, news } => {
+                Kind::ServiceChanged(ServiceChanged { host: host.into(), news: Some(news.into()) })
+            }
             Event::EvacuationUnknown { host, token } => {
                 Kind::EvacuationUnknown(EvacuationUnknown { host: host.into(), token: token.0.0 })
             }
@@ -330,6 +338,14 @@ fn parse(kind: Kind) -> Result<Event, Error> {
             to: name(to, "to")?,
             token: Token(LogIndex(token)),
         },
+        Kind::RecoveryChanged(RecoveryChanged { segment, method, rules }) => Event::RecoveryChanged {
+            segment: name(segment, "segment")?,
+            method: number::<pb::RecoveryMethod, _>(method, "method")?,
+            rules: rules.ok_or_else(|| missing("rules"))?.into(),
+        },
+        Kind::ServiceChanged(ServiceChanged { host, news }) => {
+            Event::ServiceChanged { host: name(host, "host")?, news: required(news, "news")? }
+        }
         Kind::EvacuationUnknown(EvacuationUnknown { host, token }) => {
             Event::EvacuationUnknown { host: name(host, "host")?, token: Token(LogIndex(token)) }
         }
@@ -399,6 +415,8 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::EvacuationBegun(_) => "evacuation_begun",
         Kind::InstanceEvacuated(_) => "instance_evacuated",
         Kind::InstanceStays(_) => "instance_stays",
+        Kind::RecoveryChanged(_) => "recovery_changed",
+        Kind::ServiceChanged(_) => "service_changed",
         Kind::EvacuationUnknown(_) => "evacuation_unknown",
     }
 }

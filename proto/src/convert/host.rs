@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    AgentFacts, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex, Maintenance, Millis,
-    SystemUuid, Token,
+    AgentFacts, Availability, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex, Maintenance,
+    Millis, SystemUuid, Token,
 };
 
 use super::segment::{label, label_message};
@@ -74,7 +74,7 @@ impl TryFrom<pb::Device> for Device {
 
 impl From<Host> for pb::Host {
     fn from(host: Host) -> Self {
-        let Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label } = host;
+        let Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label, service } = host;
         Self {
             id: id.into(),
             agent_joined,
@@ -84,6 +84,7 @@ impl From<Host> for pb::Host {
             state: Some(state.into()),
             votes: votes.into_iter().map(Into::into).collect(),
             label: label_message(label),
+            service: (service != Availability::default()).then(|| service.into()),
         }
     }
 }
@@ -91,7 +92,8 @@ impl From<Host> for pb::Host {
 impl TryFrom<pb::Host> for Host {
     type Error = Error;
     fn try_from(message: pb::Host) -> Result<Self, Error> {
-        let pb::Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label: written } = message;
+        let pb::Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label: written, service } =
+            message;
         let voters = votes.iter().map(|vote| vote.controller).collect();
         sorted::<u64>(voters, "votes")?;
         Ok(Self {
@@ -103,6 +105,7 @@ impl TryFrom<pb::Host> for Host {
             state: required(state, "state")?,
             votes: BTreeMap::from_iter(list(votes, "votes")?),
             label: label(written),
+            service: optional(service, "service")?.unwrap_or_default(),
         })
     }
 }

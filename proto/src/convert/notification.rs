@@ -89,6 +89,7 @@ impl From<Finding> for pb::Finding {
             Finding::EvacuationDisabled => Kind::EvacuationDisabled(pb::Unit {}),
             Finding::HostStarted => Kind::HostStarted(pb::Unit {}),
             Finding::NotActedOn => Kind::NotActedOn(pb::Unit {}),
+            Finding::NovaKnows => Kind::NovaKnows(pb::Unit {}),
             Finding::Expired => Kind::Expired(pb::Unit {}),
         };
         Self { kind: Some(kind) }
@@ -108,6 +109,7 @@ impl TryFrom<pb::Finding> for Finding {
             Kind::EvacuationDisabled(pb::Unit {}) => Self::EvacuationDisabled,
             Kind::HostStarted(pb::Unit {}) => Self::HostStarted,
             Kind::NotActedOn(pb::Unit {}) => Self::NotActedOn,
+            Kind::NovaKnows(pb::Unit {}) => Self::NovaKnows,
             Kind::Expired(pb::Unit {}) => Self::Expired,
         })
     }

@@ -36,6 +36,7 @@ impl From<Reason> for pb::Reason {
             Reason::Parked { instances, why } => Kind::Parked(Parked { instances, why: Some(why.into()) }),
             Reason::WaitsForNova { why } => Kind::WaitsForNova(why.into()),
             Reason::InstancesMove { instances } => Kind::InstancesMove(instances),
+            Reason::WaitsForService { why } => Kind::WaitsForService(why.into()),
             Reason::InstancesStay { instances, why } => {
                 Kind::InstancesStay(InstancesStay { instances, why: Some(why.into()) })
             }
@@ -73,6 +74,7 @@ impl TryFrom<pb::Reason> for Reason {
             Kind::Parked(Parked { instances, why }) => Self::Parked { instances, why: required(why, "parked.why")? },
             Kind::WaitsForNova(why) => Self::WaitsForNova { why: required(Some(why), "waits_for_nova")? },
             Kind::InstancesMove(instances) => Self::InstancesMove { instances },
+            Kind::WaitsForService(why) => Self::WaitsForService { why: required(Some(why), "waits_for_service")? },
             Kind::InstancesStay(InstancesStay { instances, why }) => {
                 Self::InstancesStay { instances, why: required(why, "instances_stay.why")? }
             }

@@ -1,11 +1,11 @@
 //! Segments.
 
-use quorumfence_machine::{Label, Millis, Platform, Segment, WallMillis};
+use quorumfence_machine::{Change, Label, Millis, Platform, Rules, Segment, WallMillis};
 
 use super::{Error, Problem, byte, name, number, plain_enum};
 use crate::pb;
 
-plain_enum!(RecoveryMethod { Auto });
+plain_enum!(RecoveryMethod { Auto, ReservedHost, AutoPriority, RhPriority });
 
 impl From<Segment> for pb::Segment {
     fn from(segment: Segment) -> Self {
@@ -18,6 +18,7 @@ impl From<Segment> for pb::Segment {
             minimum_healthy_percent,
             label,
             platform,
+            rules,
         } = segment;
         Self {
             id: id.into(),
@@ -28,6 +29,7 @@ impl From<Segment> for pb::Segment {
             minimum_healthy_percent: minimum_healthy_percent.into(),
             label: label_message(label),
             platform: pb::Platform::from(platform).into(),
+            rules: (rules != Rules::default()).then(|| rules.into()),
         }
     }
 }
@@ -44,6 +46,44 @@ impl TryFrom<pb::Segment> for Segment {
             minimum_healthy_percent: byte(message.minimum_healthy_percent, "minimum_healthy_percent")?,
             label: label(message.label),
             platform: platform(message.platform)?,
+            rules: message.rules.map_or_else(Rules::default, Into::into),
+        })
+    }
+}
+
+impl From<Rules> for pb::Rules {
+    fn from(rules: Rules) -> Self {
+        Self {
+            evacuate_all_instances: rules.evacuate_all_instances,
+            metadata_key: rules.metadata_key,
+            ignore_instances_in_error_state: rules.ignore_instances_in_error_state,
+            add_reserved_host_to_aggregate: rules.add_reserved_host_to_aggregate,
+            return_hosts: rules.return_hosts,
+            disable_stopped_compute: rules.disable_stopped_compute,
+        }
+    }
+}
+
+impl From<pb::Rules> for Rules {
+    fn from(rules: pb::Rules) -> Self {
+        Self {
+            evacuate_all_instances: rules.evacuate_all_instances,
+            metadata_key: rules.metadata_key,
+            ignore_instances_in_error_state: rules.ignore_instances_in_error_state,
+            add_reserved_host_to_aggregate: rules.add_reserved_host_to_aggregate,
+            return_hosts: rules.return_hosts,
+            disable_stopped_compute: rules.disable_stopped_compute,
+        }
+    }
+}
+
+impl TryFrom<pb::SegmentRecovery> for Change {
+    type Error = Error;
+    fn try_from(message: pb::SegmentRecovery) -> Result<Self, Error> {
+        Ok(Self::SegmentRecovery {
+            segment: name(message.segment, "segment")?,
+            method: message.method.map(|method| number::<pb::RecoveryMethod, _>(method, "method")).transpose()?,
+            rules: message.rules.map(Into::into),
         })
     }
 }

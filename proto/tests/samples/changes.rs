@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{
     Actor, AgentReport, CertificatesEnd, Change, ClusterId, Destination, InstanceState, Joiner, Label, LogIndex,
-    Millis, Move, Notice, NoticeKind, OffSeen, Outcome, Parking, Platform, RecoveryMethod, Role, Segment, Uncertainty,
-    Verdict, Version, Vote, WallMillis,
+    Millis, Move, Notice, NoticeKind, OffSeen, Outcome, Parking, Platform, RecoveryMethod, Role, Rules, Segment,
+    Uncertainty, Verdict, Version, Vote, WallMillis,
 };
 
 use super::{
@@ -42,6 +42,8 @@ names!(Change, CHANGE_NAMES, change_name, {
     RecoveryResult => "recovery_result",
     DeviceCredentials => "device_credentials",
     SegmentSet => "segment_set",
+    SegmentRecovery => "segment_recovery",
+    HostService => "host_service",
     SegmentDelete => "segment_delete",
     HostPlace => "host_place",
     HostRelease => "host_release",
@@ -91,6 +93,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.push(Change::ReasonGive { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
     changes.push(Change::SegmentSwitch { segment: segment_id(), evacuation_enabled: true });
     changes.extend(super::authorities::changes());
+    changes.extend(super::services::changes());
     named(changes, change_name)
 }
 
@@ -211,6 +214,7 @@ pub(crate) fn segment() -> Segment {
         evacuation_enabled: true,
         method: RecoveryMethod::Auto,
         minimum_healthy_percent: 67,
+        rules: Rules::default(),
         label: Label::default(),
         platform: Platform::Libvirt,
     }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{
     Change, ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, Event, LogIndex, Millis, NovaInstance,
-    NovaState, Outcome, Platform, Record, Segment, Stay, Teller,
+    NovaState, Outcome, Platform, Record, Route, Segment, Stay, Teller,
 };
 
 use super::changes::segment;
 use super::{INSTANCE, OTHER_INSTANCE, TOKEN, doubts, host, other_host, outcomes, refusals};
 
 /// One instance in each state.
-fn instances() -> [NovaInstance; 5] {
+pub(super) fn instances() -> [NovaInstance; 5] {
     let all = [NovaState::Running, NovaState::Stopped, NovaState::Other, NovaState::Moving, NovaState::OptedOut];
     for (at, state) in all.iter().enumerate() {
         let place = match state {
@@ -20,6 +20,10 @@ fn instances() -> [NovaInstance; 5] {
             NovaState::Other => 2,
             NovaState::Moving => 3,
             NovaState::OptedOut => 4,
+            // Among the samples of services.
+            NovaState::NotOptedIn | NovaState::Broken | NovaState::Paused | NovaState::Resized | NovaState::Shelved => {
+                5
+            }
         };
         assert_eq!(place, at);
     }
@@ -92,6 +96,8 @@ pub(crate) fn stays() -> [Stay; 13] {
             Stay::HostSpeaks => 10,
             Stay::OptedOut => 11,
             Stay::NoAnswer => 12,
+            // Among the samples of services.
+            Stay::NotOptedIn | Stay::Broken | Stay::Paused | Stay::Resized | Stay::Shelved | Stay::NoReservedHost => 13,
         };
         assert_eq!(place, at);
     }
@@ -147,6 +153,7 @@ pub(super) fn records() -> Vec<Record> {
         not_before: ClusterTime(95_000),
         quiet_from: ClusterTime(96_000),
         told: (instance.state == NovaState::Running).then_some(Stay::NoHost),
+        route: Route::default(),
     };
     let asked = Evacuation {
         fence: TOKEN,

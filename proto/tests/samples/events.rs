@@ -50,6 +50,8 @@ names!(Event, EVENT_NAMES, event_name, {
     RecoveryFinished => "recovery_finished",
     SegmentChanged => "segment_changed",
     SegmentDeleted => "segment_deleted",
+    RecoveryChanged => "recovery_changed",
+    ServiceChanged => "service_changed",
     HostReleased => "host_released",
     HostReported => "host_reported",
     NotificationSettled => "notification_settled",
@@ -84,6 +86,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(evacuations::events());
     events.push(Event::ReasonGiven { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
     events.extend(super::authorities::events());
+    events.extend(super::services::events());
     named(events, event_name)
 }
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Actor, AgentFacts, Assignment, CastVote, Certificates, Cluster, ClusterId, ClusterTime, Controller, ControllerId,
-    Death, EventRecord, Fence, Finding, Host, HostState, Instance, InstanceState, JoinToken, Label, LogIndex,
-    Maintenance, Millis, Notification, Permit, Proof, Record, Recovery, RecoveryStage, Rejected, Reply, Role, Segment,
-    Settled, Stage, StoredReply, Token, Version, WallMillis,
+    Actor, AgentFacts, Assignment, Availability, CastVote, Certificates, Cluster, ClusterId, ClusterTime, Controller,
+    ControllerId, Death, EventRecord, Fence, Finding, Host, HostState, Instance, InstanceState, JoinToken, Label,
+    LogIndex, Maintenance, Millis, Notification, Permit, Proof, Record, Recovery, RecoveryStage, Rejected, Reply, Role,
+    Segment, Settled, Stage, StoredReply, Token, Version, WallMillis,
 };
 
 use super::changes::{first_verdicts, label, members, notices, parkings, segment};
@@ -83,6 +83,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(notifications().into_iter().map(Record::Notification));
     records.extend(evacuations::records());
     records.extend(super::authorities::records());
+    records.extend(super::services::records(&hosts()[0]));
     named(records, record_name)
 }
 
@@ -128,6 +129,8 @@ pub(crate) fn findings() -> [Finding; 9] {
             Finding::HostStarted => 6,
             Finding::NotActedOn => 7,
             Finding::Expired => 8,
+            // Among the samples of services.
+            Finding::NovaKnows => 9,
         };
         assert_eq!(place, at);
     }
@@ -192,6 +195,7 @@ fn hosts() -> Vec<Host> {
         state: HostState::Up { boot: BOOT },
         votes: BTreeMap::from_iter(votes),
         label: Label::default(),
+        service: Availability::default(),
     };
     let bare = Host {
         agent_joined: false,
@@ -218,17 +222,14 @@ fn hosts() -> Vec<Host> {
         };
         assert_eq!(place, at);
     }
+    let later = |vote: &CastVote| CastVote { clock: ClusterTime(90_000), ..vote.clone() };
     let rebooted = Host {
         agent: full.agent.clone().map(|facts| AgentFacts {
             listed: Millis(86_400_001),
             earlier: vec![OTHER_BOOT],
             ..facts
         }),
-        votes: full
-            .votes
-            .iter()
-            .map(|(id, vote)| (*id, CastVote { clock: ClusterTime(90_000), ..vote.clone() }))
-            .collect(),
+        votes: full.votes.iter().map(|(id, vote)| (*id, later(vote))).collect(),
         ..full.clone()
     };
     let bare = states.into_iter().map(|state| Host { state, ..bare.clone() });

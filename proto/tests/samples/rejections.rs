@@ -1,6 +1,6 @@
 //! Samples of every answer: replies, rejections and reasons.
 
-use quorumfence_machine::{LogIndex, Reason, Rejected, Reply, Version};
+use quorumfence_machine::{LogIndex, Outcome, Reason, Rejected, Reply, ServiceState, Version};
 
 use super::changes::parkings;
 use super::evacuations::stays;
@@ -51,6 +51,7 @@ names!(Reason, REASON_NAMES, reason_name, {
     WaitsForNova => "waits_for_nova",
     InstancesStay => "instances_stay",
     InstancesMove => "instances_move",
+    WaitsForService => "waits_for_service",
 });
 
 names!(Reply, REPLY_NAMES, reply_name, {
@@ -122,5 +123,6 @@ pub(crate) fn reasons() -> Vec<(String, Reason)> {
     reasons.extend(outcomes(()).into_iter().map(|why| Reason::WaitsForNova { why }));
     reasons.push(Reason::InstancesMove { instances: 5 });
     reasons.extend(stays().into_iter().map(|why| Reason::InstancesStay { instances: 4, why }));
+    reasons.push(Reason::WaitsForService { why: Outcome::Observed(ServiceState::Silent) });
     named(reasons, reason_name)
 }

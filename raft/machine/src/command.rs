@@ -4,16 +4,14 @@ mod authority;
 mod vote;
 mod words;
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 
 pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     BootId, ClusterId, ClusterTime, ControllerId, Ending, HostId, InstanceId, InstanceState, JoinTokenId, Label,
-    LogIndex, Millis, Notice, NovaInstance, Outcome, PersonId, Refusal, RequestId, Segment, SegmentId, Settings,
-    SystemUuid, Token, Version, WallMillis,
+    LogIndex, Millis, Notice, NovaInstance, Outcome, PersonId, RecoveryMethod, Refusal, RequestId, Rules, Segment,
+    SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
 };
 
 /// A wish to change the replicated state, with who asked and when.
@@ -140,6 +138,10 @@ pub enum Change {
         /// What is written on it.
         label: Label,
     },
+    /// Changes how a segment's instances are recovered; `None` leaves that as it is.
+    SegmentRecovery { segment: SegmentId, method: Option<RecoveryMethod>, rules: Option<Rules> },
+    /// Changes whether a host takes instances.
+    HostService { host: HostId, step: ServiceStep },
     /// Deletes a segment that has no host.
     SegmentDelete {
         /// The segment.
@@ -482,15 +484,4 @@ pub enum Parking {
     Refused(Refusal),
     /// The segment's evacuation is switched off.
     EvacuationDisabled,
-}
-
-impl fmt::Display for Actor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Controller(id) => id.fmt(f),
-            Self::Agent(host) => write!(f, "agent {host}"),
-            Self::Operator(name) => write!(f, "operator {name}"),
-            Self::Reader(name) => write!(f, "reader {name}"),
-        }
-    }
 }

@@ -34,12 +34,22 @@ pub enum NovaState {
     Running,
     /// It is stopped, and stays so.
     Stopped,
-    /// Anything else: paused, shelved, broken. Nova does not move it as it is.
+    /// Anything else, such as being built or deleted. Nova does not move it as it is.
     Other,
     /// It was on its way to another host, and may run there by now.
     Moving,
     /// Its owner wants it to stay.
     OptedOut,
+    /// No tag asks to move it, and its segment moves only what one does for.
+    NotOptedIn,
+    /// It is in ERROR, and did not run or its segment leaves such ones.
+    Broken,
+    /// It is paused, suspended or in rescue.
+    Paused,
+    /// It was resized, and nobody confirmed that.
+    Resized,
+    /// It is shelved.
+    Shelved,
 }
 
 /// How one evacuation ended.
@@ -90,6 +100,18 @@ pub enum Stay {
     NoAnswer,
     /// Its owner wants it to stay.
     OptedOut,
+    /// No tag asks to move it, and its segment moves only what one does for.
+    NotOptedIn,
+    /// It is in ERROR, and did not run or its segment leaves such ones.
+    Broken,
+    /// It is paused, suspended or in rescue.
+    Paused,
+    /// It was resized, and nobody confirmed that.
+    Resized,
+    /// It is shelved.
+    Shelved,
+    /// Its segment has no reserved host, and its method allows no other; tried again.
+    NoReservedHost,
 }
 
 impl Stay {
@@ -103,8 +125,18 @@ impl Stay {
             | Self::Unclear
             | Self::WouldStart
             | Self::Released
-            | Self::OptedOut => false,
-            Self::NoHost | Self::Failed | Self::Refused(_) | Self::HostSpeaks | Self::NoAnswer => true,
+            | Self::OptedOut
+            | Self::NotOptedIn
+            | Self::Broken
+            | Self::Paused
+            | Self::Resized
+            | Self::Shelved => false,
+            Self::NoHost
+            | Self::Failed
+            | Self::Refused(_)
+            | Self::HostSpeaks
+            | Self::NoAnswer
+            | Self::NoReservedHost => true,
         }
     }
 }
@@ -122,6 +154,12 @@ impl fmt::Display for Stay {
             Self::Unclear => f.pad("it was on its way to another host and may run there; look before you evacuate it"),
             Self::NoAnswer => f.pad("Nova does not take the call, and does not say why; it is tried again"),
             Self::OptedOut => f.pad("its metadata says quorumfence:policy=ignore"),
+            Self::NotOptedIn => f.pad("no tag asks to move it, and its segment does not evacuate all instances"),
+            Self::Broken => f.pad("it is in ERROR, and it did not run or its segment ignores such instances"),
+            Self::Paused => f.pad("it was paused, suspended or in rescue, and elsewhere it would boot and run"),
+            Self::Resized => f.pad("its resize is not confirmed, and the host that it came from holds a copy"),
+            Self::Shelved => f.pad("it is shelved, so it did not run"),
+            Self::NoReservedHost => f.pad("no reserved host can take it; 'quorumfence host reserve' names one"),
             Self::HostSpeaks => f.pad("nova-compute speaks on its host, where it may run; it is looked at again"),
             Self::Released => f.pad("its host was taken out of its segment before it was moved"),
             Self::WouldStart => f.pad("it was stopped, Nova found no host for it, and would start it at the next try"),

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Actor, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding, HostId,
-    InstanceId, JoinTokenId, LogIndex, NoticeKind, Outcome, Proof, Refusal, SegmentId, Settings, Stay, Token, Verdict,
-    Version, WallMillis,
+    InstanceId, JoinTokenId, LogIndex, NoticeKind, Outcome, Proof, RecoveryMethod, Refusal, Rules, SegmentId,
+    ServiceNews, Settings, Stay, Token, Verdict, Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -126,6 +126,10 @@ pub enum Event {
     ReasonGiven { wish: String, reason: String },
     /// Another certificate authority signs, or the one before it was retired.
     AuthorityChanged { fingerprint: String, stage: AuthorityStage },
+    /// A segment's instances are recovered so from here on.
+    RecoveryChanged { segment: SegmentId, method: RecoveryMethod, rules: Rules },
+    /// Something changed about whether a host takes instances.
+    ServiceChanged { host: HostId, news: ServiceNews },
 }
 
 impl fmt::Display for Event {
@@ -157,6 +161,10 @@ impl fmt::Display for Event {
             Self::SegmentChanged { segment, evacuation_enabled: false } => {
                 write!(f, "segment {segment} changed: evacuation is off")
             }
+            Self::RecoveryChanged { segment, method, rules } => {
+                write!(f, "segment {segment} recovers by method {method}, with {rules}")
+            }
+            Self::ServiceChanged { host, news } => write!(f, "host {host} {news}"),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
             Self::HostReleased { host } => write!(f, "host {host} is in no segment any more, and nobody watches it"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),

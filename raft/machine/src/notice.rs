@@ -72,6 +72,8 @@ pub enum Finding {
     NotActedOn,
     /// The host was neither heard nor recovered in time.
     Expired,
+    /// Nova knows what is to be known of the compute service whose process stopped or started.
+    NovaKnows,
 }
 
 impl fmt::Display for NoticeKind {
@@ -98,6 +100,7 @@ impl fmt::Display for Finding {
             Self::EvacuationDisabled => f.write_str("evacuation is switched off for the segment"),
             Self::HostStarted => f.write_str("a host that started needs no recovery"),
             Self::NotActedOn => f.write_str("nobody acts on notifications of this type"),
+            Self::NovaKnows => f.write_str("Nova knows whether the host takes instances, and it is watched as before"),
             Self::Expired => f.write_str("the host was neither heard nor recovered within a day"),
         }
     }

@@ -19,6 +19,7 @@ mod view;
 pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
 pub use liveness::{CALL_AGAIN, CAST_AGAIN, changed_votes, judge, late_after, outage, silence_that_condemns, suspects};
 pub use quorum::{lost_under, successors};
+pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};
 pub use view::{Heartbeat, Outage, PowerReading, Sight, View};
 

@@ -1,10 +1,11 @@
 //! Segments, and what other programs write on them and on their hosts.
 
+use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, SegmentId, WallMillis};
+use crate::{Millis, Rules, SegmentId, WallMillis};
 
 /// A group of hosts that share one recovery policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -27,6 +28,9 @@ pub struct Segment {
     /// Who starts and stops the instances of its hosts.
     #[serde(default)]
     pub platform: Platform,
+    /// What Nova is asked to do, where they are its.
+    #[serde(default)]
+    pub rules: Rules,
 }
 
 /// Who starts and stops the instances of a segment's hosts. It stays as the segment was created.
@@ -63,10 +67,51 @@ impl Hash for Platform {
 }
 
 /// How targets are chosen (Masakari's recovery method).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum RecoveryMethod {
-    /// Any healthy host of the segment with room.
+    /// Any healthy host of the segment with room, but for reserved ones.
     Auto,
+    /// Reserved hosts only.
+    ReservedHost,
+    /// As `Auto`, and reserved hosts for what finds no place so.
+    AutoPriority,
+    /// Reserved hosts, and as `Auto` what finds no place there.
+    RhPriority,
+}
+
+impl RecoveryMethod {
+    /// All of them.
+    pub const ALL: [Self; 4] = [Self::Auto, Self::ReservedHost, Self::AutoPriority, Self::RhPriority];
+
+    /// Returns what Masakari calls it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::ReservedHost => "reserved_host",
+            Self::AutoPriority => "auto_priority",
+            Self::RhPriority => "rh_priority",
+        }
+    }
+
+    /// Returns the method that Masakari calls so.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|method| method.name() == name)
+    }
+}
+
+/// `auto` leaves no trace: a release that knows no other comes to the same digest.
+impl Hash for RecoveryMethod {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        if *self != Self::Auto {
+            self.name().hash(state);
+        }
+    }
+}
+
+impl fmt::Display for RecoveryMethod {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
 }
 
 /// What Masakari's clients keep with a segment or a host. People read it, and nothing is decided by it.
@@ -102,6 +147,7 @@ impl Default for Segment {
             minimum_healthy_percent: 50,
             label: Label::default(),
             platform: Platform::default(),
+            rules: Rules::default(),
         }
     }
 }

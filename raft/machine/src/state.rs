@@ -18,7 +18,9 @@ mod indexed;
 mod instance;
 mod notification;
 mod recovery;
+mod reserve;
 mod segment;
+mod service;
 mod settings;
 mod table;
 #[cfg(test)]
@@ -35,7 +37,7 @@ pub use changes::{Record, RecordKey};
 pub use check::Flaw;
 pub use cluster::{Cluster, Controller, JoinToken, JoinTokenState, NEVER_ARMED, REQUESTS_MAX, StoredReply};
 pub use digest::Digest;
-pub use evacuation::{Evacuation, EvacuationStage, Evacuee, Teller};
+pub use evacuation::{Evacuation, EvacuationStage, Evacuee, Route, Teller};
 pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
@@ -92,6 +94,7 @@ impl State {
         let mut work = fence::work(self);
         work.extend(recovery::work(self));
         work.extend(evacuation::work(self));
+        work.extend(service::work(self));
         work.sort();
         work
     }

@@ -14,6 +14,7 @@
 //! | 2 | controllers that run on a host say so in their votes |
 //! | 2 | segments are changed and deleted, hosts leave them, and monitors report about hosts |
 //! | 2 | instances of a segment may belong to OpenStack Nova, which moves them |
+//! | 2 | segments have other methods than `auto`, and rules; hosts are reserved, and Nova is told of their compute services |
 //! | 2 | the account of one fencing device is replaced; definitions of instances are sealed |
 
 use std::fmt;
@@ -21,7 +22,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Joiner, Label, Role, Uncertainty, Verdict, Vote};
+use crate::{Change, Joiner, Label, RecoveryMethod, Role, Uncertainty, Verdict, Vote};
 
 /// A cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -67,11 +68,14 @@ impl Change {
             Self::Votes { votes, .. } if votes.iter().any(tells_where) => Version::TELLS_WHERE,
             Self::SegmentCreate { segment } if segment.label != Label::default() => Version(2),
             Self::SegmentCreate { segment } if segment.platform.is_nova() => Version(2),
+            Self::SegmentCreate { segment } if segment.method != RecoveryMethod::Auto => Version(2),
             Self::ControllerRetire { .. }
             | Self::DeviceCredentials { .. }
             | Self::CertificatesEnd { .. }
             | Self::Authority(_)
             | Self::SegmentSet { .. }
+            | Self::SegmentRecovery { .. }
+            | Self::HostService { .. }
             | Self::SegmentDelete { .. }
             | Self::ReasonGive { .. }
             | Self::SegmentSwitch { .. }

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, ControllerId, Device, HostId, InstanceId, LogIndex, SystemUuid, Token};
+use crate::{BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Rules, SystemUuid, Token};
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -17,6 +17,8 @@ pub enum Work {
     Survey(SurveyWork),
     /// Have Nova move an instance away from a fenced host.
     Evacuate(EvacuateWork),
+    /// Tell Nova what the compute service of a host that is up is to be.
+    Service(ServiceWork),
 }
 
 /// Power a host off.
@@ -77,6 +79,8 @@ pub struct SurveyWork {
     pub host: HostId,
     /// Whether Nova is to take it for down. A host that lives again is only looked at.
     pub takes_down: bool,
+    /// Which instances take part.
+    pub rules: Rules,
     /// Not before this.
     pub not_before: ClusterTime,
 }
@@ -98,12 +102,27 @@ pub struct EvacuateWork {
     pub takes_disk: bool,
     /// Whether it was stopped. Nova starts what it moves once it has given it up as broken.
     pub was_stopped: bool,
-    /// Whether it was tried before: its host may have been powered on since.
+    /// Whether it was tried or parked before, or has waited long: its host may have been powered on since.
     pub is_retry: bool,
     /// Not before this.
     pub not_before: ClusterTime,
     /// The intent whose outcome nobody knows: it is read back, and nobody calls. `None` where a new one is to be asked for.
     pub intent: Option<LogIndex>,
+}
+
+/// Tell Nova of a compute service.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct ServiceWork {
+    /// The host.
+    pub host: HostId,
+    /// The entry that asked for it.
+    pub errand: LogIndex,
+    /// Whether Nova is to take it for up first.
+    pub returns: bool,
+    /// What it is to be.
+    pub duty: Duty,
+    /// Not before this.
+    pub not_before: ClusterTime,
 }
 
 /// What makes two pieces of work the same.
@@ -119,6 +138,8 @@ pub enum WorkId {
     Survey { token: Token },
     /// One instance of it.
     Evacuate { token: Token, instance: InstanceId },
+    /// One compute service, whatever it is to be: a call that is under way is heard to its end.
+    Service { host: HostId },
 }
 
 impl Work {
@@ -128,6 +149,7 @@ impl Work {
             Self::Fence(work) => WorkId::Fence { token: work.token, attempt: work.attempt },
             Self::Start(work) => WorkId::Start { instance: work.instance, token: work.token },
             Self::Stop(work) => WorkId::Stop { instance: work.instance, host: work.host.clone(), boot: work.boot },
+            Self::Service(work) => WorkId::Service { host: work.host.clone() },
             Self::Survey(work) => WorkId::Survey { token: work.token },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },
         }

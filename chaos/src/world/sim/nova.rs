@@ -9,7 +9,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorumfence_drivers::lab::{Fact, Happening, Laboratory};
 use quorumfence_drivers::order::{Domain, Sight};
 use quorumfence_machine::{
-    Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal,
+    Duty, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
+    ServiceState, ServiceWork, SurveyWork,
 };
 use tokio::time::sleep;
 
@@ -35,6 +36,8 @@ pub(super) struct Nova {
     laboratory: Laboratory,
     record: Record,
     database: Arc<Mutex<Database>>,
+    /// Whether people take hosts back into service, as they must where the product does not.
+    returns_by_hand: bool,
 }
 
 #[derive(Debug, Default)]
@@ -51,6 +54,8 @@ struct ComputeHost {
     memory_mib: u64,
     /// Whether somebody said that it is down.
     is_forced_down: bool,
+    /// Whether the scheduler passes it over.
+    is_disabled: bool,
 }
 
 #[derive(Debug)]
@@ -65,6 +70,8 @@ struct Server {
 struct Migration {
     server: InstanceId,
     from: HostId,
+    /// The host that was asked for.
+    to: Option<HostId>,
     status: Status,
 }
 
@@ -81,12 +88,12 @@ enum Status {
 }
 
 impl Nova {
-    pub(super) fn new(laboratory: Laboratory, record: Record) -> Self {
-        Self { laboratory, record, database: Arc::default() }
+    pub(super) fn new(laboratory: Laboratory, record: Record, rules: &Rules) -> Self {
+        Self { laboratory, record, database: Arc::default(), returns_by_hand: !rules.return_hosts }
     }
 
     pub(super) fn add_host(&self, host: HostId, memory_mib: u64) {
-        self.database().hosts.insert(host, ComputeHost { memory_mib, is_forced_down: false });
+        self.database().hosts.insert(host, ComputeHost { memory_mib, is_forced_down: false, is_disabled: false });
     }
 
     pub(super) fn add_server(&self, host: HostId, domain: Domain, has_local_disk: bool) {
@@ -117,7 +124,10 @@ impl Nova {
     pub(super) fn start_what_is_off(&self, is_up: impl Fn(&HostId) -> bool) {
         let off: Vec<(HostId, Domain)> = {
             let mut database = self.database();
-            let back = database.hosts.iter_mut().filter(|(host, row)| row.is_forced_down && is_up(host));
+            let back = database
+                .hosts
+                .iter_mut()
+                .filter(|(host, row)| self.returns_by_hand && row.is_forced_down && is_up(host));
             back.for_each(|(_, row)| row.is_forced_down = false);
             let is_off = |(id, server): &(&InstanceId, &Server)| {
                 !database.is_moving(**id) && self.laboratory.runs_on(**id).is_empty() && is_up(&server.host)
@@ -152,7 +162,7 @@ impl Nova {
     }
 
     /// Carries an order out, whether or not its sender hears of it; `None` is silence.
-    pub(super) async fn obey(&self, act: impl FnOnce(&Self) -> Outcome<()>) -> Option<Outcome<()>> {
+    pub(super) async fn obey<T>(&self, act: impl FnOnce(&Self) -> Outcome<T>) -> Option<Outcome<T>> {
         match self.trouble() {
             NovaTrouble::Silent => None,
             NovaTrouble::RefusesLogin => Some(Outcome::Refused(Refusal::Credentials)),
@@ -170,20 +180,47 @@ impl Nova {
 
     pub(super) fn take_down(&self, host: &HostId) -> Outcome<()> {
         match self.database().hosts.get_mut(host) {
-            Some(row) => row.is_forced_down = true,
+            // People who take a host for up enable it in the same breath.
+            Some(row) => (row.is_forced_down, row.is_disabled) = (true, row.is_disabled || !self.returns_by_hand),
             None => return Outcome::Refused(Refusal::Unsupported),
         }
         self.record.see(Seen::TakenDown { host: host.clone() });
         Outcome::Observed(())
     }
 
-    pub(super) fn survey(&self, host: &HostId) -> Outcome<Vec<NovaInstance>> {
+    /// Makes a compute service what it is to be. Here `nova-compute` starts with its machine.
+    pub(super) fn tend(&self, work: &ServiceWork) -> Outcome<ServiceState> {
+        let mut database = self.database();
+        let Some(row) = database.hosts.get_mut(&work.host) else { return Outcome::Refused(Refusal::Unsupported) };
+        let is_on = self.laboratory.is_on(&work.host);
+        if work.returns && !is_on {
+            return Outcome::Observed(ServiceState::NotRestarted);
+        }
+        row.is_forced_down &= !work.returns;
+        row.is_disabled = match work.duty {
+            Duty::Works | Duty::StandsIn { .. } | Duty::Reserved if row.is_forced_down => {
+                return Outcome::Observed(ServiceState::ForcedDown);
+            }
+            Duty::Works | Duty::StandsIn { .. } if !is_on => return Outcome::Observed(ServiceState::Silent),
+            Duty::Works | Duty::StandsIn { .. } => false,
+            Duty::Reserved | Duty::Stopped => true,
+        };
+        Outcome::Observed(if row.is_disabled { ServiceState::Disabled } else { ServiceState::Enabled })
+    }
+
+    pub(super) fn survey(&self, SurveyWork { host, rules, .. }: &SurveyWork) -> Outcome<Vec<NovaInstance>> {
         let database = self.database();
         let there = database.servers.iter().filter(|(_, server)| server.host == *host);
         let instance = |(id, server): (&InstanceId, &Server)| NovaInstance {
             id: *id,
             name: server.domain.name.clone(),
-            state: if database.is_broken(*id) { NovaState::Other } else { NovaState::Running },
+            state: if database.is_broken(*id) {
+                NovaState::Other
+            } else if rules.evacuate_all_instances || server.domain.ha_enabled {
+                NovaState::Running
+            } else {
+                NovaState::NotOptedIn
+            },
             has_local_disk: server.has_local_disk,
             group: None,
             last_migration: database.last_ended(*id),
@@ -221,7 +258,7 @@ impl Nova {
     }
 
     /// Takes an order to move a server away from its host.
-    pub(super) fn evacuate(&self, instance: InstanceId) -> Outcome<()> {
+    pub(super) fn evacuate(&self, instance: InstanceId, to: Option<HostId>) -> Outcome<()> {
         let (number, host) = {
             let mut database = self.database();
             let Some(from) = database.servers.get(&instance).map(|server| server.host.clone()) else {
@@ -230,7 +267,7 @@ impl Nova {
             if self.is_up(&database, &from) {
                 return Outcome::Refused(Refusal::Hypervisor);
             }
-            database.migrations.push(Migration { server: instance, from: from.clone(), status: Status::Running });
+            database.migrations.push(Migration { server: instance, from: from.clone(), to, status: Status::Running });
             (database.migrations.len() - 1, from)
         };
         self.record.see(Seen::EvacuationTaken { instance, host });
@@ -273,7 +310,10 @@ impl Nova {
         let has_room = |(host, row): &(&HostId, &ComputeHost)| {
             self.laboratory.is_on(host) && !row.is_forced_down && database.taken(host) + need <= row.memory_mib
         };
-        match database.hosts.iter().find(has_room) {
+        let asked = database.migrations_of(instance).last().and_then(|(_, row)| row.to.as_ref());
+        let may_be =
+            |(host, row): &(&HostId, &ComputeHost)| !row.is_disabled && asked.is_none_or(|asked| asked == *host);
+        match database.hosts.iter().filter(may_be).find(has_room) {
             Some((host, _)) if database.trouble == NovaTrouble::StartsAndFails => (Status::Broken, Some(host.clone())),
             Some((host, _)) => (Status::Done, Some(host.clone())),
             None => (Status::Error, None),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::Context;
-use quorumfence_machine::{Change, Millis};
+use quorumfence_machine::{Change, Millis, RecoveryMethod, Segment, ServiceStep, Version};
 use quorumfence_raft::Options;
 use tokio::time::sleep;
 
@@ -89,7 +89,7 @@ impl Sim {
         for number in 2..=scene.controllers {
             self.join_controller(u64::from(number)).await?;
         }
-        self.create_segment(segment).await?;
+        self.create_segment(Segment { method: RecoveryMethod::Auto, ..segment.clone() }).await?;
         for machine in &scene.machines {
             self.add_machine(machine).await?;
         }
@@ -99,6 +99,14 @@ impl Sim {
                 && self.knows(state, instances)
         })
         .await?;
+        if segment.method != RecoveryMethod::Auto || !scene.reserved.is_empty() {
+            self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await?;
+            self.propose(Change::SegmentRecovery { segment: segment.id, method: Some(segment.method), rules: None })
+                .await?;
+        }
+        for host in &scene.reserved {
+            self.propose(Change::HostService { host: host.clone(), step: ServiceStep::Reserve }).await?;
+        }
         if scene.armed {
             self.propose(Change::Arm { reason: "the story begins".into() }).await?;
         }

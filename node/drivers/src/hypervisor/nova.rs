@@ -8,6 +8,7 @@ pub mod credential;
 pub mod examination;
 mod http;
 mod messages;
+mod service;
 mod session;
 mod tags;
 pub mod traffic;
@@ -18,13 +19,13 @@ use std::time::Duration;
 
 use hyper::Method;
 use quorumfence_machine::{
-    Doubt, Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Outcome, SurveyWork,
+    Doubt, Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Outcome, Rules, SurveyWork,
 };
 use tokio::time::timeout;
 
 use self::messages::{
     ComputeHost, Evacuate, EvacuateWithDisk, Fault, Group, Groups, Image, Listed, MarkDown, Migration, Migrations,
-    Nothing, OnSharedStorage, OneServer, Server, Servers, Services, Whose,
+    OnSharedStorage, OneServer, Server, Servers, Services, Target, Whose,
 };
 pub use self::session::Source;
 use self::session::{Error, Session};
@@ -87,8 +88,17 @@ impl Evacuator for Nova {
         told("look", &work.host, timeout(deadline, self.try_look(work)).await)
     }
 
-    async fn evacuate(&self, work: &EvacuateWork, leave: &Leave, deadline: Duration) -> Called {
-        let answer = timeout(deadline, self.try_evacuate(work, leave)).await;
+    async fn evacuate(&self, work: &EvacuateWork, to: Option<&HostId>, leave: &Leave, deadline: Duration) -> Called {
+        let (host, deadline) = match to {
+            None => (None, deadline),
+            // Nova wants the name as it writes it.
+            Some(to) => match told("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
+                Outcome::Observed(service) => (Some(service.host), deadline / 2),
+                Outcome::Refused(refusal) => return Called::Refused(refusal),
+                Outcome::Unknown(_) => return Called::NotSent,
+            },
+        };
+        let answer = timeout(deadline, self.try_evacuate(work, Target { host }, leave)).await;
         let was_sent = !matches!(&answer, Ok(Err(error)) if !error.was_sent());
         match told("evacuate", &work.host, answer) {
             Outcome::Observed(()) => Called::Taken,
@@ -129,14 +139,14 @@ impl Nova {
         Outcome::Observed(found.map(User::from))
     }
 
-    async fn try_evacuate(&self, work: &EvacuateWork, leave: &Leave) -> Result<(), Error> {
+    async fn try_evacuate(&self, work: &EvacuateWork, target: Target, leave: &Leave) -> Result<(), Error> {
         let path = format!("/servers/{}/action", work.instance);
         let to = (&Method::POST, path.as_str());
         if work.takes_disk {
-            let order = EvacuateWithDisk { evacuate: OnSharedStorage { is_shared: true } };
+            let order = EvacuateWithDisk { evacuate: OnSharedStorage { is_shared: true, target } };
             return self.session.change(to, Some("compute 2.13"), &order, leave).await;
         }
-        self.session.change(to, None, &Evacuate { evacuate: Nothing {} }, leave).await
+        self.session.change(to, None, &Evacuate { evacuate: target }, leave).await
     }
 
     /// Nobody else's word is overwritten: a service that its operators disabled keeps their reason.
@@ -168,19 +178,14 @@ impl Nova {
         let mut instances = Vec::new();
         for server in &servers {
             let of_it = migrations.iter().filter(|migration| migration.instance_uuid == server.id);
-            let Some(mut instance) = instance(server, groups.get(&server.id), of_it) else { continue };
-            if instance.state == NovaState::Other
-                && server.may_only_lack_a_host()
-                && self.only_lacks_a_host(server, &work.host).await?
-            {
-                instance.state = NovaState::Running;
-            }
-            instances.push(instance);
+            let Some(instance) = instance(server, &work.rules, groups.get(&server.id), of_it) else { continue };
+            instances.push(self.with_its_past(instance, server, &work.rules).await?);
         }
         for arriving in self.arriving(&service.host).await? {
             // Nova has it on the host that it comes from, and says that it is here when that one gives up.
             let is_known = |server: &Server| server.id == arriving.id;
-            let found = instance(&arriving, None, std::iter::empty()).filter(|_| !servers.iter().any(is_known));
+            let found =
+                instance(&arriving, &work.rules, None, std::iter::empty()).filter(|_| !servers.iter().any(is_known));
             instances.extend(found.map(|instance| NovaInstance { state: NovaState::Moving, ..instance }));
         }
         Ok(instances)
@@ -210,12 +215,22 @@ impl Nova {
         Ok(arriving)
     }
 
-    /// Returns whether a broken server broke because Nova found no host to evacuate it to. Whatever else came last, it may run elsewhere.
-    async fn only_lacks_a_host(&self, server: &Server, host: &HostId) -> Result<bool, Error> {
+    /// Returns an instance as its migrations show it, where it is broken.
+    async fn with_its_past(
+        &self,
+        instance: NovaInstance,
+        server: &Server,
+        rules: &Rules,
+    ) -> Result<NovaInstance, Error> {
+        // What is on a host whose name cannot be one of ours is never moved.
+        let host = server.host.as_ref().and_then(|host| host.to_ascii_lowercase().parse::<HostId>().ok());
+        let Some(host) = host.filter(|_| state(server) == NovaState::Broken) else {
+            return Ok(instance);
+        };
         let migrations = self.list::<Migrations>(&format!("/os-migrations?instance_uuid={}", server.id)).await?;
-        let last = migrations.iter().max_by_key(|migration| migration.id);
-        let lacks = |last: &Migration| last.kind == "evacuation" && last.status == "error" && last.leaves(host);
-        Ok(last.is_some_and(lacks) && !may_run_elsewhere(server, host, 0, &migrations))
+        let state = state_of_broken(server, &host, &migrations, rules);
+        let counts = state == NovaState::Moving || (instance.state == NovaState::Broken && server.ran());
+        Ok(if counts { NovaInstance { state, ..instance } } else { instance })
     }
 
     /// Returns the compute service of a host. Nova keeps the letters' case of host names, and here there are none but small ones.
@@ -295,29 +310,64 @@ fn told<T>(
 
 fn instance<'a>(
     server: &Server,
+    rules: &Rules,
     group: Option<&String>,
     migrations: impl Iterator<Item = &'a Migration>,
 ) -> Option<NovaInstance> {
     let (ended, moving): (Vec<&Migration>, Vec<&Migration>) = migrations.partition(|migration| migration.has_ended());
     let first_moving = moving.iter().map(|migration| migration.id).min();
     let before = ended.iter().map(|migration| migration.id).filter(|id| first_moving.is_none_or(|moving| *id < moving));
+    let excluded = tags::exclusion(&server.metadata, &server.flavor.extra_specs, rules).value;
     Some(NovaInstance {
         id: server.id.parse::<InstanceId>().ok()?,
         name: server.name.clone(),
-        state: match server.vm_state.as_deref() {
-            _ if tags::is_opted_out(&server.metadata) => NovaState::OptedOut,
-            _ if server.is_on_its_way() => NovaState::Moving,
-            _ if server.is_being_deleted() => NovaState::Other,
-            Some("active") => NovaState::Running,
-            Some("stopped") => NovaState::Stopped,
-            Some(_) | None => NovaState::Other,
-        },
+        // No tag hides that it may run elsewhere: the return of its host depends on that.
+        state: excluded.filter(|_| !server.is_on_its_way()).unwrap_or_else(|| state(server)),
         has_local_disk: !matches!(&server.image, Image::None(none) if none.is_empty()) || server.flavor.ephemeral > 0,
         group: group.cloned(),
         last_migration: before.max().unwrap_or(0),
         harmless_to: 0,
-        priority: tags::priority(&server.metadata),
+        priority: tags::priority(&server.metadata, rules).value,
     })
+}
+
+/// Returns what a server does. No state is ever reset to have Nova move it. A lock changes nothing: it does not bind an evacuation,
+/// and goes along.
+fn state(server: &Server) -> NovaState {
+    match server.vm_state.as_deref() {
+        _ if server.is_on_its_way() => NovaState::Moving,
+        _ if server.is_being_deleted() => NovaState::Other,
+        Some("active") => NovaState::Running,
+        Some("stopped") => NovaState::Stopped,
+        Some("error") => NovaState::Broken,
+        Some("paused" | "suspended" | "rescued") => NovaState::Paused,
+        Some("resized") => NovaState::Resized,
+        Some("shelved" | "shelved_offloaded") => NovaState::Shelved,
+        Some(_) | None => NovaState::Other,
+    }
+}
+
+/// Returns what a broken server that ran is taken for. A migration that went wrong is the usual way to break one, and leaves its guest
+/// anywhere: it is moved only if its last one is known to have left it here.
+fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migration], rules: &Rules) -> NovaState {
+    let lacked_a_host = |row: &Migration| row.kind == "evacuation" && row.status == "error" && row.leaves(host);
+    let left_it_here = |row: &Migration| match row.status.as_str() {
+        "done" | "completed" | "confirmed" => {
+            row.dest_compute.as_deref().is_some_and(|target| target.eq_ignore_ascii_case(host.as_str()))
+        }
+        "reverted" => row.leaves(host),
+        _ => false,
+    };
+    let last = migrations.iter().max_by_key(|row| row.id);
+    if last.is_some_and(lacked_a_host) && !may_run_elsewhere(server, host, 0, migrations) {
+        // Nothing is wrong with it but that nobody had room.
+        return NovaState::Running;
+    }
+    match last {
+        Some(last) if !left_it_here(last) => NovaState::Moving,
+        Some(_) | None if rules.ignore_instances_in_error_state => NovaState::Broken,
+        Some(_) | None => NovaState::Running,
+    }
 }
 
 impl Migration {
@@ -349,10 +399,10 @@ impl Server {
         self.task_state.as_deref().is_some_and(|task| task.ends_with("deleting"))
     }
 
-    /// Returns whether it is broken, and ran as far as its host knew.
-    fn may_only_lack_a_host(&self) -> bool {
+    /// Returns whether it ran as far as its host knew.
+    fn ran(&self) -> bool {
         const RUNNING: u32 = 1;
-        self.is_broken() && self.power_state == Some(RUNNING) && !self.is_on_its_way() && !self.is_being_deleted()
+        self.power_state == Some(RUNNING)
     }
 }
 

@@ -4,7 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, SurveyWork};
+use quorumfence_machine::{
+    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, ServiceState, ServiceWork, SurveyWork,
+};
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
 ///
@@ -35,11 +37,31 @@ pub trait Evacuator: Send + Sync + 'static {
     fn look(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Sight>> + Send;
 
     /// Has an instance moved. NOT idempotent: whoever calls MUST have an intent in the log, which gives `leave`, and have seen the
-    /// instance untouched since.
-    fn evacuate(&self, work: &EvacuateWork, leave: &Leave, deadline: Duration) -> impl Future<Output = Called> + Send;
+    /// instance untouched since. It goes to the host `to`, or where the cloud likes.
+    fn evacuate(
+        &self,
+        work: &EvacuateWork,
+        to: Option<&HostId>,
+        leave: &Leave,
+        deadline: Duration,
+    ) -> impl Future<Output = Called> + Send;
 
     /// Returns when a host's compute service spoke last, in words that differ whenever the moment does.
     fn heard(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
+}
+
+/// The same cloud, as far as it is told which living hosts take instances.
+pub trait ComputeServices: Send + Sync + 'static {
+    /// Reads a compute service, changes what differs from its duty, and returns what it then is. Idempotent.
+    ///
+    /// Whoever calls MUST have an intent in the log, which gives `leave`. It MUST NOT take a host for down, nor for up before what was
+    /// evacuated is removed there. It MUST return within the deadline, and `Unknown` if a change that it sent was not answered.
+    fn tend(
+        &self,
+        work: &ServiceWork,
+        leave: &Leave,
+        deadline: Duration,
+    ) -> impl Future<Output = Outcome<ServiceState>> + Send;
 }
 
 /// What is said of an instance that is to leave a host.

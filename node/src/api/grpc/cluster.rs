@@ -4,7 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use quorumfence_machine::{Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, RequestId, Segment};
+use quorumfence_machine::{
+    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, RequestId, Segment, ServiceStep,
+};
 use quorumfence_proto::{convert, pb, status as detail};
 use tonic::{Request, Response, Status};
 
@@ -320,6 +322,20 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let evacuation_enabled =
             evacuation_enabled.ok_or_else(|| Status::invalid_argument("field 'evacuation_enabled': it is missing"))?;
         self.change(by, mutation.as_ref(), Change::SegmentSwitch { segment, evacuation_enabled }).await
+    }
+
+    async fn segment_recover(&self, request: Request<pb::SegmentRecoverRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let request = request.into_inner();
+        self.change(by, request.mutation.as_ref(), convert::required(request.recovery, "recovery")?).await
+    }
+
+    async fn host_reserve(&self, request: Request<pb::HostReserveRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let request = request.into_inner();
+        let host = convert::name(request.host, "host")?;
+        let step = if request.end { ServiceStep::Unreserve } else { ServiceStep::Reserve };
+        self.change(by, request.mutation.as_ref(), Change::HostService { host, step }).await
     }
 
     async fn segment_delete(&self, request: Request<pb::SegmentDeleteRequest>) -> Answer<pb::MutationReply> {

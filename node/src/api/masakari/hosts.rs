@@ -8,7 +8,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{Change, ClusterId, Host, HostId, Label, Rejected, Segment};
+use quorumfence_machine::{Change, ClusterId, Host, HostId, Label, Rejected, Reserve, Segment, ServiceStep};
 use quorumfence_raft::ProposeError;
 use serde::{Deserialize, Serialize};
 
@@ -28,11 +28,17 @@ pub(super) struct Member {
     pub(super) id: HostId,
     label: Label,
     pub(super) on_maintenance: bool,
+    reserved: bool,
 }
 
 impl From<&Host> for Member {
     fn from(host: &Host) -> Self {
-        Self { id: host.id.clone(), label: host.label.clone(), on_maintenance: host.maintenance.is_some() }
+        Self {
+            id: host.id.clone(),
+            label: host.label.clone(),
+            on_maintenance: host.maintenance.is_some(),
+            reserved: host.service.reserve == Reserve::Reserved,
+        }
     }
 }
 
@@ -63,7 +69,7 @@ impl Shown {
             failover_segment_id: segment.uuid.clone(),
             failover_segment: segment.clone(),
             kind,
-            reserved: false,
+            reserved: member.reserved,
             control_attributes: text,
             on_maintenance: member.on_maintenance,
         }
@@ -120,11 +126,6 @@ impl Fields {
             return Err(Fault::invalid("type", "It has at most 255 letters and digits."));
         }
         fields.control_attributes.iter().try_for_each(|text| check_text(text, "control_attributes"))?;
-        if fields.reserved == Some(Flag(true)) {
-            let why = "Quorumfence has no reserved hosts: every healthy host of a segment takes instances in, and one in \
-                       maintenance takes none.";
-            return Err(Fault::invalid("reserved", why));
-        }
         Ok(fields)
     }
 }
@@ -231,6 +232,9 @@ pub(super) async fn create<E: Environment>(
     }
     let place = Change::HostPlace { host: host.clone(), segment: segment.id.clone(), label, is_there: false };
     desk.change(&caller, place).await?;
+    if fields.reserved == Some(Flag(true)) {
+        desk.change(&caller, Change::HostService { host: host.clone(), step: ServiceStep::Reserve }).await?;
+    }
     if fields.on_maintenance == Some(Flag(false)) {
         desk.maintain(&caller, &host, false).await?;
     }
@@ -245,9 +249,13 @@ pub(super) async fn update<E: Environment>(
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body)?;
     check_change(&fields)?;
-    let (segment, Member { id, label, on_maintenance }) = desk.member(&named).await?;
+    let (segment, Member { id, label, on_maintenance, reserved }) = desk.member(&named).await?;
     if fields.name.is_some_and(|name| name != id.as_str()) {
         return Err(Fault::invalid("name", "A host keeps the name that its agent's certificate has."));
+    }
+    if fields.reserved == Some(Flag(!reserved)) {
+        let step = if reserved { ServiceStep::Unreserve } else { ServiceStep::Reserve };
+        desk.change(&caller, Change::HostService { host: id.clone(), step }).await?;
     }
     if let Some(Flag(wanted)) = fields.on_maintenance.filter(|Flag(wanted)| *wanted != on_maintenance) {
         desk.maintain(&caller, &id, wanted).await?;

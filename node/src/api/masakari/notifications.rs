@@ -51,7 +51,7 @@ impl Report {
         match self.row.settled.as_ref().map(|settled| settled.finding) {
             None if self.is_up => "new",
             None => "running",
-            Some(Finding::Recovered { .. } | Finding::HostStarted) => "finished",
+            Some(Finding::Recovered { .. } | Finding::HostStarted | Finding::NovaKnows) => "finished",
             Some(Finding::Parked { .. } | Finding::Expired) => "failed",
             Some(
                 Finding::HostLives

@@ -8,7 +8,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{Change, ClusterId, Label, Rejected, Segment, SegmentId, WallMillis};
+use quorumfence_machine::{Change, ClusterId, Label, RecoveryMethod, Rejected, Segment, SegmentId, WallMillis};
 use quorumfence_raft::ProposeError;
 use serde::{Deserialize, Serialize};
 
@@ -19,12 +19,6 @@ use super::listing::{Cell, Row, Stamp, Wanted};
 use super::names::{Identity, Kind};
 use super::{Caller, Desk};
 use crate::environment::Environment;
-
-/// The one method that the product has.
-const AUTO: &str = "auto";
-
-/// Those that Masakari has beside it.
-const METHODS_ABSENT: [&str; 3] = ["reserved_host", "auto_priority", "rh_priority"];
 
 /// A segment as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -49,7 +43,7 @@ impl Shown {
             name: segment.id.to_string(),
             service_type: kind,
             description: Some(text).filter(|text| !text.is_empty()),
-            recovery_method: AUTO,
+            recovery_method: segment.method.name(),
             enabled: segment.evacuation_enabled,
         }
     }
@@ -107,17 +101,17 @@ impl Fields {
         }
         fields.service_type.iter().try_for_each(|text| check_name(text, "service_type"))?;
         fields.description.iter().try_for_each(|text| check_text(text, "description"))?;
-        match fields.recovery_method.as_deref() {
-            Some(AUTO) | None => Ok(fields),
-            Some(method) if METHODS_ABSENT.contains(&method) => Err(Fault::invalid(
-                "recovery_method",
-                format!(
-                    "Quorumfence does not have '{method}': it starts instances on any healthy host of the segment with room. \
-                     Use '{AUTO}'."
-                ),
-            )),
-            Some(method) => Err(Fault::invalid("recovery_method", format!("'{method}' is not one of ['{AUTO}']"))),
-        }
+        Ok(fields)
+    }
+
+    fn method(&self) -> Result<Option<RecoveryMethod>, Fault> {
+        let known = |name: &str| {
+            RecoveryMethod::named(name).ok_or_else(|| {
+                let all = RecoveryMethod::ALL.map(RecoveryMethod::name).join("', '");
+                Fault::invalid("recovery_method", format!("'{name}' is not one of ['{all}']"))
+            })
+        };
+        self.recovery_method.as_deref().map(known).transpose()
     }
 }
 
@@ -177,8 +171,9 @@ pub(super) async fn create<E: Environment>(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body, version)?;
+    let method = fields.method()?;
     let name = required(fields.name, "name")?;
-    required(fields.recovery_method, "recovery_method")?;
+    let method = required(method, "recovery_method")?;
     let id: SegmentId = name.parse().map_err(|error| Fault::invalid("name", error))?;
     let label = Label {
         kind: required(fields.service_type, "service_type")?,
@@ -190,7 +185,7 @@ pub(super) async fn create<E: Environment>(
     // A controller that was not told of the cloud yet does as the segments do that are there.
     let known = desk.look(|state| state.segments().map(|segment| segment.platform).find(|platform| platform.is_nova()));
     let platform = known.await?.unwrap_or(desk.platform);
-    let segment = Segment { id: id.clone(), evacuation_enabled, label, platform, ..Segment::default() };
+    let segment = Segment { id: id.clone(), evacuation_enabled, method, label, platform, ..Segment::default() };
     desk.change(&caller, Change::SegmentCreate { segment }).await.map_err(|error| {
         if let ProposeError::Rejected(Rejected::SegmentExists(_)) = error {
             return Fault::conflict(format!("Failover segment with name {name} already exists."));
@@ -208,8 +203,9 @@ pub(super) async fn update<E: Environment>(
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body, version)?;
+    let method = fields.method()?;
     check_change(&fields)?;
-    let Segment { id, evacuation_enabled, label, .. } = desk.segment(&named.segment).await?;
+    let Segment { id, evacuation_enabled, label, method: known, .. } = desk.segment(&named.segment).await?;
     if fields.name.is_some_and(|name| name != id.as_str()) {
         return Err(Fault::invalid("name", "A segment keeps its name: hosts, settings and the history refer to it."));
     }
@@ -219,10 +215,14 @@ pub(super) async fn update<E: Environment>(
         ..label.clone()
     };
     let switched = fields.enabled.map(|Flag(enabled)| enabled).filter(|enabled| *enabled != evacuation_enabled);
-    if wanted != label || switched.is_some() {
+    let method = method.filter(|method| *method != known);
+    if wanted != label || switched.is_some() || method.is_some() {
         let label = Label { changed: Some(desk.wall()), ..wanted };
         let change = Change::SegmentSet { segment: id.clone(), evacuation_enabled: switched, label };
         desk.change(&caller, change).await?;
+    }
+    if method.is_some() {
+        desk.change(&caller, Change::SegmentRecovery { segment: id.clone(), method, rules: None }).await?;
     }
     desk.show_segment(&id, StatusCode::OK).await
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{ClusterId, Destination, Event, InstanceId, Notification, WallMillis};
+use quorumfence_machine::{ClusterId, Destination, Event, InstanceId, Notification, Stay, WallMillis};
 use serde::{Deserialize, Serialize};
 
 use super::Desk;
@@ -88,7 +88,9 @@ fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<Inst
             let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
             (way.target, way.ended, way.message) = (Some(to.to_string()), Some(record.wall), None);
             way.status = "succeeded";
-        } else if let Event::InstanceStays { instance, why, .. } = &record.event {
+        } else if let Event::InstanceStays { instance, why, .. } = &record.event
+            && *why != Stay::NotOptedIn
+        {
             let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
             (way.ended, way.message, way.status) = (Some(record.wall), Some(why.to_string()), "failed");
         }

@@ -156,6 +156,7 @@ fn reason_name(reason: &Reason) -> &'static str {
         Reason::WaitsForNova { .. } => "waits_for_nova",
         Reason::InstancesStay { .. } => "instances_stay",
         Reason::InstancesMove { .. } => "instances_move",
+        Reason::WaitsForService { .. } => "waits_for_service",
     }
 }
 

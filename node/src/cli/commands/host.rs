@@ -6,6 +6,7 @@ mod enrol;
 mod list;
 mod maintenance;
 mod release;
+mod reserve;
 mod show;
 
 use std::time::Duration;
@@ -35,6 +36,8 @@ pub enum Verb {
     Show(show::Args),
     /// Put a host into maintenance, where it is never fenced, or take it out.
     Maintenance(maintenance::Args),
+    /// Keep a host free for the instances of one that dies, or end that.
+    Reserve(reserve::Args),
     /// Vouch that a lost host is dead, so that its instances start elsewhere.
     ConfirmDead(confirm_dead::Args),
     /// Take a host out of its segment: nobody watches it until it is enrolled again.
@@ -46,6 +49,7 @@ impl Verb {
         match self {
             Self::Enrol(args) => enrol::run(args, globals).await,
             Self::Credentials(args) => credentials::run(args, globals).await,
+            Self::Reserve(args) => reserve::run(args, globals).await,
             Self::List(args) => list::run(args, globals).await,
             Self::Show(args) => show::run(args, globals).await,
             Self::Maintenance(args) => maintenance::run(args, globals).await,

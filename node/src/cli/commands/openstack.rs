@@ -2,7 +2,10 @@
 
 mod bootstrap_credential;
 
-use super::super::{Failure, Globals};
+use std::path::Path;
+
+use super::super::{Exit, Failure, Globals};
+use crate::config::{Controller, OpenStack};
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -17,4 +20,17 @@ impl Verb {
             Self::BootstrapCredential(args) => bootstrap_credential::run(args, globals).await,
         }
     }
+}
+
+/// Returns the cloud that a controller's configuration names.
+pub(super) fn cloud_of(path: &Path) -> Result<OpenStack, Failure> {
+    let config = Controller::load(path).map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let Some(openstack) = config.openstack else {
+        let message = format!(
+            "{} names no cloud; add [openstack] with 'clouds' and 'cloud', or name another file with --config",
+            path.display()
+        );
+        return Err(Failure::new(Exit::Usage, message));
+    };
+    Ok(openstack)
 }

@@ -3,10 +3,12 @@
 mod create;
 mod delete;
 mod list;
+mod recovery;
 mod set;
 
 use super::super::{Failure, Globals};
 pub(super) use list::listed;
+pub(super) use recovery::Selection;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -17,6 +19,8 @@ pub enum Verb {
     List(list::Args),
     /// Change whether a segment's instances are moved after a fence.
     Set(set::Args),
+    /// Show or change which instances of a segment are recovered, and where.
+    Recovery(recovery::Args),
     /// Delete a segment that has no host.
     Delete(delete::Args),
 }
@@ -25,6 +29,7 @@ impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Create(args) => create::run(args, globals).await,
+            Self::Recovery(args) => recovery::run(args, globals).await,
             Self::List(args) => list::run(args, globals).await,
             Self::Set(args) => set::run(args, globals).await,
             Self::Delete(args) => delete::run(args, globals).await,

@@ -1,7 +1,7 @@
 //! Hosts as the command line shows them.
 
 use quorumfence_machine::{
-    BootId, CastVote, ControllerId, Driver, Host, HostId, HostState, Power, Reason, SystemUuid, WallMillis,
+    BootId, CastVote, ControllerId, Driver, Host, HostId, HostState, Power, Reason, Reserve, SystemUuid, WallMillis,
 };
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -24,6 +24,12 @@ pub(in super::super) struct HostView {
     fence: Option<u64>,
     segment: Option<String>,
     maintenance: Option<String>,
+    /// Whether it is kept free for the instances of a host that dies.
+    reserved: bool,
+    /// The dead host for which it left the reserve.
+    stands_in_for: Option<HostId>,
+    /// Whether a monitor said last that its nova-compute has stopped.
+    compute_stopped: bool,
     agent_joined: bool,
     attending: bool,
     /// Whether its agent is a laboratory's.
@@ -103,6 +109,12 @@ impl HostView {
             boot,
             fence,
             maintenance: host.maintenance.map(|maintenance| maintenance.reason),
+            reserved: host.service.reserve == Reserve::Reserved,
+            stands_in_for: match host.service.reserve {
+                Reserve::StandsIn(dead) => Some(dead),
+                Reserve::No | Reserve::Reserved => None,
+            },
+            compute_stopped: host.service.is_stopped,
             agent_joined: host.agent_joined,
             attending: report.attending,
             laboratory: report.laboratory,
@@ -217,6 +229,9 @@ pub(in super::super) fn host_facts(host: &HostView) -> String {
         ("ping", dash(host.ping.as_ref())),
         ("health", dash(host.health.as_ref())),
     ];
+    lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
+    lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
+    lines.extend(host.compute_stopped.then(|| ("nova-compute", "has stopped, as a monitor said last".into())));
     if host.laboratory {
         let words = "YES: its agent may be held at any step, and what it runs may be simulated";
         lines.insert(0, ("laboratory", words.into()));

@@ -1,6 +1,6 @@
 //! Segments as the command line shows them.
 
-use quorumfence_machine::{Millis, Platform, RecoveryMethod, Segment, SegmentId};
+use quorumfence_machine::{Millis, Platform, Segment, SegmentId};
 use serde::Serialize;
 
 use super::super::listing::{Column, Listed};
@@ -30,9 +30,7 @@ impl From<Segment> for SegmentView {
             failure_threshold: segment.failure_threshold,
             check_interval_ms: segment.check_interval.0,
             evacuation_enabled: segment.evacuation_enabled,
-            method: match segment.method {
-                RecoveryMethod::Auto => "auto",
-            },
+            method: segment.method.name(),
             minimum_healthy_percent: segment.minimum_healthy_percent,
             instances: match segment.platform {
                 Platform::Libvirt => "libvirt",

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use super::{CertificatesEnd, Change, Joiner, Parking};
-use crate::{Outcome, Uncertainty, Verdict, Vote};
+use super::{Actor, CertificatesEnd, Change, Joiner, Parking};
+use crate::{Outcome, ServiceStep, Uncertainty, Verdict, Vote};
 
 impl fmt::Display for Change {
     #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
@@ -43,6 +43,16 @@ impl fmt::Display for Change {
                 write!(f, "change segment {segment}, without evacuation")
             }
             Self::SegmentSet { segment, evacuation_enabled: None, .. } => write!(f, "change segment {segment}"),
+            Self::SegmentRecovery { segment, .. } => write!(f, "change how segment {segment} recovers"),
+            Self::HostService { host, step } => match step {
+                ServiceStep::Reserve => write!(f, "reserve host {host}"),
+                ServiceStep::Unreserve => write!(f, "take host {host} out of the reserve"),
+                ServiceStep::Replace => write!(f, "find a reserved host for {host}"),
+                ServiceStep::Intent { .. } => write!(f, "tell Nova of the compute service of {host}"),
+                ServiceStep::Result { outcome, .. } => {
+                    write!(f, "result of telling Nova of {host}: {}", seen(outcome, "answered"))
+                }
+            },
             Self::SegmentDelete { segment } => write!(f, "delete segment {segment}"),
             Self::HostPlace { host, segment, .. } => write!(f, "put host {host} into segment {segment}"),
             Self::HostRelease { host } => write!(f, "take host {host} out of its segment"),
@@ -91,6 +101,17 @@ impl fmt::Display for Change {
             Self::EvacuationResult { token, instance, outcome, .. } => {
                 write!(f, "result of evacuating {instance}, token {token}: {}", seen(outcome, "ended"))
             }
+        }
+    }
+}
+
+impl fmt::Display for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Controller(id) => id.fmt(f),
+            Self::Agent(host) => write!(f, "agent {host}"),
+            Self::Operator(name) => write!(f, "operator {name}"),
+            Self::Reader(name) => write!(f, "reader {name}"),
         }
     }
 }

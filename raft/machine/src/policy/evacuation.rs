@@ -1,11 +1,19 @@
 //! Why instances of Nova are where they are. What is asked of Nova stands in the state's own work.
 
 use super::report::{Decision, Reason};
-use crate::State;
 use crate::state::unclear_since;
+use crate::{Change, ServiceStep, State};
 
 pub(super) fn decide(state: &State, decision: &mut Decision) {
+    for host in state.hosts() {
+        if let Some(why) = host.service.errand.as_ref().and_then(|errand| errand.trouble.clone()) {
+            decision.report.note(&host.id, Reason::WaitsForService { why });
+        }
+    }
     for row in state.evacuations() {
+        if state.needs_reserve(row) {
+            decision.propose(Change::HostService { host: row.host.clone(), step: ServiceStep::Replace });
+        }
         if let Some(why) = row.trouble.clone() {
             decision.report.note(&row.host, Reason::WaitsForNova { why });
         }

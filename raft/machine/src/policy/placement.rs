@@ -2,13 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod, SegmentId, State};
+use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod, Reserve, SegmentId, State};
 
 /// The healthy hosts of one segment with what is free on them, as planned so far.
 #[derive(Clone)]
 pub(super) struct Room {
     method: RecoveryMethod,
     hosts: BTreeMap<HostId, Free>,
+    /// Those of them that are reserved, or stand in.
+    reserve: BTreeMap<HostId, Reserve>,
 }
 
 #[derive(Clone)]
@@ -32,11 +34,14 @@ impl Room {
         members: impl Iterator<Item = &'a Host>,
         instances: impl Iterator<Item = &'a Instance>,
     ) -> Self {
-        let mut hosts = BTreeMap::new();
+        let (mut hosts, mut reserve) = (BTreeMap::new(), BTreeMap::new());
         for host in members.filter(|host| host.maintenance.is_none()) {
             let (Some(boot), Some(agent)) = (host.up_boot(), &host.agent) else { continue };
             if agent.boot == boot && !agent.cannot_refuse {
                 hosts.insert(host.id.clone(), Free { boot, memory_mib: agent.memory_mib, starting: 0 });
+            }
+            if host.service.reserve != Reserve::No {
+                reserve.insert(host.id.clone(), host.service.reserve.clone());
             }
         }
         for instance in instances {
@@ -47,7 +52,7 @@ impl Room {
             }
             free.starting += u32::from(instance.assignment().is_some());
         }
-        Self { method, hosts }
+        Self { method, hosts, reserve }
     }
 
     /// Returns the hosts, each with the memory that is free there.
@@ -60,29 +65,38 @@ impl Room {
         self.hosts.retain(|id, _| !lost.contains(&id));
     }
 
-    /// Takes room for an instance on the host with most memory left, or says why there is none.
+    /// Takes room for an instance on the host with most memory left of those that the method likes best, or says why there is none.
     ///
     /// `None` means that a target exists and has as many starts in flight as allowed: ask again when one has ended.
     pub(super) fn take(&mut self, instance: &Instance, not: Option<&HostId>, starts_max: u32) -> Option<Destination> {
-        match self.method {
-            RecoveryMethod::Auto => {}
-        }
-        if self.hosts.is_empty() {
+        let rank = |id: &HostId| {
+            let reserve = self.reserve.get(id).unwrap_or(&Reserve::No);
+            let mut pools = self.method.pools().iter().enumerate();
+            let ranked = pools.find_map(|(at, pool)| Some((at, pool.rank(reserve, &instance.owner)?)));
+            // Under every method a host that is back may have what nobody took from it (rule 41).
+            ranked.or_else(|| (*id == instance.owner).then_some((usize::MAX, 0)))
+        };
+        let choices = self.hosts.keys().filter_map(rank).take(2).count();
+        if choices == 0 {
             return Some(Destination::Parked(Parking::NoHost));
         }
-        let only_choice = self.hosts.len() == 1;
+        let only_choice = choices == 1;
         let fits =
             |id: &HostId, free: &Free| free.memory_mib >= instance.memory_mib && (only_choice || Some(id) != not);
-        if !self.hosts.iter().any(|(id, free)| fits(id, free)) {
+        let best = self.hosts.iter().filter(|(id, free)| fits(id, free)).filter_map(|(id, _)| rank(id)).min();
+        if best.is_none() {
             return Some(Destination::Parked(Parking::NoRoom));
         }
         let (id, free) = self
             .hosts
             .iter_mut()
-            .filter(|(id, free)| fits(id, free) && free.starting < starts_max)
+            .filter(|(id, free)| fits(id, free) && free.starting < starts_max && rank(id) == best)
             .max_by(|(a_id, a), (b_id, b)| a.memory_mib.cmp(&b.memory_mib).then(b_id.cmp(a_id)))?;
         free.memory_mib -= instance.memory_mib;
         free.starting += 1;
+        if let Some(reserve @ Reserve::Reserved) = self.reserve.get_mut(id) {
+            *reserve = Reserve::StandsIn(instance.owner.clone());
+        }
         Some(Destination::Host { host: id.clone(), boot: free.boot })
     }
 }

@@ -1,5 +1,10 @@
 //! Where the instances of fenced hosts go, in priority order.
 
+mod auto;
+mod auto_priority;
+mod reserved_host;
+mod rh_priority;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::placement::Room;
@@ -7,7 +12,7 @@ use super::report::{Decision, Reason};
 use crate::state::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Millis, Move, Parking, Recovery,
-    RecoveryStage, SegmentId, State, Token, View,
+    RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token, View,
 };
 
 /// Moves in one command: what one entry can carry with definitions left out.
@@ -59,6 +64,41 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     }
     for ((host, why), instances) in parked {
         decision.report.note(&host, Reason::Parked { instances, why });
+    }
+}
+
+/// Hosts among which a target is looked for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Pool {
+    /// Those that are not kept free.
+    Ordinary,
+    /// Those that are kept free, or were until a host died.
+    Reserved,
+}
+
+impl RecoveryMethod {
+    /// Returns where it looks for a target, in order.
+    pub(crate) fn pools(self) -> &'static [Pool] {
+        match self {
+            Self::Auto => auto::POOLS,
+            Self::ReservedHost => reserved_host::POOLS,
+            Self::AutoPriority => auto_priority::POOLS,
+            Self::RhPriority => rh_priority::POOLS,
+        }
+    }
+}
+
+impl Pool {
+    /// Returns how soon a host is given an instance of `dead`, the lowest first; `None` where it is not of this pool. One reserved
+    /// host is filled before the next is used up, and the room that another dead host counts on comes last.
+    pub(crate) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<u8> {
+        match (self, reserve) {
+            (Self::Ordinary, Reserve::Reserved) | (Self::Reserved, Reserve::No) => None,
+            (Self::Ordinary, Reserve::No | Reserve::StandsIn(_)) => Some(0),
+            (Self::Reserved, Reserve::StandsIn(host)) if host == dead => Some(0),
+            (Self::Reserved, Reserve::Reserved) => Some(1),
+            (Self::Reserved, Reserve::StandsIn(_)) => Some(2),
+        }
     }
 }
 

@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, HostId, Outcome, Parking, Proof, Stay, Token};
+use crate::{Change, HostId, Outcome, Parking, Proof, Refusal, ServiceState, Stay, Token};
 
 /// What the leader does now.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -66,6 +66,8 @@ pub enum Reason {
     InstancesStay { instances: u32, why: Stay },
     /// Nova is to move instances, or does.
     InstancesMove { instances: u32 },
+    /// The host's compute service is not yet what it is to be.
+    WaitsForService { why: Outcome<ServiceState> },
 }
 
 impl Report {
@@ -76,6 +78,7 @@ impl Report {
 }
 
 impl fmt::Display for Reason {
+    #[expect(clippy::too_many_lines, reason = "one arm per reason reads best in one table")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Disarmed => f.write_str("the cluster is disarmed; 'quorumfence arm' lets it fence"),
@@ -133,6 +136,16 @@ impl fmt::Display for Reason {
             }
             Self::WaitsForNova { why: Outcome::Unknown(doubt) } => {
                 write!(f, "nobody knows what Nova has on the host: {doubt}; it is asked again")
+            }
+            Self::WaitsForService { why: Outcome::Observed(state) } => write!(f, "its compute service {state}"),
+            Self::WaitsForService { why: Outcome::Refused(Refusal::PermitEnded) } => {
+                f.write_str("Nova did not tell of its compute service, so nothing was changed; it is asked again")
+            }
+            Self::WaitsForService { why: Outcome::Refused(refusal) } => {
+                write!(f, "Nova does not change its compute service: {refusal}; the leader's log tells more")
+            }
+            Self::WaitsForService { why: Outcome::Unknown(doubt) } => {
+                write!(f, "nobody knows whether Nova changed its compute service: {doubt}; it is asked again")
             }
             Self::InstancesMove { instances } => {
                 write!(f, "{instances} instance(s) are on their way, or wait for Nova")

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, State, StoredReply, authority, certificates,
-    cluster, evacuation, fence, host, notification, recovery, segment, vote,
+    cluster, evacuation, fence, host, notification, recovery, segment, service, vote,
 };
 use crate::{
     Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected, Reply,
@@ -140,9 +140,13 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::SegmentSet { segment, evacuation_enabled, label } => {
             segment::change(state, segment, *evacuation_enabled, label)
         }
+        Change::SegmentRecovery { segment, method, rules } => {
+            segment::change_recovery(state, segment, *method, rules.as_ref())
+        }
+        Change::HostService { host, step } => service::step(state, at, host, step),
         Change::SegmentDelete { segment } => segment::delete(state, segment),
         Change::HostPlace { host, segment, label, is_there } => segment::place(state, host, segment, label, *is_there),
-        Change::HostRelease { host } => segment::release(state, host),
+        Change::HostRelease { host } => segment::release(state, at, host),
         Change::NotificationCreate { notice } => notification::create(state, at, command.wall, notice),
         Change::NotificationSettle { notification } => notification::settle(state, command.wall, *notification),
         Change::HostEnrol { host, enrolment } => host::enrol(state, host, enrolment),

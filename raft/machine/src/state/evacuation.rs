@@ -9,29 +9,32 @@
 //! time, and the next one waits until no call of the last can arrive any more (promise S9). What may run on another host already is
 //! left to a person.
 
+mod route;
 mod teller;
+mod turn;
 
-use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::route::Route;
+use self::route::Ways;
+pub(super) use self::route::replace;
 pub use self::teller::Teller;
+use self::turn::next;
+pub(super) use self::turn::work;
 use super::apply::Effect;
 use super::{Host, HostState, Settings, State, recovery, vote};
 use crate::{
-    ClusterTime, Ending, EvacuateWork, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome,
-    Platform, Reason, Rejected, Reply, Stay, SurveyWork, Token, Work,
+    ClusterTime, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
+    Reason, RecoveryMethod, Rejected, Reply, Stay, Token,
 };
-
-/// Evacuations in flight at once, over all hosts. Nova carries them out one after the other on each target, so more only wait there.
-const IN_FLIGHT_MAX: usize = 8;
 
 /// A pause is doubled so often at most.
 const DOUBLINGS_MAX: u32 = 4;
 
 /// A call may lie with Nova for so long before it acts: for longer than balancers, its database and its message bus wait.
-const LATE_CALL: Millis = Millis(300_000);
+pub(super) const LATE_CALL: Millis = Millis(300_000);
 
 /// A balancer may have sent a call twice, as nginx does whose first server breaks off. This long after one was answered the other one
 /// has been carried out too, or is given up.
@@ -53,7 +56,7 @@ pub struct Evacuation {
     pub failures: u32,
     /// Why it did not the last time.
     pub trouble: Option<Outcome<()>>,
-    /// It is not asked again before this.
+    /// It is not asked again before this. Once it has said, and where the method has a reserve: when it did.
     pub not_before: ClusterTime,
     /// Nova may still be told until then that the host is down.
     pub quiet_from: ClusterTime,
@@ -78,6 +81,9 @@ pub struct Evacuee {
     pub quiet_from: ClusterTime,
     /// Why it stays, as the history says. What is tried in vain again and again is told once.
     pub told: Option<Stay>,
+    /// Where it is sent, and where it was sent in vain.
+    #[serde(default)]
+    pub route: Route,
 }
 
 /// How far an instance's evacuation is.
@@ -101,6 +107,11 @@ impl Evacuee {
             NovaState::Other => EvacuationStage::Stays(Stay::State),
             NovaState::Moving => EvacuationStage::Stays(Stay::Unclear),
             NovaState::OptedOut => EvacuationStage::Stays(Stay::OptedOut),
+            NovaState::NotOptedIn => EvacuationStage::Stays(Stay::NotOptedIn),
+            NovaState::Broken => EvacuationStage::Stays(Stay::Broken),
+            NovaState::Paused => EvacuationStage::Stays(Stay::Paused),
+            NovaState::Resized => EvacuationStage::Stays(Stay::Resized),
+            NovaState::Shelved => EvacuationStage::Stays(Stay::Shelved),
             NovaState::Running | NovaState::Stopped if is_lost => EvacuationStage::Stays(Stay::LocalDisk),
             NovaState::Running | NovaState::Stopped => EvacuationStage::Waiting,
         };
@@ -109,7 +120,7 @@ impl Evacuee {
             EvacuationStage::Stays(why) => Some(why),
             EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
         };
-        Self { instance: instance.clone(), stage, failures: 0, not_before, quiet_from, told }
+        Self { instance: instance.clone(), stage, failures: 0, not_before, quiet_from, told, route: Route::default() }
     }
 
     /// Returns the intent whose outcome is not known.
@@ -175,8 +186,7 @@ impl State {
 
     /// Returns who starts and stops the instances of a host.
     pub fn platform(&self, host: &HostId) -> Platform {
-        let segment = self.hosts.get(host).and_then(Host::segment).and_then(|segment| self.segments.get(segment));
-        segment.map_or(Platform::Libvirt, |segment| segment.platform)
+        self.segment_of(host).map_or(Platform::Libvirt, |segment| segment.platform)
     }
 }
 
@@ -231,11 +241,11 @@ pub(super) fn is_under_way(state: &State, host: &HostId) -> bool {
     state.evacuations.values().any(|row| row.host == *host && is_moving(state, row))
 }
 
-/// Returns how many instances of a fence stay, once nothing is on its way any more.
+/// Returns how many instances of a fence stay, once nothing is on its way any more. What nobody asked to move is not missed.
 pub(super) fn parked(state: &State, fence: &Token) -> Option<u32> {
     let Some(row) = state.evacuations.get(fence) else { return Some(0) };
     let is_home = |row: &&Evacuee| !matches!(row.stage, EvacuationStage::Evacuated(_));
-    let parked = row.evacuees.values().filter(is_home).count();
+    let parked = row.evacuees.values().filter(is_home).filter(|row| row.stays() != Some(Stay::NotOptedIn)).count();
     (!is_moving(state, row)).then(|| u32::try_from(parked).unwrap_or(u32::MAX))
 }
 
@@ -279,11 +289,15 @@ pub(super) fn plan(
     let row =
         state.evacuations.get(&token).filter(|row| row.planned_at.is_none()).ok_or(Rejected::NoParent(token.0))?;
     let platform = state.platform(&row.host);
+    let has_reserve = has_reserve(state, row);
     let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
     let (trouble, pause) = match instances {
         Outcome::Observed(instances) => {
             row.evacuees = instances.iter().map(|instance| (instance.id, Evacuee::of(instance, platform))).collect();
             (row.planned_at, row.trouble) = (Some(at), None);
+            if has_reserve {
+                row.not_before = clock;
+            }
             if std::mem::take(&mut row.teller).is(settled) {
                 row.quiet_from = clock.after(TWIN_CALL);
             }
@@ -307,10 +321,7 @@ pub(super) fn plan(
 /// more.
 pub(super) fn intend(state: &mut State, at: LogIndex, token: Token, id: Option<InstanceId>, life: Millis) -> Effect {
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let settings = state.settings();
-    if life > settings.permit_life {
-        return Err(Rejected::Invalid("the intent asks for a longer life than the settings allow a permit".into()));
-    }
+    check_life(state, life)?;
     let Some(id) = id else {
         let row = state.evacuations.get(&token).filter(|row| row.planned_at.is_none() && may_begin(state, row));
         row.ok_or(Rejected::NoParent(token.0))?;
@@ -320,18 +331,27 @@ pub(super) fn intend(state: &mut State, at: LogIndex, token: Token, id: Option<I
         return Ok((Reply::Permit(at), Vec::new()));
     };
     let next = next(state).find(|(row, evacuee)| row.fence == token && evacuee.instance.id == id);
-    let (_, evacuee) = next.filter(|(_, evacuee)| evacuee.intent().is_none()).ok_or(Rejected::NoAssignment(id))?;
+    let (row, evacuee) = next.filter(|(_, evacuee)| evacuee.intent().is_none()).ok_or(Rejected::NoAssignment(id))?;
     if clock < evacuee.quiet_from {
         return Err(Rejected::Held(Reason::WaitsForPermits));
     }
+    let to = Ways::of(state, &row.host).target(evacuee).map(|host| host.id.clone());
     let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
     let evacuee = row.evacuees.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
+    evacuee.route.to = to;
     evacuee.stage = EvacuationStage::Begun(at);
     evacuee.quiet_from = clock.after(life).after(LATE_CALL);
     // Another try is not told again.
     let is_first = evacuee.not_before == ClusterTime::default();
     let begun = Event::EvacuationBegun { instance: id, host: row.host.clone(), token };
     Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
+}
+
+pub(super) fn check_life(state: &State, life: Millis) -> Result<(), Rejected> {
+    if life > state.settings().permit_life {
+        return Err(Rejected::Invalid("the intent asks for a longer life than the settings allow a permit".into()));
+    }
+    Ok(())
 }
 
 /// What became of one intent, and who says so.
@@ -346,8 +366,9 @@ pub(super) fn result(state: &mut State, token: Token, told: Told<'_>) -> Effect 
     let Told { instance: id, intent, outcome, is_settled } = told;
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let settings = state.settings();
+    let host = state.evacuations.get(&token).ok_or(Rejected::NoParent(token.0))?.host.clone();
+    let ways = Ways::of(state, &host).names();
     let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
-    let host = row.host.clone();
     let evacuee = row.evacuees.get_mut(&id).filter(|row| row.intent() == Some(intent));
     let evacuee = evacuee.ok_or(Rejected::NoAssignment(id))?;
     if is_settled {
@@ -392,6 +413,11 @@ pub(super) fn result(state: &mut State, token: Token, told: Told<'_>) -> Effect 
         Outcome::Observed(Ending::HostIsUp) => Stay::HostSpeaks,
         Outcome::Refused(refusal) => Stay::Refused(*refusal),
     };
+    if evacuee.route.goes_on(why, &ways) {
+        evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
+        evacuee.not_before = clock.after(settings.retry_pause);
+        return Ok((Reply::Done, Vec::new()));
+    }
     let is_news = evacuee.failed(why, &settings, clock);
     let stays = Event::InstanceStays { instance: id, host, token, why };
     Ok((Reply::Done, if is_news { and_finished(state, token, stays) } else { Vec::new() }))
@@ -399,53 +425,6 @@ pub(super) fn result(state: &mut State, token: Token, told: Told<'_>) -> Effect 
 
 fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {
     [event].into_iter().chain(recovery::finished(state, token)).collect()
-}
-
-/// Returns what Nova is to be asked now.
-pub(super) fn work(state: &State) -> Vec<Work> {
-    let surveys = state.evacuations.values().filter(|row| row.planned_at.is_none() && may_look(state, row));
-    let surveys = surveys.map(|row| {
-        let takes_down = may_begin(state, row);
-        Work::Survey(SurveyWork { token: row.fence, host: row.host.clone(), takes_down, not_before: row.not_before })
-    });
-    let evacuations = next(state).map(|(row, evacuee)| {
-        let intent = evacuee.intent();
-        let not_before = evacuee.not_before.max(evacuee.quiet_from);
-        Work::Evacuate(EvacuateWork {
-            token: row.fence,
-            instance: evacuee.instance.id,
-            host: row.host.clone(),
-            last_migration: evacuee.instance.last_migration,
-            harmless_to: evacuee.instance.harmless_to,
-            takes_disk: evacuee.instance.has_local_disk,
-            was_stopped: evacuee.instance.state == NovaState::Stopped,
-            is_retry: evacuee.not_before != ClusterTime::default(),
-            // What was begun is read back at once.
-            not_before: if intent.is_some() { ClusterTime::default() } else { not_before },
-            intent,
-        })
-    });
-    surveys.chain(evacuations).collect()
-}
-
-/// Returns the instances whose turn it is: those that were begun, and as many others as there is room for, one of each server group.
-fn next(state: &State) -> impl Iterator<Item = (&Evacuation, &Evacuee)> {
-    let all = || state.evacuations.values().flat_map(|row| row.evacuees.values().map(move |evacuee| (row, evacuee)));
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let begun: Vec<(&Evacuation, &Evacuee)> = all().filter(|(_, evacuee)| evacuee.intent().is_some()).collect();
-    let in_flight = begun.iter().filter(|(_, evacuee)| !evacuee.hangs(clock)).count();
-    let mut groups: BTreeSet<&str> = begun.iter().filter_map(|(_, row)| row.instance.group.as_deref()).collect();
-    let open: BTreeSet<Token> =
-        state.evacuations.values().filter(|row| may_begin(state, row)).map(|row| row.fence).collect();
-    let mut due: Vec<(&Evacuation, &Evacuee)> =
-        all().filter(|(row, evacuee)| open.contains(&row.fence) && evacuee.is_due()).collect();
-    due.sort_by_key(|(_, evacuee)| {
-        let instance = &evacuee.instance;
-        (evacuee.not_before.max(evacuee.quiet_from), Reverse(instance.priority), instance.id)
-    });
-    due.retain(|(_, evacuee)| evacuee.instance.group.as_deref().is_none_or(|group| groups.insert(group)));
-    due.truncate(IN_FLIGHT_MAX.saturating_sub(in_flight));
-    begun.into_iter().chain(due)
 }
 
 impl State {
@@ -479,6 +458,11 @@ impl State {
 /// Returns whether Nova may be asked to move what a host has. Once the host boots again, its instances may run there.
 fn may_begin(state: &State, row: &Evacuation) -> bool {
     may_look(state, row) && !vote::is_back(state, &row.host)
+}
+
+/// Returns whether instances of a host may have to wait for a reserved one.
+fn has_reserve(state: &State, row: &Evacuation) -> bool {
+    state.segment_of(&row.host).is_some_and(|segment| segment.method != RecoveryMethod::Auto)
 }
 
 /// Returns whether Nova may be asked what a host has.

@@ -9,10 +9,11 @@ use super::apply::Effect;
 use super::indexed::Grouped;
 use super::{
     AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, instance, recovery, segment,
+    service,
 };
 use crate::{
-    AgentReport, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, InstanceId, Label, LogIndex,
-    Reason, Rejected, Reply, SegmentId, Stay, SystemUuid, Token, Verdict,
+    AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, InstanceId,
+    Label, LogIndex, Reason, Rejected, Reply, SegmentId, Stay, SystemUuid, Token, Verdict,
 };
 
 /// A hypervisor host.
@@ -35,6 +36,9 @@ pub struct Host {
     /// What Masakari's clients keep with it.
     #[serde(default)]
     pub label: Label,
+    /// Whether it takes instances.
+    #[serde(default)]
+    pub service: Availability,
 }
 
 /// That a host is in maintenance.
@@ -99,6 +103,7 @@ impl Host {
             state: HostState::New,
             votes: BTreeMap::new(),
             label: Label::default(),
+            service: Availability::default(),
         }
     }
 
@@ -389,6 +394,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     recovery::end_where_evacuation_is_off(state, at, name);
     certificates::heard(state, name);
     let mut events = vec![Event::HostAdmitted { host: name.clone(), boot }];
+    events.extend(service::admitted(state, at, name));
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
     events.extend(instance::settle(state, at, name));
     Ok((Reply::Done, events))

@@ -1,12 +1,12 @@
 //! Notifications: a monitor's report, and what the quorum finds by itself.
 //!
-//! No report changes anything but its own row. Whatever a leader needs to settle it stands in the state, so every leader
+//! No report fences or moves anything. Whatever a leader needs to settle it stands in the state, so every leader
 //! settles what an earlier one took in.
 
 use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
-use super::{Fence, Host, HostState, State, recovery};
+use super::{Fence, Host, HostState, State, recovery, service};
 use crate::policy::silence_that_condemns;
 use crate::{
     ClusterTime, Event, Finding, HostId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Token, Verdict,
@@ -60,11 +60,12 @@ pub(super) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: 
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let row = Notification { at, notice: notice.clone(), wall, clock, settled: None };
     state.notifications.insert(at, row);
+    let is_acted_on = service::reported(state, at, notice);
     let mut events = vec![Event::HostReported { host: host.clone(), kind: notice.kind }];
     events.extend(write_down(state, at, wall));
     forget_oldest(state);
     // What nobody acts on would push fences out of the history.
-    events.retain(|_| notice.kind.is_about_a_host());
+    events.retain(|_| is_acted_on || notice.kind.is_about_a_host());
     Ok((Reply::Done, events))
 }
 
@@ -131,20 +132,24 @@ impl State {
     /// Returns the hosts of which an open notification says that they stopped.
     pub(crate) fn reported_dead(&self) -> impl Iterator<Item = &HostId> {
         let open = self.notifications.values().filter(|row| row.settled.is_none());
-        open.map(|row| &row.notice.host)
+        open.filter(|row| row.notice.kind == NoticeKind::HostStopped).map(|row| &row.notice.host)
     }
 
     /// Returns what came of an open notification; `None` while that is not certain.
     ///
     /// The report itself proves nothing. A host that was not condemned twice as long as silence would have needed lives.
     pub(crate) fn finding(&self, row: &Notification, clock: ClusterTime) -> Option<Finding> {
+        let age = clock.since(row.clock);
+        let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
         match row.notice.kind {
             NoticeKind::HostStarted => return Some(Finding::HostStarted),
+            NoticeKind::Process if service::acts_on(self, &row.notice) => {
+                let is_told = self.host(&row.notice.host)?.service.errand.is_none();
+                return is_told.then_some(Finding::NovaKnows).or(expired);
+            }
             NoticeKind::Process | NoticeKind::Instance => return Some(Finding::NotActedOn),
             NoticeKind::HostStopped => {}
         }
-        let age = clock.since(row.clock);
-        let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
         let host = self.host(&row.notice.host);
         let Some((host, segment)) = host.and_then(|host| Some((host, self.segment(host.segment()?)?))) else {
             return Some(Finding::NotWatched);

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::apply::Effect;
 use super::{
     AgentFacts, Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, evacuation,
-    instance,
+    instance, reserve,
 };
 use crate::{
     AgentReport, BootId, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex, Move,
@@ -105,7 +105,12 @@ impl State {
     pub fn strays(&self, id: &InstanceId) -> Vec<Stray> {
         let copies = strays(self).filter_map(|work| match work {
             Work::Stop(stop) if stop.instance == *id => Some(Stray { host: stop.host, boot: stop.boot }),
-            Work::Stop(_) | Work::Start(_) | Work::Fence(_) | Work::Survey(_) | Work::Evacuate(_) => None,
+            Work::Stop(_)
+            | Work::Start(_)
+            | Work::Fence(_)
+            | Work::Survey(_)
+            | Work::Evacuate(_)
+            | Work::Service(_) => None,
         });
         copies.collect()
     }
@@ -168,10 +173,13 @@ pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]
             recovery.stage = stage;
             events.push(Event::RecoveryPlanned {
                 instance: step.instance,
-                from,
+                from: from.clone(),
                 to: step.to.clone(),
                 token: Token(at),
             });
+        }
+        if let Destination::Host { host, .. } = &step.to {
+            events.extend(reserve::consume(state, at, host, &from));
         }
     }
     events.extend(finished(state, token));

@@ -1,11 +1,17 @@
 //! Segments, and which hosts belong to them.
 
 use super::apply::Effect;
-use super::{AgentFacts, Host, HostState, State, certificates, evacuation, waits_for_lists};
-use crate::{Enrolment, Event, HostId, InstanceId, Label, Rejected, Reply, Segment, SegmentId, Stay};
+use super::{AgentFacts, Host, HostState, State, certificates, evacuation, reserve, waits_for_lists};
+use crate::{
+    Enrolment, Event, HostId, InstanceId, Label, LogIndex, RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId,
+    Stay,
+};
 
 /// A page of text fits in; more is a wrong file.
 const LABEL_BYTES_MAX: usize = 4096;
+
+/// Nova takes no longer key of metadata.
+const KEY_BYTES_MAX: usize = 255;
 
 pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     if state.segments.contains(&segment.id) {
@@ -24,6 +30,16 @@ fn check(segment: &Segment) -> Result<(), Rejected> {
     }
     if segment.minimum_healthy_percent > 100 {
         return Err(Rejected::Invalid("the minimum healthy share is a percentage from 0 to 100".into()));
+    }
+    if !segment.platform.is_nova() && segment.rules != Rules::default() {
+        let why = format!("these rules are for Nova, and the instances of segment {} are libvirt's", segment.id);
+        return Err(Rejected::Invalid(why));
+    }
+    let key = &segment.rules.metadata_key;
+    let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_:. ".contains(letter);
+    if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !key.chars().all(is_allowed) {
+        let why = format!("no server can have this key: Nova takes 1 to {KEY_BYTES_MAX} letters, digits and '-_:. '");
+        return Err(Rejected::Invalid(why));
     }
     check_label(&segment.label)
 }
@@ -50,6 +66,20 @@ pub(super) fn change(state: &mut State, id: &SegmentId, evacuation_enabled: Opti
     segment.label = label.clone();
     let evacuation_enabled = segment.evacuation_enabled;
     Ok((Reply::Done, vec![Event::SegmentChanged { segment: id.clone(), evacuation_enabled }]))
+}
+
+pub(super) fn change_recovery(
+    state: &mut State,
+    id: &SegmentId,
+    method: Option<RecoveryMethod>,
+    rules: Option<&Rules>,
+) -> Effect {
+    let known = state.segments.get(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
+    let (method, rules) = (method.unwrap_or(known.method), rules.unwrap_or(&known.rules).clone());
+    let segment = Segment { method, rules: rules.clone(), ..known.clone() };
+    check(&segment)?;
+    state.segments.insert(id.clone(), segment);
+    Ok((Reply::Done, vec![Event::RecoveryChanged { segment: id.clone(), method, rules }]))
 }
 
 /// Hosts are not let go by the way: with each of them its fencing levels would be gone.
@@ -110,7 +140,7 @@ pub(super) fn change_platform(state: &mut State, name: &HostId, segment: &Segmen
 /// What is under way with a host needs its segment and its fencing levels: it ends before the host goes. Maintenance ends with it:
 /// nothing is started on a host without a segment, and whoever puts it into one says anew. Only a host whose agent cannot speak keeps
 /// it, as it would look dead.
-pub(super) fn release(state: &mut State, name: &HostId) -> Effect {
+pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect {
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     if host.enrolment.is_none() {
         return Ok((Reply::Done, Vec::new()));
@@ -139,6 +169,7 @@ pub(super) fn release(state: &mut State, name: &HostId) -> Effect {
     let mut events = vec![Event::HostReleased { host: name.clone() }];
     let ended = host.maintenance.take_if(|_| may_end_maintenance);
     events.extend(ended.map(|_| Event::MaintenanceEnded { host: name.clone() }));
+    events.extend(reserve::released(state, at, name));
     events.extend(evacuation::close(state, name, Stay::Released));
     Ok((Reply::Done, events))
 }

@@ -169,6 +169,13 @@ fn task(work: &Work) -> String {
         Work::Stop(work) => {
             format!("stop {} on {} in boot {}, token {}", work.instance, work.host, work.boot, work.token)
         }
+        Work::Service(work) => {
+            let up = if work.returns { " and up" } else { "" };
+            format!(
+                "service of {} {:?}{up}, errand {}, not before {}",
+                work.host, work.duty, work.errand, work.not_before.0
+            )
+        }
         Work::Survey(work) => {
             let and = if work.takes_down { " and take down" } else { "" };
             format!("survey{and} {}, token {}, not before {}", work.host, work.token, work.not_before.0)

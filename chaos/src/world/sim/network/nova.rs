@@ -3,8 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, Evacuator, Leave, Sight};
-use quorumfence_machine::{ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, SurveyWork};
+use quorumfence_drivers::order::{Called, ComputeServices, Evacuator, Leave, Sight};
+use quorumfence_machine::{
+    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, ServiceState, ServiceWork, SurveyWork,
+};
 
 use super::super::nova::Nova;
 use super::{Arrives, Errand, Ether, Place};
@@ -82,8 +84,8 @@ impl Evacuator for SimNova {
     }
 
     async fn survey(&self, work: &SurveyWork, deadline: Duration) -> Outcome<Vec<NovaInstance>> {
-        let host = work.host.clone();
-        self.ask("survey", deadline, move |nova| nova.survey(&host)).await
+        let work = work.clone();
+        self.ask("survey", deadline, move |nova| nova.survey(&work)).await
     }
 
     async fn look(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Sight> {
@@ -91,13 +93,27 @@ impl Evacuator for SimNova {
         self.ask("look", deadline, move |nova| nova.look(&work)).await
     }
 
-    async fn evacuate(&self, work: &EvacuateWork, leave: &Leave, deadline: Duration) -> Called {
-        let instance = work.instance;
-        self.order("evacuate", (leave, deadline), move |nova| nova.evacuate(instance)).await
+    async fn evacuate(&self, work: &EvacuateWork, to: Option<&HostId>, leave: &Leave, deadline: Duration) -> Called {
+        let (instance, to) = (work.instance, to.cloned());
+        self.order("evacuate", (leave, deadline), move |nova| nova.evacuate(instance, to.clone())).await
     }
 
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let host = host.clone();
         self.ask("heard", deadline, move |nova| nova.heard(&host)).await
+    }
+}
+
+impl ComputeServices for SimNova {
+    async fn tend(&self, work: &ServiceWork, leave: &Leave, deadline: Duration) -> Outcome<ServiceState> {
+        let stands = self.send("connect", deadline / 2, |_| async { Some(()) }).await;
+        if stands.is_none() || !leave.lasts() {
+            return Outcome::Unknown(Doubt::Unreachable);
+        }
+        let serve = |nova: Nova| {
+            let work = work.clone();
+            async move { nova.obey(|nova| nova.tend(&work)).await }
+        };
+        self.send("tend", deadline / 2, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
     }
 }

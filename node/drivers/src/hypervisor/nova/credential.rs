@@ -7,7 +7,7 @@ use super::session::Error;
 use crate::secret::Secret;
 
 /// Everything that a controller asks of Nova, below its path in the catalog. A star is one part of a path.
-const RULES: [(&str, &str); 7] = [
+const RULES: [(&str, &str); 9] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -15,6 +15,8 @@ const RULES: [(&str, &str); 7] = [
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),
+    ("GET", "/os-aggregates"),
+    ("POST", "/os-aggregates/*/action"),
 ];
 
 /// Nova lets nobody else list the servers of all projects, or evacuate them.

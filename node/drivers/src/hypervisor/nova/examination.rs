@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use hyper::Method;
-use quorumfence_machine::NovaInstance;
+use quorumfence_machine::{InstanceId, NovaInstance, Rules};
 use tokio::time::timeout;
 
-use super::messages::{Evacuate, Groups, MarkDown, Migrations, Nothing, OneServer, Servers, Services};
+use super::messages::{Evacuate, Groups, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
 use super::session::Error;
-use super::{Nova, User, instance};
+use super::{Nova, User, instance, tags};
 use crate::order::Leave;
 
 /// A service and a server that no cloud has. Nova asks whether a request may be made before it looks for what it names.
@@ -49,10 +49,56 @@ pub struct ComputeHost {
     pub instances: Vec<NovaInstance>,
 }
 
+/// A server as Nova shows it.
+#[derive(Debug)]
+pub struct Found(Server);
+
+impl Found {
+    /// Returns the host that it is on, as Nova writes it.
+    pub fn host(&self) -> Option<&str> {
+        self.0.host.as_deref()
+    }
+}
+
+/// What a survey would say of a server, and why.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Explanation {
+    /// What it would say.
+    pub instance: NovaInstance,
+    /// The tag or rule that decides whether it takes part.
+    pub part_by: String,
+    /// The tag that decides its priority.
+    pub priority_by: String,
+}
+
+/// Why Nova did not tell of a server.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct NotTold(#[from] Error);
+
 impl Nova {
+    /// Reads one server; `None` where Nova has no such one.
+    pub async fn find(&self, id: InstanceId) -> Result<Option<Found>, NotTold> {
+        match self.session.get::<OneServer>(&format!("/servers/{id}")).await {
+            Ok(OneServer { server }) => Ok(Some(Found(server))),
+            Err(error) if error.is_not_found() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Returns what a survey under these rules would say of a server.
+    pub async fn explain(&self, Found(server): &Found, rules: &Rules) -> Result<Explanation, NotTold> {
+        let instance = instance(server, rules, None, std::iter::empty()).ok_or(Error::CellDown)?;
+        Ok(Explanation {
+            instance: self.with_its_past(instance, server, rules).await?,
+            part_by: tags::exclusion(&server.metadata, &server.flavor.extra_specs, rules).by,
+            priority_by: tags::priority(&server.metadata, rules).by,
+        })
+    }
+
     /// Asks everything that a controller asks when a host is dead. What changes something is asked of a service and a server that do
     /// not exist.
-    pub async fn examine(&self) -> Examination {
+    pub async fn examine(&self, rules: &Rules) -> Examination {
         let mut trials = Vec::new();
         let login = self.session.own();
         let Some(user) = judged(&mut trials, "log in", login).await.map(User::from) else {
@@ -73,9 +119,11 @@ impl Nova {
 
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
         for server in servers.iter().flatten() {
-            let known = server.host.as_ref().zip(instance(server, None, std::iter::empty()));
+            let known = server.host.as_ref().zip(instance(server, rules, None, std::iter::empty()));
             if let Some((host, instance)) = known {
-                on.entry(host.clone()).or_default().push(instance);
+                // Where its past cannot be read it stays broken, and the trials say why.
+                let looked = timeout(PATIENCE, self.with_its_past(instance.clone(), server, rules)).await;
+                on.entry(host.clone()).or_default().push(looked.ok().and_then(Result::ok).unwrap_or(instance));
             }
         }
         let hosts = services.into_iter().flat_map(|listed| listed.services).map(|service| ComputeHost {
@@ -93,7 +141,7 @@ impl Nova {
     }
 
     async fn evacuate_nobody(&self) -> Result<(), Error> {
-        let (path, order) = (format!("/servers/{NOBODY}/action"), Evacuate { evacuate: Nothing {} });
+        let (path, order) = (format!("/servers/{NOBODY}/action"), Evacuate { evacuate: Target { host: None } });
         about_nobody(self.session.change((&Method::POST, &path), None, &order, &Leave::new(|| true)).await)
     }
 }

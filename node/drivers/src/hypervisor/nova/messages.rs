@@ -211,6 +211,11 @@ pub(super) struct ComputeHost {
     /// When it spoke last.
     #[serde(default)]
     pub(super) updated_at: Option<String>,
+    /// Whether Nova takes it for `up` or `down`.
+    #[serde(default)]
+    pub(super) state: String,
+    #[serde(default)]
+    pub(super) forced_down: bool,
 }
 
 #[derive(Serialize)]
@@ -271,6 +276,8 @@ pub(super) struct Flavor {
     /// Its second disk, in GB. It is made on the host, also for a server that boots from a volume.
     #[serde(default)]
     pub(super) ephemeral: u64,
+    #[serde(default)]
+    pub(super) extra_specs: BTreeMap<String, String>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -348,7 +355,7 @@ pub(super) struct Group {
 
 #[derive(Serialize)]
 pub(super) struct Evacuate {
-    pub(super) evacuate: Nothing,
+    pub(super) evacuate: Target,
 }
 
 /// The same in the words of API 2.13, the last one that lets its caller say where the disk is. Later ones look for it on the new host,
@@ -362,7 +369,13 @@ pub(super) struct EvacuateWithDisk {
 pub(super) struct OnSharedStorage {
     #[serde(rename = "onSharedStorage")]
     pub(super) is_shared: bool,
+    #[serde(flatten)]
+    pub(super) target: Target,
 }
 
 #[derive(Serialize)]
-pub(super) struct Nothing {}
+pub(super) struct Target {
+    /// Without one the scheduler chooses.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) host: Option<String>,
+}

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_machine::{NovaState, Rules};
+
 /// Where nothing is said.
 const USUAL: u16 = 500;
 
@@ -11,20 +13,52 @@ const WITH_HA: u16 = 750;
 /// The highest one.
 const MOST: u16 = 1000;
 
-/// Returns how soon a server is moved; what is higher goes first.
-///
-/// `quorumfence:priority` and instanceha's `instanceha:restart_priority` are numbers up to 1000, and Masakari's `HA_Enabled` is a yes.
-pub(super) fn priority(metadata: &BTreeMap<String, String>) -> u16 {
-    let number =
-        |key| metadata.get(key).and_then(|text| text.trim().parse::<u16>().ok()).map(|number| number.min(MOST));
-    let has_ha = || metadata.get("HA_Enabled").is_some_and(|text| is_yes(text)).then_some(WITH_HA);
-    let said = number("quorumfence:priority").or_else(|| number("instanceha:restart_priority"));
-    said.or_else(has_ha).unwrap_or(USUAL)
+/// A server's metadata, or its flavor's extra specs.
+type Tags = BTreeMap<String, String>;
+
+/// What was decided about a server, and by what.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Decided<T> {
+    pub(super) value: T,
+    pub(super) by: String,
 }
 
-/// Returns whether a server is to stay where it is, whatever happens to its host.
-pub(super) fn is_opted_out(metadata: &BTreeMap<String, String>) -> bool {
-    metadata.get("quorumfence:policy").is_some_and(|policy| policy.trim() == "ignore")
+/// Returns how soon a server is moved; what is higher goes first.
+///
+/// `quorumfence:priority` and instanceha's `instanceha:restart_priority` are numbers up to 1000, and Masakari's key is a yes.
+pub(super) fn priority(metadata: &Tags, rules: &Rules) -> Decided<u16> {
+    let number = |text: &str| text.parse::<u16>().ok().map(|number| number.min(MOST));
+    let metadata = ("metadata", metadata);
+    read(metadata, "quorumfence:priority", number)
+        .or_else(|| read(metadata, "instanceha:restart_priority", number))
+        .or_else(|| read(metadata, &rules.metadata_key, |text| is_yes(text).then_some(WITH_HA)))
+        .unwrap_or_else(|| Decided { value: USUAL, by: "no tag".into() })
+}
+
+/// Returns why a server takes no part in recovery; `None` where it does. The first word counts: ours, the segment's, Masakari's key,
+/// and instanceha's on the flavor.
+pub(super) fn exclusion(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Decided<Option<NovaState>> {
+    let policy = |text: &str| match text {
+        "ignore" => Some(Some(NovaState::OptedOut)),
+        "restart" => Some(None),
+        _ => None,
+    };
+    let asks = |text: &str| Some((!is_yes(text)).then_some(NovaState::NotOptedIn));
+    let all = || Decided { value: None, by: "the segment's evacuate_all_instances=true".into() };
+    read(("metadata", metadata), "quorumfence:policy", policy)
+        .or_else(|| rules.evacuate_all_instances.then(all))
+        .or_else(|| read(("metadata", metadata), &rules.metadata_key, asks))
+        .or_else(|| read(("the flavor's extra spec", extra_specs), "evacuable", asks))
+        .unwrap_or_else(|| Decided {
+            value: Some(NovaState::NotOptedIn),
+            by: format!("the segment's evacuate_all_instances=false, and no metadata {}", rules.metadata_key),
+        })
+}
+
+/// Returns what one tag says, if it is there and says anything. Its value is a tenant's, and ends up on an operator's terminal.
+fn read<T>((place, tags): (&str, &Tags), key: &str, meaning: impl Fn(&str) -> Option<T>) -> Option<Decided<T>> {
+    let text = tags.get(key)?.trim();
+    Some(Decided { value: meaning(text)?, by: format!("{place} {key}={}", text.escape_debug()) })
 }
 
 /// As OpenStack reads a yes (`oslo_utils.strutils`).
@@ -42,7 +76,7 @@ mod tests {
 
     #[test]
     fn our_word_counts_before_instancehas_and_masakaris() {
-        let priority = |all: &[(&str, &str)]| priority(&tags(all));
+        let priority = |all: &[(&str, &str)]| priority(&tags(all), &Rules::default()).value;
         let (ours, instanceha, masakari) =
             (("quorumfence:priority", "10"), ("instanceha:restart_priority", "900"), ("HA_Enabled", "True"));
         assert_eq!(priority(&[ours, instanceha, masakari]), 10);
@@ -54,7 +88,23 @@ mod tests {
 
     #[test]
     fn a_server_stays_only_when_its_owner_says_so() {
-        let stays = |policy| is_opted_out(&tags(&[("quorumfence:policy", policy)]));
-        assert!(stays("ignore") && !stays("restart") && !is_opted_out(&tags(&[("HA_Enabled", "False")])));
+        let stays = |key, value| exclusion(&tags(&[(key, value)]), &tags(&[]), &Rules::default()).value;
+        assert_eq!(stays("quorumfence:policy", "ignore"), Some(NovaState::OptedOut));
+        assert_eq!((stays("quorumfence:policy", "restart"), stays("HA_Enabled", "False")), (None, None));
+    }
+
+    #[test]
+    fn where_not_all_are_evacuated_the_first_tag_decides_and_is_named() {
+        let rules = Rules { evacuate_all_instances: false, metadata_key: "keep".into(), ..Rules::default() };
+        let check = |metadata: &[(&str, &str)], flavor: &[(&str, &str)], value, by: &str| {
+            assert_eq!(exclusion(&tags(metadata), &tags(flavor), &rules), Decided { value, by: by.into() });
+        };
+        let (out, evacuable) = (Some(NovaState::NotOptedIn), [("evacuable", "true")]);
+        check(&[("quorumfence:policy", "restart"), ("keep", "no")], &[], None, "metadata quorumfence:policy=restart");
+        check(&[("quorumfence:policy", "typo"), ("keep", " Yes")], &[], None, "metadata keep=Yes");
+        check(&[("keep", "n\no")], &evacuable, out, "metadata keep=n\\no");
+        check(&[], &evacuable, None, "the flavor's extra spec evacuable=true");
+        check(&[("HA_Enabled", "True")], &[], out, "the segment's evacuate_all_instances=false, and no metadata keep");
+        assert_eq!(priority(&tags(&[("keep", "1")]), &rules), Decided { value: WITH_HA, by: "metadata keep=1".into() });
     }
 }

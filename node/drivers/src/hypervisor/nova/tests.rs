@@ -138,7 +138,7 @@ fn where_a_server_was_evacuated_from_before_does_not_matter() {
 #[test]
 fn what_was_on_its_way_to_another_host_may_run_there() {
     let state = |task| {
-        let found = instance(&server("cmp-1", "active", Some(task)), None, std::iter::empty());
+        let found = instance(&server("cmp-1", "active", Some(task)), &Rules::default(), None, std::iter::empty());
         found.expect("it has a UUID").state
     };
     assert_eq!(["migrating", "resize_migrating"].map(state), [NovaState::Moving; 2]);
@@ -149,7 +149,7 @@ fn what_was_on_its_way_to_another_host_may_run_there() {
 #[test]
 fn an_evacuation_that_is_under_way_belongs_to_the_plan() {
     let last = |migrations: &[Migration]| {
-        let found = instance(&server("cmp-1", "active", None), None, migrations.iter());
+        let found = instance(&server("cmp-1", "active", None), &Rules::default(), None, migrations.iter());
         found.expect("it has a UUID").last_migration
     };
     assert_eq!(last(&[]), 0);
@@ -162,10 +162,57 @@ fn what_boots_from_a_volume_has_no_local_disk() {
     let parse = |image: &str| {
         let text = format!("{{\"id\":\"{ID}\",{image},\"OS-EXT-STS:vm_state\":\"paused\"}}");
         let server: Server = serde_json::from_str(&text).expect("a server");
-        let found = instance(&server, None, std::iter::empty()).expect("it has a UUID");
+        let found = instance(&server, &Rules::default(), None, std::iter::empty()).expect("it has a UUID");
         (found.has_local_disk, found.state)
     };
-    assert_eq!(parse("\"image\":\"\",\"flavor\":{\"ephemeral\":0,\"swap\":512}"), (false, NovaState::Other));
-    assert_eq!(parse("\"image\":\"\",\"flavor\":{\"ephemeral\":20}"), (true, NovaState::Other), "its second disk is");
-    assert_eq!(parse("\"image\":{\"id\":\"155d900f\",\"links\":[]}"), (true, NovaState::Other));
+    assert_eq!(parse("\"image\":\"\",\"flavor\":{\"ephemeral\":0,\"swap\":512}"), (false, NovaState::Paused));
+    assert_eq!(parse("\"image\":\"\",\"flavor\":{\"ephemeral\":20}"), (true, NovaState::Paused), "its second disk is");
+    assert_eq!(parse("\"image\":{\"id\":\"155d900f\",\"links\":[]}"), (true, NovaState::Paused));
+}
+
+#[test]
+fn each_state_of_a_server_has_its_row() {
+    let table = [
+        ("active", NovaState::Running),
+        ("stopped", NovaState::Stopped),
+        ("error", NovaState::Broken),
+        ("paused", NovaState::Paused),
+        ("suspended", NovaState::Paused),
+        ("rescued", NovaState::Paused),
+        ("resized", NovaState::Resized),
+        ("shelved", NovaState::Shelved),
+        ("building", NovaState::Other),
+    ];
+    assert_eq!(table.map(|(name, _)| (name, state(&server("cmp-1", name, None)))), table);
+}
+
+#[test]
+fn what_is_in_error_is_moved_where_that_is_wanted_and_its_guest_can_be_nowhere_else() {
+    let taken_for = |migrations: &[Migration]| {
+        [true, false].map(|ignore_instances_in_error_state| {
+            let rules = Rules { ignore_instances_in_error_state, ..Rules::default() };
+            state_of_broken(&server("cmp-1", "error", None), &host("cmp-1"), migrations, &rules)
+        })
+    };
+    let live = |status, to: &str| Migration {
+        kind: "live-migration".into(),
+        dest_compute: Some(to.into()),
+        ..migration(9, status)
+    };
+    for here in [vec![], vec![live("completed", "Cmp-1")], vec![live("reverted", "cmp-2")]] {
+        assert_eq!(taken_for(&here), [NovaState::Broken, NovaState::Running], "{here:?}");
+    }
+    for status in ["error", "failed", "running", "completed"] {
+        assert_eq!(taken_for(&[live(status, "cmp-2")]), [NovaState::Moving; 2], "{status}");
+    }
+    assert_eq!(taken_for(&[migration(8, "error")]), [NovaState::Running; 2], "it only lacked a host");
+    assert_eq!(taken_for(&[migration(7, "failed"), migration(8, "error")]), [NovaState::Moving; 2]);
+}
+
+#[test]
+fn no_tag_hides_that_a_server_was_on_its_way() {
+    let rules = Rules { evacuate_all_instances: false, ..Rules::default() };
+    let state =
+        |task| instance(&server("cmp-1", "active", task), &rules, None, std::iter::empty()).map(|row| row.state);
+    assert_eq!([None, Some("migrating")].map(state), [NovaState::NotOptedIn, NovaState::Moving].map(Some));
 }

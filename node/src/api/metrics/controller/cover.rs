@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use quorumfence_machine::{
     Evacuation, EvacuationStage, Host, HostId, Instance, InstanceId, LOSSES_MAX, RecoveryMethod, RecoveryStage,
-    Segment, SegmentId, State, Stay,
+    Reserve, Segment, SegmentId, State, Stay, capacity,
 };
 
 /// What a scrape copies about instances.
@@ -15,6 +15,8 @@ pub(super) struct Cover {
     pub(super) recoveries: Recoveries,
     /// The hosts that take instances, in the order of their names.
     targets: BTreeMap<SegmentId, Vec<Target>>,
+    /// Segments in which not every host is as good as another. There is no short cut for them.
+    with_reserve: Vec<(Segment, Vec<Host>, Vec<Instance>)>,
 }
 
 /// Instances that would stay down if their host died, by the first reason.
@@ -74,9 +76,15 @@ impl Cover {
         }
         for (_, segment, target) in hosts.into_values() {
             let Some((segment, target)) = segment.filter(|row| row.evacuation_enabled).zip(target) else { continue };
-            match segment.method {
-                RecoveryMethod::Auto => cover.targets.entry(segment.id.clone()).or_default().push(target),
-            }
+            cover.targets.entry(segment.id.clone()).or_default().push(target);
+        }
+        let reserved = state.hosts().filter(|host| host.service.reserve != Reserve::No);
+        let reserved: Vec<&SegmentId> = reserved.filter_map(Host::segment).collect();
+        let has_reserve = |row: &&Segment| row.method == RecoveryMethod::ReservedHost || reserved.contains(&&row.id);
+        for segment in state.segments().filter(has_reserve).filter(|row| cover.targets.contains_key(&row.id)) {
+            let hosts: Vec<Host> = state.hosts().filter(|host| host.segment() == Some(&segment.id)).cloned().collect();
+            let instances = hosts.iter().flat_map(|host| state.instances_of(&host.id)).cloned().collect();
+            cover.with_reserve.push((segment.clone(), hosts, instances));
         }
         cover
     }
@@ -84,7 +92,10 @@ impl Cover {
     /// Returns how many hosts may be lost, for each segment in which something protected runs.
     pub(super) fn losses_tolerated(&self) -> impl Iterator<Item = (&SegmentId, usize)> {
         let used = self.targets.iter().filter(|(_, targets)| targets.iter().any(|target| !target.guests.is_empty()));
-        used.map(|(segment, targets)| (segment, losses(targets)))
+        used.map(|(id, targets)| match self.with_reserve.iter().find(|(segment, ..)| segment.id == *id) {
+            Some((segment, hosts, instances)) => (id, capacity(segment, hosts, instances).losses),
+            None => (id, losses(targets)),
+        })
     }
 }
 
@@ -161,7 +172,9 @@ impl Recoveries {
             match evacuee.stage {
                 EvacuationStage::Waiting => all.waiting += 1,
                 EvacuationStage::Begun(_) => all.starting += 1,
-                EvacuationStage::Stays(why) => all.stays += usize::from(why != Stay::OptedOut),
+                EvacuationStage::Stays(why) => {
+                    all.stays += usize::from(!matches!(why, Stay::OptedOut | Stay::NotOptedIn))
+                }
                 EvacuationStage::Evacuated(_) => {}
             }
         }

@@ -5,8 +5,8 @@ use std::time::SystemTime;
 use quorumfence_drivers::hypervisor::nova::traffic::Requests;
 use quorumfence_machine::{
     Actor, Change, ClusterTime, Evacuation, Evacuee, Host, Instance, InstanceId, InstanceState, Joiner, LOSSES_MAX,
-    LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power, Record, Recovery, Role,
-    Segment, Teller, Token, WallMillis, capacity,
+    LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power, Record, Recovery,
+    RecoveryMethod, Reserve, Role, Segment, Teller, Token, WallMillis, capacity,
 };
 use quorumfence_raft::{Clock, Follower, Peer, SystemClock, Term};
 
@@ -203,6 +203,19 @@ fn as_many_losses_are_tolerated_as_the_planner_says() {
         seen.extend(told);
     }
     assert_eq!(seen, (0..=LOSSES_MAX).collect());
+}
+
+#[test]
+fn room_that_the_method_does_not_use_tolerates_no_loss() {
+    let tolerated = |method, reserve: Reserve| {
+        let mut fleet = Fleet::of(2);
+        fleet.segment.method = method;
+        fleet.instances.iter_mut().for_each(|row| row.memory_mib = 1);
+        fleet.hosts.iter_mut().for_each(|host| host.service.reserve = reserve.clone());
+        tolerated(&Cover::of(&fleet.state()))
+    };
+    assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::No)), [1, 0, 1, 1].map(Some));
+    assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::Reserved)), [0, 1, 1, 1].map(Some));
 }
 
 #[test]

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, Trial};
-use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform};
+use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
 use serde::Serialize;
 
 use super::super::super::output::{self, Format, Printed, table};
 use super::super::super::progress::waiting;
 use super::super::super::{Exit, Failure, Globals, places};
+use super::super::openstack::cloud_of;
+use super::super::segment::Selection;
 use super::HOSTS_SHOWN;
-use crate::config::Controller;
 
 /// Arguments of `doctor openstack`.
 #[derive(Debug, clap::Args)]
@@ -21,6 +22,8 @@ pub(super) struct Args {
     /// Every host reaches every disk, as in segments with '--instances nova-shared-disks'.
     #[arg(long)]
     shared_disks: bool,
+    #[command(flatten)]
+    selection: Selection,
 }
 
 /// What became clear.
@@ -71,18 +74,11 @@ impl Printed for Diagnosis {
 }
 
 pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
-    let config = Controller::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
-    let Some(openstack) = config.openstack else {
-        let message = format!(
-            "{} names no cloud; add [openstack] with 'clouds' and 'cloud', or name another file with --config",
-            args.config.display()
-        );
-        return Err(Failure::new(Exit::Usage, message));
-    };
+    let openstack = cloud_of(&args.config)?;
     let platform = if args.shared_disks { Platform::NovaSharedDisks } else { openstack.platform() };
     let found = {
         let _waiting = waiting("asking OpenStack what a controller would ask");
-        openstack.nova().examine().await
+        openstack.nova().examine(&args.selection.over(Rules::default())).await
     };
     let diagnosis = Diagnosis::of(found, platform);
     let refusal = diagnosis.refusal();

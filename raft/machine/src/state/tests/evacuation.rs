@@ -24,7 +24,7 @@ pub(super) fn cloud(platform: Platform) -> Rig {
     rig
 }
 
-fn enrol(rig: &mut Rig, number: u8, segment: &str) -> Result<Reply, Rejected> {
+pub(super) fn enrol(rig: &mut Rig, number: u8, segment: &str) -> Result<Reply, Rejected> {
     let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 1) else { panic!("it enrols") };
     enrolment.segment = segment.parse().unwrap();
     rig.apply(Change::HostEnrol { host, enrolment }).reply
@@ -57,7 +57,7 @@ fn intent(token: Token, number: u8) -> Change {
     Change::EvacuationIntent { token, instance: Some(instance(number)), life: LIFE }
 }
 
-fn intend(rig: &mut Rig, token: Token, number: u8) -> Result<LogIndex, Rejected> {
+pub(super) fn intend(rig: &mut Rig, token: Token, number: u8) -> Result<LogIndex, Rejected> {
     match rig.apply(intent(token, number)).reply? {
         Reply::Permit(at) => Ok(at),
         other => panic!("an intent answers with its index, not {other:?}"),
@@ -72,7 +72,7 @@ fn result(rig: &mut Rig, token: Token, number: u8, intent: LogIndex, outcome: Ou
     applied.events
 }
 
-fn reasons(rig: &Rig, number: u8) -> Vec<Reason> {
+pub(super) fn reasons(rig: &Rig, number: u8) -> Vec<Reason> {
     decide(&rig.state, &View::default(), Millis(0)).report.hosts.get(&host(number)).cloned().unwrap_or_default()
 }
 
@@ -81,7 +81,7 @@ fn finished(token: Token, started: u32, parked: u32) -> Event {
 }
 
 /// The instances that Nova is to be asked about, each with whether an intent is open.
-fn asked(rig: &Rig) -> Vec<(InstanceId, bool)> {
+pub(super) fn asked(rig: &Rig) -> Vec<(InstanceId, bool)> {
     let evacuations = rig.state.work().into_iter().filter_map(|work| match work {
         Work::Evacuate(work) => Some((work.instance, work.intent.is_some())),
         _ => None,

@@ -1,0 +1,149 @@
+//! The compute service of a living host: taken for up, put into aggregates, enabled and disabled. Each step reads before it changes.
+
+use std::time::Duration;
+
+use hyper::Method;
+use quorumfence_machine::{Duty, HostId, Outcome, ServiceState, ServiceWork};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::messages::{ComputeHost, MarkDown, Migrations, Target};
+use super::session::Error;
+use super::{Nova, OUR_REASON, told};
+use crate::order::{ComputeServices, Leave};
+
+/// It says nothing of `forced_down`: however late it arrives, it takes no fenced host for up.
+#[derive(Serialize)]
+struct Switch {
+    status: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    disabled_reason: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Aggregates {
+    aggregates: Vec<Aggregate>,
+}
+
+#[derive(Deserialize)]
+struct Aggregate {
+    id: u64,
+    hosts: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct AddHost {
+    add_host: Target,
+}
+
+impl ComputeServices for Nova {
+    async fn tend(&self, work: &ServiceWork, leave: &Leave, deadline: Duration) -> Outcome<ServiceState> {
+        told("tend", &work.host, timeout(deadline, self.try_tend(work, leave)).await)
+    }
+}
+
+impl Nova {
+    async fn try_tend(&self, work: &ServiceWork, leave: &Leave) -> Result<ServiceState, Error> {
+        let mut service = self.compute_host(&work.host).await?;
+        let path = format!("/os-services/{}", service.id.as_ref().ok_or(Error::CellDown)?);
+        let put = (&Method::PUT, path.as_str());
+        if work.returns {
+            // Older releases of Nova do not look for these themselves.
+            let left = format!("/os-migrations?migration_type=evacuation&status=done&source_compute={}", service.host);
+            if !self.list::<Migrations>(&left).await?.is_empty() {
+                return Ok(ServiceState::NotRestarted);
+            }
+            if service.forced_down && !is_others(&service) {
+                let up = MarkDown { status: None, disabled_reason: None, forced_down: false };
+                self.session.change(put, None, &up, leave).await?;
+                service = self.compute_host(&work.host).await?;
+            }
+        }
+        if let Some(state) = left_as_it_is(&service, &work.duty) {
+            return Ok(state);
+        }
+        if let Duty::StandsIn { aggregates_of: Some(dead) } = &work.duty {
+            self.join_aggregates(&service.host, dead, leave).await?;
+        }
+        let disabled_reason = match work.duty {
+            Duty::Works | Duty::StandsIn { .. } => None,
+            Duty::Reserved => Some(format!("{OUR_REASON}{} is reserved", work.host)),
+            Duty::Stopped => Some(format!("{OUR_REASON}a monitor says that nova-compute has stopped")),
+        };
+        let (status, state) = if disabled_reason.is_some() {
+            ("disabled", ServiceState::Disabled)
+        } else {
+            ("enabled", ServiceState::Enabled)
+        };
+        if service.status != status || service.disabled_reason != disabled_reason {
+            self.session.change(put, None, &Switch { status, disabled_reason }, leave).await?;
+        }
+        Ok(state)
+    }
+
+    async fn join_aggregates(&self, host: &str, dead: &HostId, leave: &Leave) -> Result<(), Error> {
+        let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
+        let has =
+            |aggregate: &Aggregate, host: &str| aggregate.hosts.iter().any(|name| name.eq_ignore_ascii_case(host));
+        let order = AddHost { add_host: Target { host: Some(host.into()) } };
+        for aggregate in aggregates {
+            if has(&aggregate, dead.as_str()) && !has(&aggregate, host) {
+                let path = format!("/os-aggregates/{}/action", aggregate.id);
+                self.session.change((&Method::POST, &path), None, &order, leave).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn is_others(service: &ComputeHost) -> bool {
+    service.status == "disabled"
+        && !service.disabled_reason.as_ref().is_some_and(|reason| reason.starts_with(OUR_REASON))
+}
+
+/// Returns what a service is, where it must not be changed. Nobody else's word is overwritten, but for how people mark a spare:
+/// for Masakari they disable it without a reason, and for instanceha as "reserved".
+fn left_as_it_is(service: &ComputeHost, duty: &Duty) -> Option<ServiceState> {
+    let reason = service.disabled_reason.as_deref().unwrap_or_default();
+    let is_others = is_others(service);
+    let is_spare = reason.is_empty() || reason.trim().eq_ignore_ascii_case("reserved");
+    match duty {
+        // It could not stand in, and somebody must learn that before a host dies.
+        Duty::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
+        Duty::Reserved | Duty::Stopped => is_others.then_some(ServiceState::Disabled),
+        Duty::Works if is_others => Some(ServiceState::DisabledByOthers),
+        Duty::StandsIn { .. } if is_others && !is_spare => Some(ServiceState::DisabledByOthers),
+        Duty::Works | Duty::StandsIn { .. } if service.forced_down => Some(ServiceState::ForcedDown),
+        Duty::Works | Duty::StandsIn { .. } => (service.state != "up").then_some(ServiceState::Silent),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_heard_and_was_disabled_by_us_or_as_a_spare_is_enabled() {
+        let disabled = |reason: Option<&str>| ComputeHost {
+            id: None,
+            host: "cmp-1".into(),
+            status: "disabled".into(),
+            disabled_reason: reason.map(Into::into),
+            updated_at: None,
+            state: "up".into(),
+            forced_down: false,
+        };
+        let duties = [Duty::Works, Duty::StandsIn { aggregates_of: None }, Duty::Reserved];
+        let left = |service: ComputeHost| duties.each_ref().map(|duty| left_as_it_is(&service, duty));
+        let [others, off, silent, down] =
+            [ServiceState::DisabledByOthers, ServiceState::Disabled, ServiceState::Silent, ServiceState::ForcedDown]
+                .map(Some);
+        let ours = || disabled(Some("quorumfence: cmp-1 is reserved"));
+        assert_eq!(left(ours()), [None; 3]);
+        assert_eq!(left(disabled(None)), [others, None, off]);
+        assert_eq!(left(disabled(Some("Reserved"))), [others, None, off]);
+        assert_eq!(left(disabled(Some("reserved for a repair"))), [others, others, off]);
+        assert_eq!(left(ComputeHost { state: "down".into(), ..ours() }), [silent, silent, None]);
+        assert_eq!(left(ComputeHost { forced_down: true, ..ours() }), [down; 3]);
+    }
+}

@@ -1,0 +1,104 @@
+//! `quorumfence instance explain`
+
+use std::path::PathBuf;
+
+use quorumfence_drivers::hypervisor::nova::Nova;
+use quorumfence_drivers::hypervisor::nova::examination::Explanation;
+use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
+use quorumfence_proto::pb;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use super::super::super::client::{Client, understood};
+use super::super::super::output::{self, Printed, facts};
+use super::super::super::view::carried;
+use super::super::super::{Exit, Failure, Globals, places};
+use super::super::openstack::cloud_of;
+use super::super::segment;
+
+/// Arguments of `instance explain`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Nova's UUID of the server. Of an instance of libvirt 'quorumfence explain instance' tells.
+    instance: InstanceId,
+    /// The configuration of a controller, on its own machine: it names the cloud.
+    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    config: PathBuf,
+}
+
+/// What would become of a server.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Fate {
+    name: String,
+    host: HostId,
+    segment: SegmentId,
+    method: &'static str,
+    /// Null where it would be moved.
+    stays: Option<String>,
+    /// The tag or rule that says whether it takes part.
+    decided_by: String,
+    priority: u16,
+    priority_by: String,
+}
+
+impl Printed for Fate {
+    const KIND: &'static str = "ServerFate";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let nova = cloud_of(&args.config)?.nova();
+    let fate = fate(&nova, &mut globals.client()?, args.instance).await?;
+    let then = match &fate.stays {
+        Some(why) => format!("it stays: {why}"),
+        None => format!("it is evacuated by method {}", fate.method),
+    };
+    let lines = [
+        ("server", fate.name.escape_debug().to_string()),
+        ("host", format!("{}, in segment {}", fate.host, fate.segment)),
+        ("if that dies", then),
+        ("in or out by", fate.decided_by.clone()),
+        ("priority", format!("{}, by {}", fate.priority, fate.priority_by)),
+    ];
+    output::print(globals.output, &[fate], |_| facts(&lines))
+}
+
+async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, Failure> {
+    let late =
+        |_| Failure::new(Exit::TimedOut, "Nova does not answer in time; 'quorumfence doctor openstack' tells more");
+    let untold = |error| Failure::of(Exit::Failed, &error);
+    let Some(found) = timeout(client.limit(), nova.find(id)).await.map_err(late)?.map_err(untold)? else {
+        let message =
+            format!("Nova has no server {id}; 'openstack server list --all-projects' shows those that it has");
+        return Err(Failure::new(Exit::NotFound, message));
+    };
+    let Some(Ok(host)) = found.host().map(|host| host.to_ascii_lowercase().parse::<HostId>()) else {
+        let message = format!("server {id} is on no host that can be watched, so nobody would recover it");
+        return Err(Failure::new(Exit::NotFound, message));
+    };
+    let segment = segment_of(client, &host).await?;
+    let explained = timeout(client.limit(), nova.explain(&found, &segment.rules)).await;
+    let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(untold)?;
+    let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
+    Ok(Fate {
+        stays: switched_off.or_else(|| Evacuee::of(&instance, segment.platform).stays().map(|why| why.to_string())),
+        name: instance.name,
+        host,
+        segment: segment.id,
+        method: segment.method.name(),
+        decided_by: part_by,
+        priority: instance.priority,
+        priority_by,
+    })
+}
+
+async fn segment_of(client: &mut Client, name: &HostId) -> Result<Segment, Failure> {
+    let request = pb::HostRequest { host: name.to_string(), local: false };
+    let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
+    let host: Host = understood(carried(carried(reply.host)?.host)?)?;
+    let mut segments = segment::listed(client, false).await?.into_iter();
+    segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova()).ok_or_else(|| {
+        let message = format!("its host {name} is in no segment of Nova, so nobody would evacuate it; enrol it in one");
+        Failure::new(Exit::NotFound, message)
+    })
+}

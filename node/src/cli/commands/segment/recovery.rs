@@ -1,0 +1,121 @@
+//! `quorumfence segment recovery`
+
+use std::collections::BTreeMap;
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId};
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use super::super::super::client::mutation;
+use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::output::{self, Printed, facts};
+use super::super::super::view::print_change;
+use super::super::super::{Exit, Failure, Globals};
+
+/// Arguments of `segment recovery`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The segment. Where nothing is to change, what is in force is shown.
+    segment: SegmentId,
+    /// Where instances go: to ordinary hosts, to reserved ones, to ordinary ones first, to reserved ones first.
+    #[arg(long, value_name = "METHOD", value_parser = methods())]
+    method: Option<RecoveryMethod>,
+    #[command(flatten)]
+    selection: Selection,
+    /// Nova: a reserved host joins the aggregates of the host that it stands in for.
+    #[arg(long, value_name = "BOOL")]
+    add_reserved_host_to_aggregate: Option<bool>,
+    /// Nova: the compute service of a host that is admitted again is taken for up, and enabled.
+    #[arg(long, value_name = "BOOL")]
+    return_hosts: Option<bool>,
+    /// Nova: a compute service is disabled while a monitor says that its process has stopped.
+    #[arg(long, value_name = "BOOL")]
+    disable_stopped_compute: Option<bool>,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+/// The rules that say which servers are moved.
+#[derive(Debug, clap::Args)]
+pub(in super::super) struct Selection {
+    /// Nova: servers are moved also where no tag asks for it.
+    #[arg(long, value_name = "BOOL")]
+    evacuate_all_instances: Option<bool>,
+    /// Nova: the key of a server's metadata that asks for it, in place of HA_Enabled.
+    #[arg(long, value_name = "KEY")]
+    metadata_key: Option<String>,
+    /// Nova: servers in ERROR stay, also those that ran.
+    #[arg(long, value_name = "BOOL")]
+    ignore_instances_in_error_state: Option<bool>,
+}
+
+impl Selection {
+    /// Returns the rules with what was given in their place.
+    pub(in super::super) fn over(&self, rules: Rules) -> Rules {
+        Rules {
+            evacuate_all_instances: self.evacuate_all_instances.unwrap_or(rules.evacuate_all_instances),
+            metadata_key: self.metadata_key.clone().unwrap_or(rules.metadata_key),
+            ignore_instances_in_error_state: self
+                .ignore_instances_in_error_state
+                .unwrap_or(rules.ignore_instances_in_error_state),
+            ..rules
+        }
+    }
+}
+
+/// What is in force.
+#[derive(Debug, Serialize)]
+struct InForce {
+    segment: SegmentId,
+    method: &'static str,
+    /// Empty where the instances are not Nova's.
+    rules: BTreeMap<&'static str, String>,
+}
+
+impl Printed for InForce {
+    const KIND: &'static str = "SegmentRecovery";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let (mut client, segment) = (globals.client()?, args.segment);
+    let known = super::listed(&mut client, false).await?.into_iter().find(|row| row.id == segment);
+    let known = known.ok_or_else(|| Failure::of(Exit::NotFound, &Rejected::UnknownSegment(segment.clone())))?;
+    let rules = args.selection.over(known.rules.clone());
+    let rules = Rules {
+        add_reserved_host_to_aggregate: args
+            .add_reserved_host_to_aggregate
+            .unwrap_or(rules.add_reserved_host_to_aggregate),
+        return_hosts: args.return_hosts.unwrap_or(rules.return_hosts),
+        disable_stopped_compute: args.disable_stopped_compute.unwrap_or(rules.disable_stopped_compute),
+        ..rules
+    };
+    let message = format!("segment {segment} recovers by method {}, with {rules}", args.method.unwrap_or(known.method));
+    let (method, rules) =
+        (args.method.filter(|method| *method != known.method), (rules != known.rules).then_some(rules));
+    if method.is_none() && rules.is_none() {
+        return show(known, globals);
+    }
+    if args.dry_run.is_wanted {
+        return foresee(&mut client, globals, Change::SegmentRecovery { segment, method, rules }).await;
+    }
+    let method = method.map(|method| pb::RecoveryMethod::from(method).into());
+    let recovery = pb::SegmentRecovery { segment: segment.into(), method, rules: rules.map(Into::into) };
+    let request = pb::SegmentRecoverRequest { mutation: Some(mutation("")), recovery: Some(recovery) };
+    let reply =
+        client.change(request, |mut client, request| async move { client.segment_recover(request).await }).await?;
+    print_change(globals.output, reply.at, message)
+}
+
+fn show(segment: Segment, globals: &Globals) -> Result<(), Failure> {
+    let rules: BTreeMap<_, _> = segment.rules.named().into_iter().filter(|_| segment.platform.is_nova()).collect();
+    let mut lines = vec![("segment", segment.id.to_string()), ("method", segment.method.to_string())];
+    lines.extend(rules.clone());
+    let shown = InForce { segment: segment.id, method: segment.method.name(), rules };
+    output::print(globals.output, &[shown], |_| facts(&lines))
+}
+
+fn methods() -> impl TypedValueParser<Value = RecoveryMethod> {
+    let names = PossibleValuesParser::new(RecoveryMethod::ALL.map(RecoveryMethod::name));
+    names.map(|name| RecoveryMethod::named(&name).expect("it is one of the names"))
+}

@@ -1,0 +1,70 @@
+//! What a segment has Nova do, beside choosing targets. Where Masakari has a rule, it has Masakari's name.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+
+use serde::{Deserialize, Serialize};
+
+/// The rules of a segment whose instances are Nova's.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Rules {
+    /// Whether instances are moved that no tag asks it for.
+    pub evacuate_all_instances: bool,
+    /// The key of an instance's metadata that asks for it.
+    pub metadata_key: String,
+    /// Whether instances in ERROR stay, also those that ran.
+    pub ignore_instances_in_error_state: bool,
+    /// Whether a reserved host joins the aggregates of the host that it stands in for.
+    pub add_reserved_host_to_aggregate: bool,
+    /// Whether a compute service that was taken for down is put to work again, once its host is admitted.
+    pub return_hosts: bool,
+    /// Whether a compute service is disabled while a monitor says that its process has stopped.
+    pub disable_stopped_compute: bool,
+}
+
+impl Default for Rules {
+    fn default() -> Self {
+        Self {
+            evacuate_all_instances: true,
+            metadata_key: "HA_Enabled".into(),
+            ignore_instances_in_error_state: true,
+            add_reserved_host_to_aggregate: false,
+            return_hosts: false,
+            disable_stopped_compute: false,
+        }
+    }
+}
+
+impl Rules {
+    /// Returns every rule by its name, with what it says.
+    pub fn named(&self) -> [(&'static str, String); 6] {
+        [
+            ("evacuate_all_instances", self.evacuate_all_instances.to_string()),
+            ("metadata_key", self.metadata_key.clone()),
+            ("ignore_instances_in_error_state", self.ignore_instances_in_error_state.to_string()),
+            ("add_reserved_host_to_aggregate", self.add_reserved_host_to_aggregate.to_string()),
+            ("return_hosts", self.return_hosts.to_string()),
+            ("disable_stopped_compute", self.disable_stopped_compute.to_string()),
+        ]
+    }
+
+    fn unusual(&self) -> impl Iterator<Item = (&'static str, String)> {
+        let usual = Self::default().named();
+        self.named().into_iter().filter(move |rule| !usual.contains(rule))
+    }
+}
+
+/// The usual ones leave no trace: a release that knows none comes to the same digest.
+impl Hash for Rules {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.unusual().for_each(|rule| rule.hash(state));
+    }
+}
+
+impl fmt::Display for Rules {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let unusual: Vec<String> = self.unusual().map(|(name, value)| format!("{name}={value}")).collect();
+        if unusual.is_empty() { f.write_str("the usual rules") } else { f.write_str(&unusual.join(", ")) }
+    }
+}
