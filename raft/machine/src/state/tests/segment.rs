@@ -227,3 +227,13 @@ fn none_of_it_happens_before_every_controller_understands_it() {
         assert_eq!(rig.refused(change), Rejected::NeedsVersion(Version(2)));
     }
 }
+
+#[test]
+fn a_segments_numbers_may_reach_their_bounds_and_not_pass_them() {
+    let is_taken = |interval, minimum_healthy_percent| {
+        let segment =
+            Segment { id: rack(), check_interval: Millis(interval), minimum_healthy_percent, ..Segment::default() };
+        Rig::green().apply(Change::SegmentCreate { segment }).reply.is_ok()
+    };
+    assert_eq!([is_taken(50, 100), is_taken(49, 100), is_taken(50, 101)], [true, false, false]);
+}
