@@ -1,7 +1,7 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 77] = [
+const ALL: [&str; 78] = [
     "controller 2 kill",
     "controller leader power-cut",
     "controller all power-cut",
