@@ -49,7 +49,7 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 42] = [
+const WAYS: [(&str, How); 44] = [
     ("./deploy/demo.sh", How::Elsewhere("node/tests/demo_real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),
@@ -72,6 +72,8 @@ const WAYS: [(&str, How); 42] = [
     ("quorumfence token create", How::PrintsToken),
     ("quorumfence cert list", How::Ends),
     ("quorumfence cert revoke", How::Elsewhere("node/tests/cli/certificates.rs")),
+    ("quorumfence authority rotate", How::Elsewhere("node/tests/cli/authority.rs")),
+    ("quorumfence authority retire", How::Elsewhere("node/tests/cli/authority.rs")),
     ("quorumfence member add", How::Ends),
     ("quorumfence member list", How::Ends),
     ("quorumfence member replace", How::Elsewhere("node/tests/cli/members.rs")),
