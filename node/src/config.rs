@@ -202,6 +202,9 @@ pub struct Agent {
     /// Where the machine's SMBIOS UUID is read; a file that is missing means that it is not known.
     #[serde(default = "default_system_uuid_file")]
     pub system_uuid_file: PathBuf,
+    /// The memory that this host is taken to have when instances are placed, in MiB; the machine's without it.
+    #[serde(default)]
+    pub memory_mib: Option<u64>,
     /// Where monitoring reads health and metrics over plain HTTP, `address:port`; nowhere without it.
     #[serde(default)]
     pub metrics_listen: Option<String>,
@@ -340,6 +343,7 @@ impl Agent {
             laboratory: false,
             boot_id_file: default_boot_id_file(),
             system_uuid_file: default_system_uuid_file(),
+            memory_mib: None,
             metrics_listen: None,
             controllers: Vec::new(),
         }
@@ -440,6 +444,7 @@ impl File for Agent {
         "laboratory",
         "boot_id_file",
         "system_uuid_file",
+        "memory_mib",
         "metrics_listen",
         "controllers",
     ];
@@ -501,7 +506,7 @@ mod tests {
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),
             "c.toml:1: unknown key 'fence_timeout'; the known keys are data_dir, host, hypervisor, laboratory, \
-             boot_id_file, system_uuid_file, metrics_listen, controllers"
+             boot_id_file, system_uuid_file, memory_mib, metrics_listen, controllers"
         );
     }
 

@@ -129,7 +129,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         host: config.host.clone(),
         boot,
         system_uuid,
-        memory_mib: memory_mib(Path::new("/proc/meminfo"))?,
+        memory_mib: config.memory_mib.map_or_else(|| memory_mib(Path::new("/proc/meminfo")), Ok)?,
         lease: LEASE,
         controllers: Controllers {
             at,
