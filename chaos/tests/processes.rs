@@ -257,7 +257,11 @@ fn short_stories_are_told_by_processes_in_their_order() {
             chaos(place.path(), &["run", "--world", "processes", "--story", story.to_str().unwrap()]);
         assert_eq!(code, Some(0), "{name}: {out} {err}");
     };
-    let stories =
-        ["fencing/cut-off-host-is-powered-off-first", "admission/nobody-enrolled-it", "time/the-wall-clock-jumps"];
+    let stories = [
+        "fencing/cut-off-host-is-powered-off-first",
+        "admission/nobody-enrolled-it",
+        "time/the-wall-clock-jumps",
+        "recovery/room-for-one-of-two",
+    ];
     std::thread::scope(|scope| stories.map(|name| scope.spawn(move || tell(name))).map(|told| told.join().unwrap()));
 }

@@ -40,6 +40,7 @@ fn cannot_set(scene: &Scene) -> Option<&'static str> {
         (*controllers != CONTROLLERS, "this world has three controllers"),
         (machines.len() != HOSTS, "this world has three hosts"),
         (scene.profile().is_none(), "its cluster is founded with the product's own settings, and nobody changes them"),
+        (!scene.reserved.is_empty(), "this world reserves no host"),
         (*clients, "this world has no clients"),
         (*founding, "this world is there when a story begins"),
         (drift.iter().any(|drift| *drift != 0), "everything runs on one machine with one clock"),

@@ -1,6 +1,5 @@
 //! From nothing to a cluster that is green and armed, with the commands that an operator uses.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
@@ -17,7 +16,7 @@ use super::net::{bmc, endpoint};
 use super::{Processes, wait_until};
 use crate::fault::{Gear, Levels, Place};
 use crate::observation::Seen;
-use crate::story::Scene;
+use crate::story::{Machine, Scene};
 use crate::swarm::Profile;
 use crate::world::sim::host;
 
@@ -34,19 +33,20 @@ impl Processes {
             self.join_controller()?;
         }
         self.set_policy(settings, segment, profile).await?;
-        let hosts: BTreeMap<HostId, u8> =
-            scene.machines.iter().map(|machine| (host(machine.number), machine.number)).collect();
         for machine in &scene.machines {
             self.rack(machine)?;
         }
-        self.join_agents(&hosts)?;
+        self.join_agents(&scene.machines)?;
         // It also writes the controllers' addresses into the operator's context.
         self.operator.run(&["status"])?;
         for id in self.seats.keys() {
             let lines = self.lines()?;
             self.tasks.spawn(self.statuses.clone().follow(lines, *id));
         }
-        self.enrol_all(scene, hosts.len()).await?;
+        self.enrol_all(scene).await?;
+        for host in &scene.reserved {
+            self.operator.run(&["host", "reserve", host.as_str()])?;
+        }
         let enrolled = scene.machines.iter().filter(|machine| machine.levels.is_some()).count();
         let instances: usize = scene.machines.iter().map(|machine| machine.instances.len()).sum();
         let mut lines = self.lines()?;
@@ -133,11 +133,12 @@ impl Processes {
         client.segment_create(request).await.context("the segment of the scene").map(drop)
     }
 
-    fn join_agents(&mut self, hosts: &BTreeMap<HostId, u8>) -> anyhow::Result<()> {
-        let uses = hosts.len().to_string();
+    fn join_agents(&mut self, machines: &[Machine]) -> anyhow::Result<()> {
+        let uses = machines.len().to_string();
         let token = self.operator.run(&["token", "create", "--role", "agent", "--uses", &uses])?;
         let known = endpoint(self.seats.get(&FIRST).context("the first controller")?.address());
-        for (host, number) in hosts {
+        for Machine { number, memory_mib, .. } in machines {
+            let host = &host(*number);
             let directory = self.place.join(host.as_str());
             let (place, hypervisor) = (path(&directory), path(&self.hypervisor_socket(host)));
             let hypervisor = format!("laboratory:{hypervisor}");
@@ -147,20 +148,20 @@ impl Processes {
             fs::write(directory.join("machine"), format!("{machine}\n")).context("a machine's name")?;
             let text = format!(
                 "data_dir = \"{place}\"\nhost = \"{host}\"\nhypervisor = \"{hypervisor}\"\nlaboratory = true\n\
-                 boot_id_file = \"{place}/boot\"\nsystem_uuid_file = \"{place}/machine\"\n"
+                 boot_id_file = \"{place}/boot\"\nsystem_uuid_file = \"{place}/machine\"\nmemory_mib = {memory_mib}\n"
             );
             fs::write(directory.join("agent.toml"), text).context("an agent's configuration")?;
         }
         Ok(())
     }
 
-    async fn enrol_all(&mut self, scene: &Scene, hosts: usize) -> anyhow::Result<()> {
+    async fn enrol_all(&mut self, scene: &Scene) -> anyhow::Result<()> {
         let mut lines = self.lines()?;
         self.wait_while_tending("the first report of every agent", async |processes| {
             let id = processes.leader().unwrap_or(FIRST);
             let reply = lines.to(id).await?.host_list(pb::ReadRequest { local: true }).await?.into_inner();
             let reported = |row: &&pb::HostReport| row.host.as_ref().is_some_and(|host| host.agent.is_some());
-            Ok(reply.hosts.iter().filter(reported).count() == hosts)
+            Ok(reply.hosts.iter().filter(reported).count() == scene.machines.len())
         })
         .await?;
         let mut private = fs::OpenOptions::new();

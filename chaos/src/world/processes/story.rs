@@ -19,7 +19,7 @@ use super::play::{Patience, WARM_UP};
 use super::{Opening, Processes};
 use crate::fault::Fault;
 use crate::journal::Journal;
-use crate::story::{self, Cue, Ending, MEMORY_MIB, Prompter, Story};
+use crate::story::{self, Cue, Ending, Prompter, Story};
 use crate::swarm::Profile;
 use crate::world::sim::asides::Aside;
 use crate::world::sim::story::Told;
@@ -53,7 +53,6 @@ pub fn unable(story: &Story) -> Option<String> {
     }
     let machine = story.scene.machines.iter().find_map(|machine| {
         let why = match &machine.levels {
-            _ if machine.memory_mib != MEMORY_MIB => Err("an agent tells the memory of the machine that it runs on"),
             _ if machine.ping => Err("this machine's kernel answers for it, also when it has no power"),
             _ if machine.controller.is_some() => Err("the controllers run beside the hosts, and not on them"),
             Some(levels) => drives(levels),
