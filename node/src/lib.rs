@@ -3,7 +3,6 @@
 pub mod agent;
 pub mod api;
 pub mod bench;
-mod calendar;
 pub mod cli;
 pub mod cluster;
 pub mod config;

@@ -1,5 +1,6 @@
 //! Drivers: each carries out one order and tells what it saw.
 
+pub mod calendar;
 pub mod fencing;
 pub mod hypervisor;
 pub mod lab;

@@ -18,7 +18,7 @@ use serde::Serialize;
 
 use super::output::{self, Format, Printed};
 use super::{Exit, Failure};
-pub(super) use crate::calendar::instant;
+pub(super) use quorumfence_drivers::calendar::instant;
 
 /// A change that was made.
 #[derive(Debug, Serialize)]

@@ -4,13 +4,13 @@ use std::cmp::Ordering;
 
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
+use quorumfence_drivers::calendar::instant;
 use quorumfence_machine::WallMillis;
 use serde::Serialize;
 
 use super::body::{Flag, Json};
 use super::fault::Fault;
 use super::names::Identity;
-use crate::calendar::instant;
 
 /// Rows on one page, at most and by default.
 const PAGE_ROWS_MAX: usize = 1000;

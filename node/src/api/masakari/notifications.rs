@@ -13,6 +13,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use quorumfence_drivers::calendar::moment;
 use quorumfence_machine::{Change, ClusterId, Finding, HostId, LogIndex, Notice, Notification, Rejected, SegmentId};
 use quorumfence_raft::ProposeError;
 use serde::{Deserialize, Serialize};
@@ -25,7 +26,6 @@ use super::listing::{Cell, Row, Stamp, Wanted, written};
 use super::names::{Identity, Kind};
 use super::workflow::{self, Step};
 use super::{Caller, Desk};
-use crate::calendar::moment;
 use crate::environment::Environment;
 
 /// Letters of a host's name, as Masakari counts them.

@@ -3,7 +3,7 @@
 use quorumfence_machine::WallMillis;
 
 /// Returns a moment as ISO 8601 in UTC.
-pub(crate) fn instant(wall: WallMillis) -> String {
+pub fn instant(wall: WallMillis) -> String {
     let (seconds, millis) = (wall.0 / 1000, wall.0 % 1000);
     let (days, second) = (seconds / 86_400, seconds % 86_400);
     // Days to a date: Howard Hinnant's civil_from_days, with the year beginning in March.
@@ -22,7 +22,7 @@ pub(crate) fn instant(wall: WallMillis) -> String {
 /// Reads a moment in ISO 8601, with a space or a 'T' in the middle. Without an offset it is in UTC.
 ///
 /// `None` for what is no such moment, or lies before 1970.
-pub(crate) fn moment(text: &str) -> Option<WallMillis> {
+pub fn moment(text: &str) -> Option<WallMillis> {
     let (date, time) = text.split_once(['T', ' '])?;
     let (time, offset) = match time.find(['Z', '+', '-']) {
         Some(at) => (&time[..at], minutes_east(&time[at..])?),
