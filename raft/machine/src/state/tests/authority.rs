@@ -96,3 +96,8 @@ fn agents_take_turns_to_hear_of_another_authority() {
     (4..=17).for_each(|number| rig.join(number));
     assert_eq!([told(&rig, 1), told(&rig, 2)], [[Some(own), Some(begun)], [Some(begun), None]]);
 }
+
+#[test]
+fn a_step_says_what_it_asks_for() {
+    assert_eq!(RETIRE.to_string(), "retire the old authority");
+}

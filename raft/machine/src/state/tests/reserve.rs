@@ -241,3 +241,18 @@ fn whoever_waited_long_for_a_reserved_host_listens_for_the_dead_one_first() {
         assert!(matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.is_retry == listens), "{waited}");
     }
 }
+
+#[test]
+fn a_host_of_libvirt_that_stood_in_and_started_nothing_is_reserved_again() {
+    let mut rig = fenced(ReservedHost, &[64]);
+    lead(&mut rig);
+    let Some(Work::Start(start)) = rig.state.work().pop() else { panic!("it is to be started") };
+    let outcome = Outcome::Refused(crate::Refusal::Hypervisor);
+    rig.ok(Change::RecoveryResult { instance: start.instance, token: start.token, outcome });
+    rig.clock += 60_000;
+    for number in [3, 4] {
+        rig.ok(Change::HostMaintenance { host: host(number), reason: Some("why".into()) });
+    }
+    lead(&mut rig);
+    assert_eq!(back(&mut rig, 11), ["host host4 is reserved"]);
+}
