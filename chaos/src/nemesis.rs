@@ -128,6 +128,9 @@ impl Nemesis {
             Kind::People => self.person(sight),
             Kind::Hands => self.hands(now, sight),
             Kind::Nova => Some(self.nova()),
+            Kind::Guests => {
+                self.chance.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), Hands::End), None))
+            }
         };
         let Some((fault, end)) = blow else { return };
         if let Fault::Host(host, _) | Fault::Isolate(Place::Host(host)) = &fault {

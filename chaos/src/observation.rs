@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use quorumfence_machine::{
-    BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Segment, Settings, Token,
+    BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Remedy, Segment, Settings, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -48,6 +48,8 @@ pub enum Seen {
     Ended { instance: InstanceId, host: HostId },
     /// Nova was told that a host is down, and takes it for that.
     TakenDown { host: HostId },
+    /// Nova took an order for an instance that was reported to have crashed.
+    RemedyTaken { instance: InstanceId, notification: LogIndex, remedy: Remedy },
     /// Nova took an order to move an instance away from a host.
     EvacuationTaken { instance: InstanceId, host: HostId },
     /// Nova is done with that order: it moved the instance there, or says that it did not.
@@ -151,6 +153,7 @@ impl fmt::Display for Seen {
             Self::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
             Self::Ended { instance, host } => write!(f, "{instance} ends on {host}"),
             Self::TakenDown { host } => write!(f, "Nova takes {host} for down"),
+            Self::RemedyTaken { instance, remedy, .. } => write!(f, "Nova takes an order to {remedy} {instance}"),
             Self::EvacuationTaken { instance, host } => write!(f, "Nova takes an order to move {instance} off {host}"),
             Self::EvacuationEnded { instance, to: Some(host) } => write!(f, "Nova has moved {instance} to {host}"),
             Self::EvacuationEnded { instance, to: None } => write!(f, "Nova says that it did not move {instance}"),

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use quorumfence_machine::{Millis, Platform, Segment, Settings};
+use quorumfence_machine::{Millis, Platform, Rules, Segment, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::chance::Chance;
@@ -114,6 +114,8 @@ pub enum Kind {
     Hands,
     /// An OpenStack Nova that misbehaves, where the instances are its.
     Nova,
+    /// Its instances crash, and monitors say so.
+    Guests,
 }
 
 impl Kind {
@@ -190,7 +192,7 @@ impl Plan {
     pub fn on_nova(mut self) -> Self {
         self.shape = Shape { nova: true, room_for: None, ..self.shape };
         self.kinds.retain(|kind| *kind != Kind::Hands);
-        self.kinds.push(Kind::Nova);
+        self.kinds.extend([Kind::Nova, Kind::Guests]);
         self
     }
 }
@@ -231,7 +233,9 @@ impl Shape {
             Profile::Fast => (Settings::fast(), Millis(250)),
             Profile::Default => (Settings::default(), Millis(1000)),
         };
-        (settings, Segment { check_interval, platform, ..Segment::default() })
+        let restarts = Rules { restart_instances: true, max_restart_attempts: 1, ..Rules::default() };
+        let rules = if self.nova { restarts } else { Rules::default() };
+        (settings, Segment { check_interval, platform, rules, ..Segment::default() })
     }
 }
 

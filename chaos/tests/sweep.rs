@@ -43,7 +43,7 @@ fn every_promise_holds_where_the_instances_are_novas() {
     let cases = std::env::temp_dir();
     let (held, said) = chaos(&["sim", "--nova", "--seeds", NOVA_SEEDS, "--cases", cases.to_str().unwrap()]);
     assert!(held && said.ends_with("; 0 broken\n"), "{said}");
-    for shown in ["InstanceEvacuated", "InstanceStays", "nova late"] {
+    for shown in ["InstanceEvacuated", "InstanceStays", "nova late", "instance end"] {
         assert!(said.contains(shown), "{shown}: {said}");
     }
 }

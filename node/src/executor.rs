@@ -7,6 +7,7 @@
 
 pub(crate) mod evacuate;
 pub(crate) mod fence;
+pub(crate) mod restart;
 pub(crate) mod service;
 pub(crate) mod start;
 pub(crate) mod stop;
@@ -77,7 +78,8 @@ impl Tasks {
             | WorkId::Stop { .. }
             | WorkId::Survey { .. }
             | WorkId::Evacuate { .. }
-            | WorkId::Service { .. } => !self.running.contains_key(id),
+            | WorkId::Service { .. }
+            | WorkId::Restart { .. } => !self.running.contains_key(id),
         };
         let room = TASKS_MAX.saturating_sub(self.running.len());
         wanted.filter(is_free).filter(|id| !self.resting.contains_key(id)).take(room).cloned().collect()

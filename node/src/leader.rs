@@ -26,7 +26,7 @@ use tokio::sync::watch::Receiver;
 use self::proposals::{About, Ended, Proposals};
 use crate::controller::{Shared, differs};
 use crate::environment::{self, Environment};
-use crate::executor::{Post, Tasks, evacuate, fence, of_leader, service, start, stop};
+use crate::executor::{Post, Tasks, evacuate, fence, of_leader, restart, service, start, stop};
 
 /// Between two decisions when nothing happens: what waits for time is noticed this late.
 const TICK: Millis = Millis(100);
@@ -350,6 +350,7 @@ fn carry_out<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> 
             Work::Survey(work) => evacuate::survey(shared, work).await,
             Work::Evacuate(work) => evacuate::run(shared, work).await,
             Work::Service(work) => service::run(shared, work).await,
+            Work::Restart(work) => restart::run(shared, work).await,
         }
     }
     .boxed()

@@ -18,6 +18,7 @@ mod reason;
 mod record;
 mod recovery;
 mod reply;
+mod restart;
 mod segment;
 mod service;
 mod settings;

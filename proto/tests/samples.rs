@@ -10,6 +10,7 @@ mod evacuations;
 mod events;
 mod records;
 mod rejections;
+mod restarts;
 mod services;
 
 use std::collections::BTreeSet;

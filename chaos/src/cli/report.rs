@@ -67,6 +67,7 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Started { .. }
         | Seen::Ended { .. }
         | Seen::TakenDown { .. }
+        | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }
         | Seen::EvacuationEnded { .. }
         | Seen::OffSent { .. }

@@ -92,6 +92,7 @@ impl Hearing {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::TakenDown { .. }
+            | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

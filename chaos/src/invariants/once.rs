@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Destination, Event, HostId, InstanceId, Token};
+use quorumfence_machine::{Destination, Event, HostId, InstanceId, LogIndex, Remedy, Token};
 
 use super::Promise;
 use super::committed::Committed;
@@ -21,6 +21,8 @@ pub struct Once {
     open: BTreeMap<InstanceId, Token>,
     /// What Nova is moving.
     moving: BTreeSet<InstanceId>,
+    /// What Nova was asked for because of each report of a crash.
+    remedies: BTreeSet<(LogIndex, Remedy)>,
     /// What the history has told of each decision.
     told: BTreeSet<Told>,
     judged: u64,
@@ -64,6 +66,11 @@ impl Promise for Once {
             self.judged += 1;
             if !self.moving.insert(*instance) {
                 return Err(format!("Nova is told to move {instance} off {host}, and is doing so already"));
+            }
+        } else if let Seen::RemedyTaken { instance, notification, remedy } = &observation.seen {
+            self.judged += 1;
+            if !self.remedies.insert((*notification, *remedy)) {
+                return Err(format!("Nova is told twice to {remedy} {instance} for report {notification}"));
             }
         } else if let Seen::EvacuationEnded { instance, .. } = &observation.seen {
             self.moving.remove(instance);
@@ -161,6 +168,14 @@ mod tests {
         let ended = |story: Story| story.seen(Seen::EvacuationEnded { instance: instance(1), to: None });
         convicts::<Once>(&taken(taken(Story::new())), "off a, and is doing so already");
         acquits::<Once>(&taken(ended(taken(Story::new()))));
+    }
+
+    #[test]
+    fn one_crash_has_one_reboot_and_one_migration() {
+        let taken = |at, remedy| Seen::RemedyTaken { instance: instance(1), notification: LogIndex(at), remedy };
+        let rebooted = Story::new().seen(taken(7, Remedy::Reboot));
+        convicts::<Once>(&rebooted.clone().seen(taken(7, Remedy::Reboot)), "Nova is told twice to reboot");
+        acquits::<Once>(&rebooted.seen(taken(7, Remedy::Migrate)).seen(taken(8, Remedy::Reboot)));
     }
 
     #[test]

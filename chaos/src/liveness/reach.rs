@@ -116,6 +116,7 @@ impl Reach {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::TakenDown { .. }
+            | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

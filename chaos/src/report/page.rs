@@ -110,6 +110,7 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::TakenDown { .. }
+            | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::OffSent { .. }

@@ -77,6 +77,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::TakenDown { .. }
+            | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }
             | Seen::EvacuationEnded { .. }
             | Seen::Installed { .. }

@@ -27,13 +27,13 @@ use crate::leader;
 const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Time for one look.
-const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Nova has this long to take a call, or half the intent's life where that is shorter.
 const CALL_DEADLINE: Millis = Millis(10_000);
 
 /// Between two looks. An evacuation takes seconds.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Nova says `failed` a moment before it says whether the guest may run there.
 const FAILED_FOR: Millis = Millis(60_000);
@@ -48,7 +48,7 @@ const STUCK_AFTER: Millis = Millis(900_000);
 const LOST_AFTER: Millis = Millis(24 * 3_600_000);
 
 /// Whoever is refused asks more rarely.
-const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
 /// Leave to call once, on this controller's own clock.
 pub(super) struct Intent {

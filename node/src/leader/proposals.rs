@@ -130,6 +130,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::ReasonGive { .. }
         | Change::SegmentSwitch { .. }
         | Change::SegmentRecovery { .. }
+        | Change::InstanceRestart { .. }
         | Change::SegmentDelete { .. }
         | Change::HostPlace { .. }
         | Change::HostRelease { .. }

@@ -132,6 +132,11 @@ impl From<Change> for pb::Change {
                 method: method.map(|method| pb::RecoveryMethod::from(method).into()),
                 rules: rules.map(Into::into),
             }),
+            Change::InstanceRestart { notification, after, step } => Kind::InstanceRestart(change::InstanceRestart {
+                notification: notification.0,
+                after: after.0,
+                step: Some(step.into()),
+            }),
             Change::HostService { host, step } => {
                 Kind::HostService(change::HostService { host: host.into(), step: Some(step.into()) })
             }
@@ -264,6 +269,11 @@ impl TryFrom<pb::Change> for Change {
             Kind::HostService(change::HostService { host, step }) => {
                 Self::HostService { host: name(host, "host_service.host")?, step: required(step, "host_service.step")? }
             }
+            Kind::InstanceRestart(change::InstanceRestart { notification, after, step }) => Self::InstanceRestart {
+                notification: LogIndex(notification),
+                after: LogIndex(after),
+                step: required(step, "instance_restart.step")?,
+            },
             Kind::HostRelease(host) => Self::HostRelease { host: name(host, "host_release")? },
             Kind::NotificationCreate(notice) => {
                 Self::NotificationCreate { notice: required(Some(notice), "notification_create")? }

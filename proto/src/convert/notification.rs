@@ -1,8 +1,10 @@
 //! Monitors' reports, and what came of them.
 
-use quorumfence_machine::{ClusterTime, Finding, LogIndex, Notice, Notification, Settled, Token, WallMillis};
+use quorumfence_machine::{
+    ClusterTime, Finding, InstanceId, LogIndex, Notice, Notification, Settled, Token, WallMillis,
+};
 
-use super::{Error, missing, name, number, optional, plain_enum, required, sorted};
+use super::{Error, missing, name, number, optional, plain_enum, required, sorted, uuid};
 use crate::pb;
 
 plain_enum!(NoticeKind { HostStopped, HostStarted, Process, Instance });
@@ -36,13 +38,14 @@ impl TryFrom<pb::Notice> for Notice {
 
 impl From<Notification> for pb::Notification {
     fn from(notification: Notification) -> Self {
-        let Notification { at, notice, wall, clock, settled } = notification;
+        let Notification { at, notice, wall, clock, settled, restart } = notification;
         Self {
             at: at.0,
             notice: Some(notice.into()),
             wall_ms: wall.0,
             clock_ms: clock.0,
             settled: settled.map(Into::into),
+            restart: restart.map(Into::into),
         }
     }
 }
@@ -50,13 +53,14 @@ impl From<Notification> for pb::Notification {
 impl TryFrom<pb::Notification> for Notification {
     type Error = Error;
     fn try_from(message: pb::Notification) -> Result<Self, Error> {
-        let pb::Notification { at, notice, wall_ms, clock_ms, settled } = message;
+        let pb::Notification { at, notice, wall_ms, clock_ms, settled, restart } = message;
         Ok(Self {
             at: LogIndex(at),
             notice: required(notice, "notice")?,
             wall: WallMillis(wall_ms),
             clock: ClusterTime(clock_ms),
             settled: optional(settled, "settled")?,
+            restart: optional(restart, "restart")?,
         })
     }
 }
@@ -90,6 +94,10 @@ impl From<Finding> for pb::Finding {
             Finding::HostStarted => Kind::HostStarted(pb::Unit {}),
             Finding::NotActedOn => Kind::NotActedOn(pb::Unit {}),
             Finding::NovaKnows => Kind::NovaKnows(pb::Unit {}),
+            Finding::Instance { instance, ending } => Kind::Instance(pb::finding::Crashed {
+                instance: instance.0.into(),
+                ending: pb::RestartEnding::from(ending).into(),
+            }),
             Finding::Expired => Kind::Expired(pb::Unit {}),
         };
         Self { kind: Some(kind) }
@@ -110,6 +118,10 @@ impl TryFrom<pb::Finding> for Finding {
             Kind::HostStarted(pb::Unit {}) => Self::HostStarted,
             Kind::NotActedOn(pb::Unit {}) => Self::NotActedOn,
             Kind::NovaKnows(pb::Unit {}) => Self::NovaKnows,
+            Kind::Instance(pb::finding::Crashed { instance, ending }) => Self::Instance {
+                instance: InstanceId(uuid(instance, "instance.instance")?),
+                ending: number::<pb::RestartEnding, _>(ending, "instance.ending")?,
+            },
             Kind::Expired(pb::Unit {}) => Self::Expired,
         })
     }

@@ -53,6 +53,7 @@ impl TryFrom<pb::Segment> for Segment {
 
 impl From<Rules> for pb::Rules {
     fn from(rules: Rules) -> Self {
+        let usual = Rules::default();
         Self {
             evacuate_all_instances: rules.evacuate_all_instances,
             metadata_key: rules.metadata_key,
@@ -60,12 +61,17 @@ impl From<Rules> for pb::Rules {
             add_reserved_host_to_aggregate: rules.add_reserved_host_to_aggregate,
             return_hosts: rules.return_hosts,
             disable_stopped_compute: rules.disable_stopped_compute,
+            restart_instances: rules.restart_instances,
+            process_all_instances: rules.process_all_instances,
+            restart_metadata_key: Some(rules.restart_metadata_key).filter(|key| *key != usual.restart_metadata_key),
+            max_restart_attempts: Some(rules.max_restart_attempts).filter(|max| *max != usual.max_restart_attempts),
         }
     }
 }
 
 impl From<pb::Rules> for Rules {
     fn from(rules: pb::Rules) -> Self {
+        let usual = Self::default();
         Self {
             evacuate_all_instances: rules.evacuate_all_instances,
             metadata_key: rules.metadata_key,
@@ -73,6 +79,10 @@ impl From<pb::Rules> for Rules {
             add_reserved_host_to_aggregate: rules.add_reserved_host_to_aggregate,
             return_hosts: rules.return_hosts,
             disable_stopped_compute: rules.disable_stopped_compute,
+            restart_instances: rules.restart_instances,
+            process_all_instances: rules.process_all_instances,
+            restart_metadata_key: rules.restart_metadata_key.unwrap_or(usual.restart_metadata_key),
+            max_restart_attempts: rules.max_restart_attempts.unwrap_or(usual.max_restart_attempts),
         }
     }
 }

@@ -44,6 +44,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     SegmentSet => "segment_set",
     SegmentRecovery => "segment_recovery",
     HostService => "host_service",
+    InstanceRestart => "instance_restart",
     SegmentDelete => "segment_delete",
     HostPlace => "host_place",
     HostRelease => "host_release",
@@ -94,6 +95,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.push(Change::SegmentSwitch { segment: segment_id(), evacuation_enabled: true });
     changes.extend(super::authorities::changes());
     changes.extend(super::services::changes());
+    changes.extend(super::restarts::changes());
     named(changes, change_name)
 }
 

@@ -84,6 +84,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(evacuations::records());
     records.extend(super::authorities::records());
     records.extend(super::services::records(&hosts()[0]));
+    records.extend(super::restarts::records(&notifications()[0]));
     named(records, record_name)
 }
 
@@ -94,6 +95,7 @@ fn notifications() -> Vec<Notification> {
         wall: WallMillis(1_700_000_000_000),
         clock: ClusterTime(90_000),
         settled,
+        restart: None,
     };
     let settled = |(at, finding)| {
         let fence = (at < 2).then_some(TOKEN);
@@ -129,8 +131,8 @@ pub(crate) fn findings() -> [Finding; 9] {
             Finding::HostStarted => 6,
             Finding::NotActedOn => 7,
             Finding::Expired => 8,
-            // Among the samples of services.
-            Finding::NovaKnows => 9,
+            // Among the samples of services and of restarts.
+            Finding::NovaKnows | Finding::Instance { .. } => 9,
         };
         assert_eq!(place, at);
     }

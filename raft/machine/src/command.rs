@@ -10,8 +10,8 @@ pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     BootId, ClusterId, ClusterTime, ControllerId, Ending, HostId, InstanceId, InstanceState, JoinTokenId, Label,
-    LogIndex, Millis, Notice, NovaInstance, Outcome, PersonId, RecoveryMethod, Refusal, RequestId, Rules, Segment,
-    SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
+    LogIndex, Millis, Notice, NovaInstance, Outcome, PersonId, RecoveryMethod, Refusal, RequestId, RestartStep, Rules,
+    Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
 };
 
 /// A wish to change the replicated state, with who asked and when.
@@ -142,6 +142,8 @@ pub enum Change {
     SegmentRecovery { segment: SegmentId, method: Option<RecoveryMethod>, rules: Option<Rules> },
     /// Changes whether a host takes instances.
     HostService { host: HostId, step: ServiceStep },
+    /// Takes the restart that a notification asked for one step further, if the entry `after` is still its last one.
+    InstanceRestart { notification: LogIndex, after: LogIndex, step: RestartStep },
     /// Deletes a segment that has no host.
     SegmentDelete {
         /// The segment.

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{HostId, WallMillis};
+use crate::{HostId, InstanceId, RestartEnding, WallMillis};
 
 /// What a monitor reports about a host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -74,6 +74,8 @@ pub enum Finding {
     Expired,
     /// Nova knows what is to be known of the compute service whose process stopped or started.
     NovaKnows,
+    /// An instance is said to have crashed, and this came of it.
+    Instance { instance: InstanceId, ending: RestartEnding },
 }
 
 impl fmt::Display for NoticeKind {
@@ -101,6 +103,7 @@ impl fmt::Display for Finding {
             Self::HostStarted => f.write_str("a host that started needs no recovery"),
             Self::NotActedOn => f.write_str("nobody acts on notifications of this type"),
             Self::NovaKnows => f.write_str("Nova knows whether the host takes instances, and it is watched as before"),
+            Self::Instance { instance, ending } => write!(f, "instance {instance} {ending}"),
             Self::Expired => f.write_str("the host was neither heard nor recovered within a day"),
         }
     }

@@ -21,6 +21,14 @@ pub struct Rules {
     pub return_hosts: bool,
     /// Whether a compute service is disabled while a monitor says that its process has stopped.
     pub disable_stopped_compute: bool,
+    /// Whether an instance is restarted when a monitor says that it crashed.
+    pub restart_instances: bool,
+    /// Whether instances are restarted that no tag asks it for.
+    pub process_all_instances: bool,
+    /// The key of an instance's metadata that asks for it.
+    pub restart_metadata_key: String,
+    /// How often in an hour an instance is restarted before it is moved too.
+    pub max_restart_attempts: u32,
 }
 
 impl Default for Rules {
@@ -32,13 +40,17 @@ impl Default for Rules {
             add_reserved_host_to_aggregate: false,
             return_hosts: false,
             disable_stopped_compute: false,
+            restart_instances: false,
+            process_all_instances: false,
+            restart_metadata_key: "HA_Enabled".into(),
+            max_restart_attempts: 3,
         }
     }
 }
 
 impl Rules {
     /// Returns every rule by its name, with what it says.
-    pub fn named(&self) -> [(&'static str, String); 6] {
+    pub fn named(&self) -> [(&'static str, String); 10] {
         [
             ("evacuate_all_instances", self.evacuate_all_instances.to_string()),
             ("metadata_key", self.metadata_key.clone()),
@@ -46,6 +58,10 @@ impl Rules {
             ("add_reserved_host_to_aggregate", self.add_reserved_host_to_aggregate.to_string()),
             ("return_hosts", self.return_hosts.to_string()),
             ("disable_stopped_compute", self.disable_stopped_compute.to_string()),
+            ("restart_instances", self.restart_instances.to_string()),
+            ("process_all_instances", self.process_all_instances.to_string()),
+            ("restart_metadata_key", self.restart_metadata_key.clone()),
+            ("max_restart_attempts", self.max_restart_attempts.to_string()),
         ]
     }
 

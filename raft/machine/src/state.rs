@@ -19,6 +19,7 @@ mod instance;
 mod notification;
 mod recovery;
 mod reserve;
+mod restart;
 mod segment;
 mod service;
 mod settings;
@@ -95,6 +96,7 @@ impl State {
         work.extend(recovery::work(self));
         work.extend(evacuation::work(self));
         work.extend(service::work(self));
+        work.extend(restart::work(self));
         work.sort();
         work
     }

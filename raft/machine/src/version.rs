@@ -15,6 +15,7 @@
 //! | 2 | segments are changed and deleted, hosts leave them, and monitors report about hosts |
 //! | 2 | instances of a segment may belong to OpenStack Nova, which moves them |
 //! | 2 | segments have other methods than `auto`, and rules; hosts are reserved, and Nova is told of their compute services |
+//! | 2 | instances of Nova that crash are restarted |
 //! | 2 | the account of one fencing device is replaced; definitions of instances are sealed |
 
 use std::fmt;
@@ -76,6 +77,7 @@ impl Change {
             | Self::SegmentSet { .. }
             | Self::SegmentRecovery { .. }
             | Self::HostService { .. }
+            | Self::InstanceRestart { .. }
             | Self::SegmentDelete { .. }
             | Self::ReasonGive { .. }
             | Self::SegmentSwitch { .. }

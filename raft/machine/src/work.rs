@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Rules, SystemUuid, Token};
+use crate::{
+    BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Restart, Rules, SystemUuid, Token,
+    WallMillis,
+};
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -19,6 +22,8 @@ pub enum Work {
     Evacuate(EvacuateWork),
     /// Tell Nova what the compute service of a host that is up is to be.
     Service(ServiceWork),
+    /// Have Nova restart an instance that crashed.
+    Restart(RestartWork),
 }
 
 /// Power a host off.
@@ -125,6 +130,21 @@ pub struct ServiceWork {
     pub not_before: ClusterTime,
 }
 
+/// Have Nova restart an instance.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct RestartWork {
+    /// The report of its crash.
+    pub notification: LogIndex,
+    /// Where it crashed.
+    pub host: HostId,
+    /// When, by the monitor's wall clock.
+    pub crashed: WallMillis,
+    /// How far it is.
+    pub restart: Restart,
+    /// Which instances take part.
+    pub rules: Rules,
+}
+
 /// What makes two pieces of work the same.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum WorkId {
@@ -140,6 +160,8 @@ pub enum WorkId {
     Evacuate { token: Token, instance: InstanceId },
     /// One compute service, whatever it is to be: a call that is under way is heard to its end.
     Service { host: HostId },
+    /// One restart, at whatever step.
+    Restart { notification: LogIndex },
 }
 
 impl Work {
@@ -150,6 +172,7 @@ impl Work {
             Self::Start(work) => WorkId::Start { instance: work.instance, token: work.token },
             Self::Stop(work) => WorkId::Stop { instance: work.instance, host: work.host.clone(), boot: work.boot },
             Self::Service(work) => WorkId::Service { host: work.host.clone() },
+            Self::Restart(work) => WorkId::Restart { notification: work.notification },
             Self::Survey(work) => WorkId::Survey { token: work.token },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },
         }

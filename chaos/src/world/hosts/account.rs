@@ -51,6 +51,7 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Memory { .. }
         | Seen::OffTaken { .. }
         | Seen::TakenDown { .. }
+        | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }
         | Seen::EvacuationEnded { .. }
         | Seen::Stopped { .. }

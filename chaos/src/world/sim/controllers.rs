@@ -5,13 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::ensure;
-use quorumfence_machine::{BootId, ClusterId, ControllerId, HostId, LogIndex, Millis};
+use quorumfence_machine::{BootId, ClusterId, ControllerId, HostId, LogIndex};
 use quorumfence_node::controller::{self, Controller};
 use quorumfence_raft::{Expect, Fatal, Identity, Replica};
 use tokio::time::Instant;
 
 use super::disk::{SimDisk, Trouble};
-use super::environment::{SimClock, SimDevices, SimEnvironment, SimProbes};
+use super::environment::{SimClock, SimDevices, SimEnvironment, SimProbes, clock_offset};
 use super::hosts::{first_boot, host};
 use super::network::{Ether, SimNova, SimTransport, Station, wait_until};
 use super::nova::Nova;
@@ -153,7 +153,7 @@ impl Sim {
         seat.node.jump_wall(seat.wall_offset_ms);
         seat.held_until = Arc::new(Mutex::new(Instant::now()));
         let (node, disk) = (Arc::clone(&seat.node), seat.disk.clone());
-        let clock = SimClock { opened: self.opened, offset: Millis(id.0 * 100_000), node: Arc::clone(&node) };
+        let clock = SimClock { opened: self.opened, offset: clock_offset(id), node: Arc::clone(&node) };
         let (ether, record) = (Arc::clone(&self.ether), self.record.clone());
         let transport = SimTransport { ether: Arc::clone(&ether), record: record.clone(), me: id };
         let opened = Arc::clone(&seat.opened);

@@ -72,7 +72,12 @@ pub struct SimClock {
 }
 
 /// 2026-01-01T00:00:00Z: a wall clock that is the same in every run.
-const WALL: u64 = 1_767_225_600_000;
+pub(super) const WALL: u64 = 1_767_225_600_000;
+
+/// Returns where the clocks of a controller begin: no two agree.
+pub(super) fn clock_offset(id: ControllerId) -> Millis {
+    Millis(id.0 * 100_000)
+}
 
 impl Clock for SimClock {
     fn now(&self) -> Millis {

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 
 use quorumfence_drivers::lab::Laboratory;
 use quorumfence_drivers::order::Domain;
-use quorumfence_machine::{ControllerId, HostId, InstanceId, LogIndex, Millis};
+use quorumfence_machine::{
+    Actor, Change, ControllerId, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, WallMillis,
+};
 
 use super::Sim;
+use super::environment::{WALL, clock_offset};
 use crate::fault::Hands;
 
 /// To copy an instance's memory takes at least this long.
@@ -27,8 +30,21 @@ impl Sim {
                 self.laboratory().begin_move(domain.instance, to);
                 self.moves.insert(domain.instance, (self.laboratory().now(), known));
             }
+            Hands::End if self.nova.is_some() => self.crash_guest(domain.instance),
             Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(self.laboratory(), &domain, hands),
         }
+    }
+
+    /// Ends an instance of Nova. The monitor on its host reports that, once, by a clock that was set like the leader's.
+    fn crash_guest(&self, instance: InstanceId) {
+        let Some(host) = self.laboratory().runs_on(instance).pop() else { return };
+        self.nova.iter().for_each(|nova| nova.crash(instance));
+        let details =
+            [("event", "LIFECYCLE"), ("vir_domain_event", "STOPPED_FAILED"), ("instance_uuid", &instance.to_string())];
+        let details = details.map(|(name, value)| (name.into(), value.into())).into();
+        let generated = WallMillis(WALL + self.laboratory().now().0 + self.leader().map_or(0, |id| clock_offset(id).0));
+        let notice = Notice { host, kind: NoticeKind::Instance, generated, details };
+        self.ask(Actor::Operator("monitor".into()), vec![Change::NotificationCreate { notice }]);
     }
 
     /// Goes on with the moves that have begun. Whoever moves an instance by hand waits until the log lists the copy at

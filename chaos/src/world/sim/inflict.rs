@@ -166,7 +166,7 @@ impl Sim {
     }
 
     /// Asks a controller for changes, one after the other, until one is refused.
-    fn ask(&self, by: Actor, changes: Vec<Change>) {
+    pub(super) fn ask(&self, by: Actor, changes: Vec<Change>) {
         let Some(id) = self.leader().or_else(|| self.ids().first().copied()) else {
             return self.tell(Aside::NoAnswer);
         };

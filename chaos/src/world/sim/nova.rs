@@ -3,6 +3,8 @@
 //! It does what a real one was seen to do, which `node/tests/nova` asks: it moves nothing away from a host whose service it hears, it
 //! takes every order, also two for one server, and then it fails both.
 
+mod restart;
+
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -63,6 +65,10 @@ struct Server {
     domain: Domain,
     host: HostId,
     has_local_disk: bool,
+    /// Reboots and live migrations that were asked for.
+    remedies: u32,
+    /// Whether its guest crashed, and people leave it to the product until everything is healed.
+    has_crashed: bool,
 }
 
 /// An evacuation.
@@ -97,7 +103,9 @@ impl Nova {
     }
 
     pub(super) fn add_server(&self, host: HostId, domain: Domain, has_local_disk: bool) {
-        self.database().servers.insert(domain.instance, Server { domain, host, has_local_disk });
+        self.database()
+            .servers
+            .insert(domain.instance, Server { domain, host, has_local_disk, remedies: 0, has_crashed: false });
     }
 
     pub(super) fn set_trouble(&self, trouble: NovaTrouble) {
@@ -109,6 +117,7 @@ impl Nova {
         let mut database = self.database();
         database.trouble = NovaTrouble::Works;
         for (id, server) in &mut database.servers {
+            server.has_crashed = false;
             if let [host] = self.laboratory.runs_on(*id).as_slice() {
                 server.host = host.clone();
             }
@@ -130,7 +139,10 @@ impl Nova {
                 .filter(|(host, row)| self.returns_by_hand && row.is_forced_down && is_up(host));
             back.for_each(|(_, row)| row.is_forced_down = false);
             let is_off = |(id, server): &(&InstanceId, &Server)| {
-                !database.is_moving(**id) && self.laboratory.runs_on(**id).is_empty() && is_up(&server.host)
+                !server.has_crashed
+                    && !database.is_moving(**id)
+                    && self.laboratory.runs_on(**id).is_empty()
+                    && is_up(&server.host)
             };
             let off = database.servers.iter().filter(is_off);
             off.map(|(_, server)| (server.host.clone(), server.domain.clone())).collect()

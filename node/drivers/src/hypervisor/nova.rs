@@ -8,6 +8,7 @@ pub mod credential;
 pub mod examination;
 mod http;
 mod messages;
+mod restart;
 mod service;
 mod session;
 mod tags;
@@ -99,13 +100,7 @@ impl Evacuator for Nova {
             },
         };
         let answer = timeout(deadline, self.try_evacuate(work, Target { host }, leave)).await;
-        let was_sent = !matches!(&answer, Ok(Err(error)) if !error.was_sent());
-        match told("evacuate", &work.host, answer) {
-            Outcome::Observed(()) => Called::Taken,
-            Outcome::Refused(refusal) => Called::Refused(refusal),
-            Outcome::Unknown(_) if was_sent => Called::Unknown,
-            Outcome::Unknown(_) => Called::NotSent,
-        }
+        called("evacuate", &work.host, answer)
     }
 
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
@@ -305,6 +300,21 @@ fn told<T>(
             error.outcome()
         }
         Err(_) => Outcome::Unknown(Doubt::Timeout),
+    }
+}
+
+/// The same for an order that must not be given twice.
+fn called(
+    order: &'static str,
+    host: &HostId,
+    answer: Result<Result<(), Error>, tokio::time::error::Elapsed>,
+) -> Called {
+    let was_sent = !matches!(&answer, Ok(Err(error)) if !error.was_sent());
+    match told(order, host, answer) {
+        Outcome::Observed(()) => Called::Taken,
+        Outcome::Refused(refusal) => Called::Refused(refusal),
+        Outcome::Unknown(_) if was_sent => Called::Unknown,
+        Outcome::Unknown(_) => Called::NotSent,
     }
 }
 

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, ServiceState, ServiceWork, SurveyWork,
+    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, ServiceState,
+    ServiceWork, SurveyWork,
 };
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
@@ -64,6 +65,29 @@ pub trait ComputeServices: Send + Sync + 'static {
     ) -> impl Future<Output = Outcome<ServiceState>> + Send;
 }
 
+/// The same cloud, as far as it restarts what crashed on a living host. Every method MUST return within its deadline.
+pub trait Restarter: Send + Sync + 'static {
+    /// Reads what an instance needs, and what was done to it since the restart's mark. Changes nothing.
+    fn condition(&self, work: &RestartWork, deadline: Duration) -> impl Future<Output = Outcome<Condition>> + Send;
+
+    /// Asks for the restart's remedy. NOT idempotent: whoever calls MUST have seen the instance untouched, and have an intent in the
+    /// log, which gives `leave`.
+    fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> impl Future<Output = Called> + Send;
+}
+
+/// What is said of an instance that crashed. A mark names the last thing that was done to it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Condition {
+    /// It may have the remedy, and has not had it.
+    Untouched { mark: String },
+    /// Something is being done to it.
+    Busy,
+    /// It has booted anew.
+    Runs { mark: String },
+    /// Nothing more is to be done.
+    Ended(RestartEnding),
+}
+
 /// What is said of an instance that is to leave a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sight {
@@ -75,7 +99,7 @@ pub enum Sight {
     Ended(Ending),
 }
 
-/// What came of one call to evacuate.
+/// What came of one call that must not be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Called {
     /// It was taken.

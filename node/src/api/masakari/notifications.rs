@@ -14,7 +14,9 @@ use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorumfence_drivers::calendar::moment;
-use quorumfence_machine::{Change, ClusterId, Finding, HostId, LogIndex, Notice, Notification, Rejected, SegmentId};
+use quorumfence_machine::{
+    Change, ClusterId, Finding, HostId, LogIndex, Notice, Notification, Rejected, RestartEnding, SegmentId,
+};
 use quorumfence_raft::ProposeError;
 use serde::{Deserialize, Serialize};
 
@@ -49,9 +51,10 @@ impl Report {
 
     fn status(&self) -> &'static str {
         match self.row.settled.as_ref().map(|settled| settled.finding) {
-            None if self.is_up => "new",
+            None if self.is_up && self.row.restart.is_none() => "new",
             None => "running",
             Some(Finding::Recovered { .. } | Finding::HostStarted | Finding::NovaKnows) => "finished",
+            Some(Finding::Instance { ending, .. }) => status_of(ending),
             Some(Finding::Parked { .. } | Finding::Expired) => "failed",
             Some(
                 Finding::HostLives
@@ -64,12 +67,29 @@ impl Report {
     }
 
     fn message(&self) -> String {
-        match &self.row.settled {
-            Some(settled) => settled.finding.to_string(),
-            None => {
+        match (&self.row.settled, &self.row.restart) {
+            (Some(settled), _) => settled.finding.to_string(),
+            (None, Some(restart)) => format!("the leader sees to instance {}", restart.instance),
+            (None, None) => {
                 format!("controllers look at the host; 'quorumfence explain host {}' says more", self.row.notice.host)
             }
         }
+    }
+}
+
+/// Masakari, too, calls it finished when it passes over an instance without its tag.
+pub(super) fn status_of(ending: RestartEnding) -> &'static str {
+    match ending {
+        RestartEnding::Restarted | RestartEnding::Moved | RestartEnding::NotOptedIn => "finished",
+        RestartEnding::Gone | RestartEnding::LeftAlone | RestartEnding::Held => "ignored",
+        RestartEnding::NotMoved
+        | RestartEnding::Failed
+        | RestartEnding::Refused
+        | RestartEnding::KeepsCrashing
+        | RestartEnding::TooMany
+        | RestartEnding::Expired
+        | RestartEnding::TooOld
+        | RestartEnding::HostFailed => "failed",
     }
 }
 

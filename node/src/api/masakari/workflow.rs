@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{Event, EventRecord, HostId, InstanceId, Notification, State, Token};
+use quorumfence_machine::{Event, EventRecord, Finding, HostId, InstanceId, Notification, State, Token};
 use serde::Serialize;
 
 use super::listing::written;
+use super::notifications::status_of;
 use crate::controller::subject;
 
 /// One step of a recovery, with everything that happened in it.
@@ -52,6 +53,9 @@ pub(super) fn fence(state: &State, row: &Notification) -> Option<Token> {
 
 /// Returns the steps of the recovery that a notification is about; none where nothing was done.
 pub(super) fn steps(state: &State, row: &Notification) -> Vec<Step> {
+    if row.restart.as_ref().is_some_and(|restart| restart.mark.is_some()) {
+        return vec![restart(state, row)];
+    }
     let Some(fence) = fence(state, row) else { return Vec::new() };
     let history = history(state, &row.notice.host, fence);
     let (fencing, moving): (Vec<&EventRecord>, Vec<&EventRecord>) =
@@ -68,6 +72,16 @@ pub(super) fn steps(state: &State, row: &Notification) -> Vec<Step> {
         steps.push(step("StartInstances", &moving, ending.unwrap_or(if is_over { "SUCCESS" } else { "RUNNING" })));
     }
     steps
+}
+
+fn restart(state: &State, row: &Notification) -> Step {
+    let is_its = |record: &&EventRecord| matches!(record.event, Event::NotificationSettled { notification, .. } if notification == row.at);
+    let ending = match row.settled.as_ref().map(|settled| settled.finding) {
+        None => "RUNNING",
+        Some(Finding::Instance { ending, .. }) if status_of(ending) == "finished" => "SUCCESS",
+        Some(_) => "FAILURE",
+    };
+    step("RestartInstance", &state.events_from(0).filter(is_its).collect::<Vec<_>>(), ending)
 }
 
 fn step(name: &'static str, records: &[&EventRecord], state: &'static str) -> Step {

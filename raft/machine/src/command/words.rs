@@ -53,6 +53,7 @@ impl fmt::Display for Change {
                     write!(f, "result of telling Nova of {host}: {}", seen(outcome, "answered"))
                 }
             },
+            Self::InstanceRestart { notification, .. } => write!(f, "a step of the restart for {notification}"),
             Self::SegmentDelete { segment } => write!(f, "delete segment {segment}"),
             Self::HostPlace { host, segment, .. } => write!(f, "put host {host} into segment {segment}"),
             Self::HostRelease { host } => write!(f, "take host {host} out of its segment"),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, State, StoredReply, authority, certificates,
-    cluster, evacuation, fence, host, notification, recovery, segment, service, vote,
+    cluster, evacuation, fence, host, notification, recovery, restart, segment, service, vote,
 };
 use crate::{
     Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected, Reply,
@@ -144,6 +144,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             segment::change_recovery(state, segment, *method, rules.as_ref())
         }
         Change::HostService { host, step } => service::step(state, at, host, step),
+        Change::InstanceRestart { notification, after, step } => {
+            restart::step(state, (at, command.wall), *notification, *after, step)
+        }
         Change::SegmentDelete { segment } => segment::delete(state, segment),
         Change::HostPlace { host, segment, label, is_there } => segment::place(state, host, segment, label, *is_there),
         Change::HostRelease { host } => segment::release(state, at, host),

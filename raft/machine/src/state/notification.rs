@@ -1,20 +1,23 @@
 //! Notifications: a monitor's report, and what the quorum finds by itself.
 //!
-//! No report fences or moves anything. Whatever a leader needs to settle it stands in the state, so every leader
+//! No report fences or evacuates anything. Whatever a leader needs to settle it stands in the state, so every leader
 //! settles what an earlier one took in.
+
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
-use super::{Fence, Host, HostState, State, recovery, service};
+use super::{Fence, Host, HostState, State, recovery, restart, service};
 use crate::policy::silence_that_condemns;
 use crate::{
-    ClusterTime, Event, Finding, HostId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Token, Verdict,
-    WallMillis,
+    ClusterTime, Event, Finding, HostId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart, Token,
+    Verdict, WallMillis,
 };
 
-/// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those on which nobody
-/// acts are counted apart: monitors send many of them.
+/// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those about hosts, those
+/// with a restart and the others are counted apart: monitors send many of the last.
 const SETTLED_MAX: usize = 1000;
 
 /// Reports that differ by less than this and say the same are one: each monitor of a cluster sends its own.
@@ -24,7 +27,7 @@ const REPEATED_WITHIN: u64 = 180_000;
 const LIFE_MAX: Millis = Millis(86_400_000);
 
 /// A monitor's report, and what came of it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
     /// The entry that took it in: its name.
     pub at: LogIndex,
@@ -36,6 +39,17 @@ pub struct Notification {
     pub clock: ClusterTime,
     /// What came of it; `None` while that is open.
     pub settled: Option<Settled>,
+    /// The restart that it asked for.
+    pub restart: Option<Restart>,
+}
+
+/// That there is no restart leaves no trace: a release that knows none comes to the same digest.
+impl Hash for Notification {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { at, notice, wall, clock, settled, restart } = self;
+        (at, notice, wall, clock, settled).hash(state);
+        restart.iter().for_each(|restart| restart.hash(state));
+    }
 }
 
 /// What came of a notification.
@@ -58,23 +72,32 @@ pub(super) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: 
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
-    let row = Notification { at, notice: notice.clone(), wall, clock, settled: None };
+    let restart = restart::begin(state, at, clock, notice);
+    let row = Notification { at, notice: notice.clone(), wall, clock, settled: None, restart };
+    let excess = restart::excess(state, &row);
     state.notifications.insert(at, row);
     let is_acted_on = service::reported(state, at, notice);
     let mut events = vec![Event::HostReported { host: host.clone(), kind: notice.kind }];
-    events.extend(write_down(state, at, wall));
-    forget_oldest(state);
+    events.extend(match excess {
+        Some(finding) => close(state, at, wall, finding),
+        None => write_down(state, at, wall),
+    });
+    forget_oldest(state, clock);
     // What nobody acts on would push fences out of the history.
-    events.retain(|_| is_acted_on || notice.kind.is_about_a_host());
+    events.retain(|event| is_acted_on || restart::is_news(event) || notice.kind.is_about_a_host());
     Ok((Reply::Done, events))
 }
 
-/// Of what is open one report about a host is enough, however many monitors there are.
+/// Of what is open one report about a host or a crash is enough, however many monitors there are. A crash after a reboot is another one.
 fn repeats(row: &Notification, notice: &Notice) -> bool {
-    let is_open = row.settled.is_none() && notice.kind == NoticeKind::HostStopped;
-    let is_same =
-        row.notice.details == notice.details && row.notice.generated.0.abs_diff(notice.generated.0) < REPEATED_WITHIN;
-    row.notice.host == notice.host && row.notice.kind == notice.kind && (is_open || is_same)
+    let (earlier, later) = (row.notice.generated, notice.generated);
+    let restart = row.restart.as_ref().filter(|restart| Some(restart.instance) == restart::crashed(notice));
+    if restart.and_then(|_| restart::over_at(row)).is_some_and(|over| later > over.max(earlier)) {
+        return false;
+    }
+    let is_open = row.settled.is_none() && (notice.kind == NoticeKind::HostStopped || restart.is_some());
+    let is_same = earlier.0.abs_diff(later.0) < REPEATED_WITHIN && row.notice.details == notice.details;
+    (is_open || is_same) && row.notice.host == notice.host && row.notice.kind == notice.kind
 }
 
 pub(super) fn settle(state: &mut State, wall: WallMillis, id: LogIndex) -> Effect {
@@ -90,21 +113,27 @@ pub(super) fn settle(state: &mut State, wall: WallMillis, id: LogIndex) -> Effec
 
 fn write_down(state: &mut State, id: LogIndex, wall: WallMillis) -> Option<Event> {
     let clock = state.cluster()?.clock;
-    let row = state.notifications.get(&id)?;
-    let finding = state.finding(row, clock)?;
-    let fence = state.fence_behind(row).map(|fence| fence.token);
+    let finding = state.finding(state.notifications.get(&id)?, clock)?;
+    close(state, id, wall, finding)
+}
+
+pub(super) fn close(state: &mut State, id: LogIndex, wall: WallMillis, finding: Finding) -> Option<Event> {
+    let fence = state.fence_behind(state.notifications.get(&id)?).map(|fence| fence.token);
     let row = state.notifications.get_mut(&id)?;
     row.settled = Some(Settled { finding, fence, wall });
     Some(Event::NotificationSettled { host: row.notice.host.clone(), notification: id, finding })
 }
 
-fn forget_oldest(state: &mut State) {
-    for is_about_a_host in [true, false] {
-        let goes = |row: &&Notification| row.settled.is_some() && row.notice.kind.is_about_a_host() == is_about_a_host;
-        let settled: Vec<LogIndex> = state.notifications.values().filter(goes).map(|row| row.at).collect();
-        for id in settled.iter().take(settled.len().saturating_sub(SETTLED_MAX)) {
-            state.notifications.remove(id);
-        }
+fn forget_oldest(state: &mut State, clock: ClusterTime) {
+    let mut kept = BTreeMap::new();
+    let goes = |row: &&Notification| {
+        let of_its_kind = kept.entry((row.notice.kind.is_about_a_host(), row.restart.is_some())).or_insert(0);
+        *of_its_kind += 1;
+        *of_its_kind > SETTLED_MAX && restart::counts_against(row, clock).is_none()
+    };
+    let settled = state.notifications.values().rev().filter(|row| row.settled.is_some());
+    for id in settled.filter(goes).map(|row| row.at).collect::<Vec<_>>() {
+        state.notifications.remove(&id);
     }
 }
 
@@ -147,6 +176,7 @@ impl State {
                 let is_told = self.host(&row.notice.host)?.service.errand.is_none();
                 return is_told.then_some(Finding::NovaKnows).or(expired);
             }
+            NoticeKind::Instance if row.restart.is_some() => return restart::finding(self, row, clock),
             NoticeKind::Process | NoticeKind::Instance => return Some(Finding::NotActedOn),
             NoticeKind::HostStopped => {}
         }

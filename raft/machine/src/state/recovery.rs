@@ -110,7 +110,8 @@ impl State {
             | Work::Fence(_)
             | Work::Survey(_)
             | Work::Evacuate(_)
-            | Work::Service(_) => None,
+            | Work::Service(_)
+            | Work::Restart(_) => None,
         });
         copies.collect()
     }

@@ -13,6 +13,9 @@ const LABEL_BYTES_MAX: usize = 4096;
 /// Nova takes no longer key of metadata.
 const KEY_BYTES_MAX: usize = 255;
 
+/// With their back-off, more do not fit into the hour in which they count.
+const RESTART_ATTEMPTS_MAX: u32 = 10;
+
 pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     if state.segments.contains(&segment.id) {
         return Err(Rejected::SegmentExists(segment.id.clone()));
@@ -35,9 +38,12 @@ fn check(segment: &Segment) -> Result<(), Rejected> {
         let why = format!("these rules are for Nova, and the instances of segment {} are libvirt's", segment.id);
         return Err(Rejected::Invalid(why));
     }
-    let key = &segment.rules.metadata_key;
+    if segment.rules.max_restart_attempts > RESTART_ATTEMPTS_MAX {
+        return Err(Rejected::Invalid(format!("max_restart_attempts is a number from 0 to {RESTART_ATTEMPTS_MAX}")));
+    }
     let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_:. ".contains(letter);
-    if !(1..=KEY_BYTES_MAX).contains(&key.len()) || !key.chars().all(is_allowed) {
+    let is_key = |key: &str| (1..=KEY_BYTES_MAX).contains(&key.len()) && key.chars().all(is_allowed);
+    if !is_key(&segment.rules.metadata_key) || !is_key(&segment.rules.restart_metadata_key) {
         let why = format!("no server can have this key: Nova takes 1 to {KEY_BYTES_MAX} letters, digits and '-_:. '");
         return Err(Rejected::Invalid(why));
     }

@@ -19,6 +19,7 @@ mod notification;
 mod property;
 mod recovery;
 mod reserve;
+mod restart;
 mod returned;
 pub(crate) mod rig;
 mod segment;

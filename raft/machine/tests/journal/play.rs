@@ -176,6 +176,10 @@ fn task(work: &Work) -> String {
                 work.host, work.duty, work.errand, work.not_before.0
             )
         }
+        Work::Restart(work) => {
+            let restart = &work.restart;
+            format!("{} {} on {}, not before {}", restart.remedy, restart.instance, work.host, restart.not_before.0)
+        }
         Work::Survey(work) => {
             let and = if work.takes_down { " and take down" } else { "" };
             format!("survey{and} {}, token {}, not before {}", work.host, work.token, work.not_before.0)

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, ComputeServices, Evacuator, Leave, Sight};
+use quorumfence_drivers::order::{Called, ComputeServices, Condition, Evacuator, Leave, Restarter, Sight};
 use quorumfence_machine::{
-    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, ServiceState, ServiceWork, SurveyWork,
+    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, RestartWork, ServiceState, ServiceWork,
+    SurveyWork,
 };
 
 use super::super::nova::Nova;
@@ -115,5 +116,17 @@ impl ComputeServices for SimNova {
             async move { nova.obey(|nova| nova.tend(&work)).await }
         };
         self.send("tend", deadline / 2, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
+    }
+}
+
+impl Restarter for SimNova {
+    async fn condition(&self, work: &RestartWork, deadline: Duration) -> Outcome<Condition> {
+        let work = work.clone();
+        self.ask("condition", deadline, move |nova| nova.condition(&work)).await
+    }
+
+    async fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> Called {
+        let work = work.clone();
+        self.order("remedy", (leave, deadline), move |nova| nova.remedy(&work)).await
     }
 }

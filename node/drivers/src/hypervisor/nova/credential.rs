@@ -7,11 +7,12 @@ use super::session::Error;
 use crate::secret::Secret;
 
 /// Everything that a controller asks of Nova, below its path in the catalog. A star is one part of a path.
-const RULES: [(&str, &str); 9] = [
+const RULES: [(&str, &str); 10] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
     ("GET", "/servers/*"),
+    ("GET", "/servers/*/os-instance-actions"),
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),

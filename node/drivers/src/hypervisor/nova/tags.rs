@@ -55,6 +55,13 @@ pub(super) fn exclusion(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> D
         })
 }
 
+/// Returns whether a server is restarted when it crashes: as for [`exclusion`], with the rules for that, and without the flavor.
+pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
+    let (evacuate_all_instances, metadata_key) = (rules.process_all_instances, rules.restart_metadata_key.clone());
+    let rules = Rules { evacuate_all_instances, metadata_key, ..Rules::default() };
+    exclusion(metadata, &Tags::new(), &rules).value.is_none()
+}
+
 /// Returns what one tag says, if it is there and says anything. Its value is a tenant's, and ends up on an operator's terminal.
 fn read<T>((place, tags): (&str, &Tags), key: &str, meaning: impl Fn(&str) -> Option<T>) -> Option<Decided<T>> {
     let text = tags.get(key)?.trim();

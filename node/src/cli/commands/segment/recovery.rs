@@ -32,6 +32,18 @@ pub struct Args {
     /// Nova: a compute service is disabled while a monitor says that its process has stopped.
     #[arg(long, value_name = "BOOL")]
     disable_stopped_compute: Option<bool>,
+    /// Nova: a server is restarted when a monitor says that it crashed.
+    #[arg(long, value_name = "BOOL")]
+    restart_instances: Option<bool>,
+    /// Nova: servers are restarted also where no tag asks for it.
+    #[arg(long, value_name = "BOOL")]
+    process_all_instances: Option<bool>,
+    /// Nova: the key of a server's metadata that asks for restarts, in place of HA_Enabled.
+    #[arg(long, value_name = "KEY")]
+    restart_metadata_key: Option<String>,
+    /// Nova: how often in an hour a server is restarted before it is moved too.
+    #[arg(long, value_name = "COUNT")]
+    max_restart_attempts: Option<u32>,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -88,6 +100,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             .unwrap_or(rules.add_reserved_host_to_aggregate),
         return_hosts: args.return_hosts.unwrap_or(rules.return_hosts),
         disable_stopped_compute: args.disable_stopped_compute.unwrap_or(rules.disable_stopped_compute),
+        restart_instances: args.restart_instances.unwrap_or(rules.restart_instances),
+        process_all_instances: args.process_all_instances.unwrap_or(rules.process_all_instances),
+        restart_metadata_key: args.restart_metadata_key.unwrap_or(rules.restart_metadata_key),
+        max_restart_attempts: args.max_restart_attempts.unwrap_or(rules.max_restart_attempts),
         ..rules
     };
     let message = format!("segment {segment} recovers by method {}, with {rules}", args.method.unwrap_or(known.method));

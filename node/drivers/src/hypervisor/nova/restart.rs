@@ -1,0 +1,198 @@
+//! A server that crashed on a living host. The list of its actions tells what was done to it since, by us or by its owner.
+
+use std::time::Duration;
+
+use hyper::Method;
+use quorumfence_machine::{Outcome, Remedy, RestartEnding, RestartWork};
+use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
+
+use super::messages::{OneServer, Server};
+use super::session::Error;
+use super::{Nova, called, tags, told};
+use crate::calendar::moment;
+use crate::order::{Called, Condition, Leave, Restarter};
+
+/// Actions after which a server has booted anew, and how their tasks begin.
+const BOOTS: [&str; 6] = ["reboot", "start", "rebuild", "evacuate", "unshelve", "unrescue"];
+const BOOTING: [&str; 3] = ["reboot", "powering-on", "rebuild"];
+
+#[derive(Deserialize)]
+struct Actions {
+    /// The newest first; a thousand at most.
+    #[serde(rename = "instanceActions")]
+    rows: Vec<Action>,
+}
+
+#[derive(Deserialize)]
+struct Action {
+    #[serde(rename = "action")]
+    kind: String,
+    request_id: String,
+    /// None where Nova did it by itself, as it stops a server that it finds off.
+    user_id: Option<String>,
+    /// Said only where it failed.
+    message: Option<String>,
+    /// When its last part began or ended.
+    updated_at: Option<String>,
+}
+
+#[derive(Serialize)]
+enum Order {
+    #[serde(rename = "reboot")]
+    Reboot { r#type: &'static str },
+    #[serde(rename = "os-migrateLive")]
+    Migrate { host: (), block_migration: &'static str },
+}
+
+impl Restarter for Nova {
+    async fn condition(&self, work: &RestartWork, deadline: Duration) -> Outcome<Condition> {
+        let condition = async {
+            match self.try_condition(work).await {
+                Err(error) if error.is_not_found() => Ok(Condition::Ended(RestartEnding::Gone)),
+                seen @ (Ok(_) | Err(_)) => seen,
+            }
+        };
+        told("look", &work.host, timeout(deadline, condition).await)
+    }
+
+    async fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> Called {
+        let (name, order) = match work.restart.remedy {
+            Remedy::Reboot => ("reboot", Order::Reboot { r#type: "HARD" }),
+            Remedy::Migrate => ("migrate", Order::Migrate { host: (), block_migration: "auto" }),
+        };
+        let path = format!("/servers/{}/action", work.restart.instance);
+        let answer = timeout(deadline, self.session.change((&Method::POST, &path), None, &order, leave)).await;
+        called(name, &work.host, answer)
+    }
+}
+
+impl Nova {
+    async fn try_condition(&self, work: &RestartWork) -> Result<Condition, Error> {
+        let path = format!("/servers/{}", work.restart.instance);
+        let actions = format!("{path}/os-instance-actions");
+        let before: Actions = self.session.get(&actions).await?;
+        let OneServer { server } = self.session.get(&path).await?;
+        server.vm_state.as_ref().ok_or(Error::CellDown)?;
+        // What began between two questions would be judged by a state that it has changed.
+        let after: Actions = self.session.get(&actions).await?;
+        Ok(if mark(&before.rows) == mark(&after.rows) { judge(work, &server, &after.rows) } else { Condition::Busy })
+    }
+}
+
+fn mark(actions: &[Action]) -> String {
+    actions.first().map(|action| action.request_id.clone()).unwrap_or_default()
+}
+
+fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
+    let is_later = |action: &&Action| work.restart.mark.as_ref().is_some_and(|mark| action.request_id != *mark);
+    let since = |kinds: &[&str]| actions.iter().take_while(is_later).find(|action| kinds.contains(&&*action.kind));
+    let is_here = server.host.as_ref().is_some_and(|host| host.eq_ignore_ascii_case(work.host.as_str()));
+    let is_active = server.vm_state.as_deref() == Some("active");
+    let is_booting = server.task_state.as_ref().is_some_and(|task| BOOTING.iter().any(|word| task.starts_with(word)));
+    let last_of_power = actions.iter().find(|action| action.kind == "stop" || BOOTS.contains(&&*action.kind));
+    let stopped_by = last_of_power.filter(|action| action.kind == "stop").map(|action| &action.user_id);
+    let was_found_off = server.vm_state.as_deref() == Some("stopped") && stopped_by == Some(&None);
+    let boots = actions.iter().filter(|action| BOOTS.contains(&&*action.kind));
+    let has_booted = boots.filter_map(|boot| moment(boot.updated_at.as_ref()?)).any(|ended| ended > work.crashed);
+    // Its owner may take the tag away up to the call.
+    let is_untouched = since(&BOOTS).or_else(|| since(&["live-migration"]).filter(|_| !is_here)).is_none();
+    Condition::Ended(match work.restart.remedy {
+        _ if is_untouched && !tags::restarts(&server.metadata, &work.rules) => RestartEnding::NotOptedIn,
+        _ if (is_booting || has_booted) && work.restart.mark.is_none() => RestartEnding::LeftAlone,
+        _ if server.task_state.is_some() => return Condition::Busy,
+        Remedy::Migrate if is_active && !is_here => RestartEnding::Moved,
+        Remedy::Migrate if !is_active || since(&["live-migration"]).is_some() => RestartEnding::NotMoved,
+        Remedy::Migrate => return Condition::Untouched { mark: mark(actions) },
+        Remedy::Reboot if !is_here => RestartEnding::Gone,
+        Remedy::Reboot => match since(&BOOTS) {
+            Some(Action { message: None, .. }) if is_active && server.ran() => {
+                return Condition::Runs { mark: mark(actions) };
+            }
+            Some(_) if !matches!(stopped_by, Some(Some(_))) => RestartEnding::Failed,
+            // Never one in ERROR: a migration that went wrong may have left its guest on another host.
+            None if is_active || was_found_off => return Condition::Untouched { mark: mark(actions) },
+            Some(_) | None => RestartEnding::LeftAlone,
+        },
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{ClusterTime, InstanceId, LogIndex, Restart, Rules};
+
+    use super::*;
+
+    /// `state` is a host, a state and perhaps a task. `actions` are oldest first: `nova:` did it by itself, `!` failed, `|` is the mark,
+    /// `+` ended after the crash.
+    fn seen(remedy: Remedy, state: &str, actions: &str) -> Condition {
+        let mut words = state.split(' ').map(String::from);
+        let tagged: Server = serde_json::from_str(r#"{"id": "", "metadata": {"HA_Enabled": "True"}}"#).unwrap();
+        let (host, vm_state, task_state) = (words.next(), words.next(), words.next());
+        let server = Server { host, vm_state, task_state, power_state: Some(1), ..tagged };
+        let action = |word: &str| Action {
+            kind: word.trim_start_matches("nova:").trim_end_matches(['!', '|', '+']).into(),
+            request_id: word.into(),
+            user_id: (!word.starts_with("nova:")).then(|| "ada".into()),
+            message: word.ends_with('!').then(|| "Error".into()),
+            updated_at: Some(format!("2026-12-24T01:38:5{}.000000", u8::from(word.ends_with('+')))),
+        };
+        let restart = Restart {
+            instance: InstanceId([1; 16]),
+            moves: false,
+            remedy,
+            mark: actions.split(' ').find(|word| word.ends_with('|')).map(Into::into),
+            last_step: LogIndex(1),
+            calls: 0,
+            not_before: ClusterTime(0),
+            rebooted: None,
+        };
+        let (host, crashed) = ("here".parse().unwrap(), moment("2026-12-24T01:38:50").unwrap());
+        let work = RestartWork { notification: LogIndex(1), host, crashed, restart, rules: Rules::default() };
+        judge(&work, &server, &actions.rsplit(' ').map(action).collect::<Vec<_>>())
+    }
+
+    fn untouched(mark: &str) -> Condition {
+        Condition::Untouched { mark: mark.into() }
+    }
+
+    #[test]
+    fn a_server_is_rebooted_once_and_never_against_its_owner() {
+        let [alone, failed, gone] =
+            [RestartEnding::LeftAlone, RestartEnding::Failed, RestartEnding::Gone].map(Condition::Ended);
+        for (state, actions, expected) in [
+            ("Here active", "create reboot", &untouched("reboot")),
+            ("here active", "reboot| lock", &untouched("lock")),
+            ("here stopped", "create| nova:stop", &untouched("nova:stop")),
+            ("here active powering-off", "create nova:stop", &Condition::Busy),
+            ("here active rebooting_hard", "create| reboot", &Condition::Busy),
+            ("here active", "create| reboot", &Condition::Runs { mark: "reboot".into() }),
+            ("here active", "create| nova:stop start", &Condition::Runs { mark: "start".into() }),
+            ("here active", "create| reboot!", &failed),
+            ("here stopped", "create| reboot nova:stop", &failed),
+            ("here active rebooting", "create reboot", &alone),
+            ("here stopped", "nova:stop start stop", &alone),
+            ("here stopped", "create| reboot stop", &alone),
+            ("here error", "create nova:stop", &alone),
+            ("here active", "create reboot+", &alone),
+            ("here stopped", "nova:stop start+ nova:stop+", &alone),
+            ("here paused", "create pause", &alone),
+            ("there active", "create", &gone),
+        ] {
+            assert_eq!(&seen(Remedy::Reboot, state, actions), expected, "{state} after {actions}");
+        }
+    }
+
+    #[test]
+    fn a_migration_is_tried_once() {
+        for (state, actions, expected) in [
+            ("here active", "live-migration reboot|", untouched("reboot|")),
+            ("there active migrating", "reboot| live-migration", Condition::Busy),
+            ("there active", "reboot| live-migration", Condition::Ended(RestartEnding::Moved)),
+            ("there error", "reboot| live-migration!", Condition::Ended(RestartEnding::NotMoved)),
+            ("here active", "reboot| live-migration!", Condition::Ended(RestartEnding::NotMoved)),
+        ] {
+            assert_eq!(seen(Remedy::Migrate, state, actions), expected, "{state} after {actions}");
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! An instance of Nova that crashed on a living host: it is restarted there, and moved when it does so again and again (rule 37).
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
+
+/// How far the restart of an instance is.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Restart {
+    /// The instance.
+    pub instance: InstanceId,
+    /// Whether it is to leave its host once it runs.
+    pub moves: bool,
+    /// What Nova is to be asked.
+    pub remedy: Remedy,
+    /// The last thing that Nova had done to it before that, by its request's name; `None` until somebody has looked.
+    pub mark: Option<String>,
+    /// The entry of its last step. The next one names it, so that nobody acts on what was seen before.
+    pub last_step: LogIndex,
+    /// Intents for this remedy.
+    pub calls: u32,
+    /// The next one waits for this.
+    pub not_before: ClusterTime,
+    /// When Nova was asked to reboot it, by the leader's wall clock. It only tells a new crash from a repeated report.
+    pub rebooted: Option<WallMillis>,
+}
+
+/// What Nova is asked for. Each is one call, so no leader's death leaves an instance stopped half-way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Remedy {
+    /// A hard reboot. Unlike a start, one that waited for a dead host is carried out only while Nova expects a reboot.
+    Reboot,
+    /// A live migration, to where the scheduler likes.
+    Migrate,
+}
+
+/// One step of a restart.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RestartStep {
+    /// It needs a reboot, and this is the last thing that Nova did to it.
+    Mark(String),
+    /// Lets the proposer call once: the intent, which lives for so long.
+    Intent(Millis),
+    /// The call of the last intent did nothing, and will not.
+    NotTaken,
+    /// It runs again, and this is the last thing that Nova did to it.
+    Runs(String),
+    /// Nothing more is to be done.
+    End(RestartEnding),
+}
+
+/// What came of the report of a crash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum RestartEnding {
+    /// It runs again where it was.
+    Restarted,
+    /// It runs again, on another host.
+    Moved,
+    /// It was restarted, and was not seen to leave.
+    NotMoved,
+    /// No tag asks for it.
+    NotOptedIn,
+    /// It is not on the host of the report.
+    Gone,
+    /// Somebody else has it in hand, or it is in a state that a reboot must not end.
+    LeftAlone,
+    /// A brake holds.
+    Held,
+    /// Nova's reboot failed.
+    Failed,
+    /// Nova took none of the calls.
+    Refused,
+    /// It has had all its restarts.
+    KeepsCrashing,
+    /// Too many others wait.
+    TooMany,
+    /// It took too long.
+    Expired,
+    /// The report was old when it came.
+    TooOld,
+    /// Its host is fenced. Nova may have it as stopped by then, and it is evacuated as that.
+    HostFailed,
+}
+
+impl fmt::Display for Remedy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Reboot => "reboot",
+            Self::Migrate => "migrate",
+        })
+    }
+}
+
+impl fmt::Display for RestartEnding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Restarted => "runs again",
+            Self::Moved => "runs again, on another host as it crashed too often on this one",
+            Self::NotMoved => "was restarted, and was not seen to leave the host on which it crashes",
+            Self::NotOptedIn => "is not restarted: its tags do not ask for it",
+            Self::Gone => "is not restarted: Nova does not have it on this host",
+            Self::LeftAlone => "is left alone: somebody stopped or started it, or it is neither active nor stopped",
+            Self::Held => "is left alone: recovery is disarmed or switched off, or its host is in maintenance",
+            Self::Failed => "does not run after its reboot; 'openstack server event list' says why",
+            Self::Refused => "is not restarted: Nova took no call for it; the leader's log says why",
+            Self::KeepsCrashing => "has had all restarts of this hour; find out why it crashes, and start it by hand",
+            Self::TooOld => "is not restarted: the report is over half an hour old, or the monitor's clock is behind",
+            Self::HostFailed => "is left to the recovery of its host; if it is off after that, start it by hand",
+            Self::TooMany => "is not restarted: too many others wait for that; start it by hand",
+            Self::Expired => "was not seen running within half an hour; look at it, and at the leader's log",
+        })
+    }
+}
