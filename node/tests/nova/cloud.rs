@@ -101,7 +101,7 @@ impl Cloud {
         self.ask("guests")
     }
 
-    /// Returns the servers whose evacuation Nova was asked for, each call once, with what it answered.
+    /// Returns the servers whose evacuation, reboot or migration Nova was asked for, each call once, with what it answered.
     pub(crate) fn calls(&self) -> Vec<(String, u16)> {
         self.ask("calls")
     }

@@ -68,14 +68,23 @@ fn a_controller_that_dies_while_nova_moves_a_server_asks_for_it_once_in_both_liv
 }
 
 #[test]
-fn a_call_whose_answer_is_lost_is_not_repeated() {
-    let mut site = Site::open("nova-shared-disks", "password");
-    let web = site.cloud.boot("cmp-1", "web");
-    site.cloud.ask::<()>("lose/1");
-    site.fail_first_host();
+fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeated() {
+    let mut site = Site::with_hosts("nova-shared-disks", "password", &["cmp-1", "cmp-2", "cmp-3", "cmp-4", "cmp-5"]);
+    let servers = BTreeSet::from(["cmp-1", "cmp-2"].map(|host| site.cloud.boot(host, "web")));
+    site.cloud.ask::<()>("lose/2");
+    site.cloud.ask::<Vec<String>>("ail/fails/hangs/fails");
+    site.fail_hosts(2);
+    let report = ["notification", "create", "COMPUTE_HOST", "cmp-1", "2026-12-24T01:38:50", r#"{"event": "STOPPED"}"#];
+    openstack(&site.lab, "password", &report).expect("it is taken");
+    assert!(openstack(&site.lab, "password", &report).is_err_and(|why| why.contains("duplicate")));
+    site.wait_for_event("recovery of cmp-2 finished");
     let guests = site.recovered();
-    assert_eq!(in_state(&guests, "running"), BTreeSet::from([web.as_str()]));
-    assert_eq!(site.cloud.calls(), [(web, 200)]);
+    assert_eq!(guests.keys().collect::<Vec<_>>(), ["cmp-3", "cmp-4", "cmp-5"]);
+    assert_eq!(in_state(&guests, "running"), servers.iter().map(String::as_str).collect());
+    assert_eq!(site.cloud.ask::<Vec<String>>("ail"), Vec::<String>::new(), "Nova has suffered all of it");
+    let mut calls = site.cloud.calls();
+    calls.sort();
+    assert_eq!(calls, servers.into_iter().map(|server| (server, 200)).collect::<Vec<_>>());
 }
 
 #[test]

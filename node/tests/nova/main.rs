@@ -9,5 +9,6 @@ mod examining;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod restarting;
 mod serving;
 mod site;

@@ -19,16 +19,21 @@ pub(crate) struct Site {
     pub(crate) cloud: Cloud,
     controller: u32,
     agents: Vec<u32>,
-    _bmc: Bmc,
+    _bmcs: Vec<Bmc>,
 }
 
 impl Site {
     /// One controller, armed, and three hosts whose instances are Nova's. The first has a BMC. `login` is how it logs in to
     /// Keystone.
     pub(crate) fn open(instances: &str, login: &str) -> Self {
+        Self::with_hosts(instances, login, &HOSTS)
+    }
+
+    /// The same with these hosts, of which the smaller half has BMCs.
+    pub(crate) fn with_hosts(instances: &str, login: &str, hosts: &[&str]) -> Self {
         let mut lab = Lab::empty();
         let known = lab.found();
-        let cloud = Cloud::start(&lab, &HOSTS);
+        let cloud = Cloud::start(&lab, hosts);
         std::fs::set_permissions(lab.path("clouds.yaml"), Permissions::from_mode(0o600)).expect("its owner may");
         let config = lab.path("c1/controller.toml");
         let text = std::fs::read_to_string(&config).expect("it was written");
@@ -38,13 +43,9 @@ impl Site {
         lab.eventually(&["status"], |ran| ran.code == 0);
         lab.must(&["segment", "create", "north", "--instances", instances]);
         write(&lab.path("password"), "s3cret\n");
-        let bmc = Bmc::start(&lab.path("bmc"), "33221100-5544-7766-8899-aabbccddeeff");
-        // The power takes the hypervisor and its guests along.
-        let door = cloud.nova.replace(':', "/");
-        let ask = "printf 'GET /_box/cut/cmp-1 HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3";
-        write(&lab.path("bmc/obeys"), &format!("bash -c \"exec 3<>/dev/tcp/{door}; {ask}\" >/dev/null\n"));
+        let bmcs: Vec<Bmc> = (0..hosts.len() / 2).map(|nth| bmc(&lab, &cloud, nth, hosts[nth])).collect();
         let mut agents = Vec::new();
-        for host in HOSTS {
+        for (nth, &host) in hosts.iter().enumerate() {
             let token = lab.must(&["token", "create", "--role", "agent"]);
             let join = ["--controller", &known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
             lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
@@ -55,19 +56,25 @@ impl Site {
             let others: Vec<&str> = text.lines().filter(|line| !line.starts_with("boot_id_file")).collect();
             write(&config, &format!("boot_id_file = \"{host}/boot\"\n{}\n", others.join("\n")));
             agents.push(lab.start(&["agent", "run", "--config", &format!("{host}/agent.toml")], host));
-            let enrol = ["host", "enrol", host, "--segment", "north"];
-            let device = ["--bmc", &bmc.address, "--user", "admin", "--password-file", "password"];
-            let enrol = if host == HOSTS[0] { [&enrol[..], &device].concat() } else { enrol.to_vec() };
+            let mut enrol = vec!["host", "enrol", host, "--segment", "north"];
+            if let Some(bmc) = bmcs.get(nth) {
+                enrol.extend(["--bmc", &bmc.address, "--user", "admin", "--password-file", "password"]);
+            }
             lab.eventually(&enrol, |ran| ran.code == 0);
         }
-        lab.eventually(&["host", "list"], |ran| ran.out.matches(" up ").count() == HOSTS.len());
-        lab.must(&["arm", "--reason", "tests", "--despite", "two hosts have no BMC"]);
-        Self { lab, cloud, controller, agents, _bmc: bmc }
+        lab.eventually(&["host", "list"], |ran| ran.out.matches(" up ").count() == hosts.len());
+        lab.must(&["arm", "--reason", "tests", "--despite", "some hosts have no BMC"]);
+        Self { lab, cloud, controller, agents, _bmcs: bmcs }
     }
 
     /// Lets the first host fall silent, as one does that fails.
     pub(crate) fn fail_first_host(&mut self) {
-        self.lab.kill(self.agents[0]);
+        self.fail_hosts(1);
+    }
+
+    /// The same for so many at once.
+    pub(crate) fn fail_hosts(&mut self, count: usize) {
+        self.agents[..count].iter().for_each(|agent| self.lab.kill(*agent));
     }
 
     /// Waits until Nova was asked to move something.
@@ -118,4 +125,14 @@ impl Site {
     pub(crate) fn events(&self, words: &str) -> usize {
         self.lab.run(&["event", "list"]).out.matches(words).count()
     }
+}
+
+/// Starts a BMC whose power takes the hypervisor and its guests along.
+fn bmc(lab: &Lab, cloud: &Cloud, nth: usize, host: &str) -> Bmc {
+    let place = lab.path(&format!("bmc-{host}"));
+    let bmc = Bmc::start(&place, &format!("33221100-5544-7766-8899-aabbccddee{nth:02}"));
+    let door = cloud.nova.replace(':', "/");
+    let ask = format!("printf 'GET /_box/cut/{host} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3");
+    write(&place.join("obeys"), &format!("bash -c \"exec 3<>/dev/tcp/{door}; {ask}\" >/dev/null\n"));
+    bmc
 }

@@ -4,10 +4,13 @@ The API, the scheduler, the conductor, Placement and one nova-compute for each h
 are Nova's own fakes. They are the ground truth of what runs where, behind a side door that no client of Nova knows:
 
     GET  /_box/guests                 what each hypervisor holds: {"host": {"uuid": "running"}}
-    GET  /_box/calls                  the calls to evacuate that Nova answered: [["uuid", 200]]
+    GET  /_box/calls                  the calls to evacuate, reboot and migrate that Nova answered: [["uuid", 200]]
     POST /_box/boot/HOST/NAME         starts a server there, and answers its uuid
     POST /_box/boot/HOST/NAME/GROUP   the same, in an anti-affinity group of that name
     POST /_box/stop/UUID              stops a server, as its owner would
+    POST /_box/crash/UUID             ends a guest behind Nova's back
+    POST /_box/crash/UUID/noticed     the same, and its nova-compute finds out
+    POST /_box/reboot/UUID            reboots a server, as its owner would
     POST /_box/delete/UUID            deletes a server, as its owner would
     POST /_box/cut/HOST               cuts a host's power: its nova-compute and its guests are gone
     POST /_box/start/HOST             starts its nova-compute again
@@ -17,7 +20,8 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     POST /_box/gather/HOST            makes an aggregate of one host
     GET  /_box/aggregates             the hosts of each aggregate
     GET  /_box/service/HOST           its compute service: ["enabled", whether it is forced down]
-    POST /_box/lose/COUNT             the next calls to evacuate are carried out, and their answers are lost
+    POST /_box/lose/COUNT             the next of those calls are carried out, and their answers are lost
+    POST /_box/ail/HOW/HOW...         each of the next looks at one server "fails" with 500 or "hangs"; answers what was left of the last
 """
 
 import io
@@ -34,10 +38,12 @@ import eventlet  # noqa: E402
 import eventlet.wsgi  # noqa: E402
 from keystonemiddleware import auth_token  # noqa: E402
 from nova.compute import power_state  # noqa: E402
-from nova.virt import fake  # noqa: E402
+from nova.virt import event, fake  # noqa: E402
 
 # Every host reaches every disk.
 fake.FakeDriver.instance_on_disk = lambda self, instance: True
+# A guest that was migrated has left its source; only this one of the fakes knows that.
+fake.FakeDriver.post_live_migration = fake.FakeLiveMigrateDriver.post_live_migration
 
 PASSWORD = 'adm1n-secret'
 IMAGE = '155d900f-4e14-4e4c-a73d-069cbf4541e6'
@@ -55,6 +61,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         for quota in ('instances', 'cores', 'ram', 'server_groups', 'server_group_members'):
             self.flags(group='quota', **{quota: -1})
         self.cut, self.groups, self.calls, self.to_lose = set(), {}, [], 0
+        self.ailments = []
 
     def test_serve(self):
         for host in hosts:
@@ -87,9 +94,14 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             # Nova tells everybody which versions it speaks.
             environ['HTTP_X_ROLES'] = 'admin'
             return self.known(environ, start)
+        if self.ailments and 'instance_uuid=' in environ.get('QUERY_STRING', ''):
+            if self.ailments.pop(0) == 'hangs':
+                eventlet.sleep(60)
+            start('500 Internal Server Error', [])
+            return [b'']
         body = environ['wsgi.input'].read(int(environ.get('CONTENT_LENGTH') or 0))
         environ['wsgi.input'] = io.BytesIO(body)
-        if not body.startswith(b'{"evacuate"'):
+        if not body.startswith((b'{"evacuate"', b'{"reboot"', b'{"os-migrateLive"')):
             return self.nova(environ, start)
         told = []
         answer = list(self.nova(environ, lambda status, headers, error=None: told.append((status, headers))))
@@ -127,6 +139,17 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         self.admin_api.post_server_action(uuid, {'os-stop': None})
         self._wait_for_state_change({'id': uuid}, 'SHUTOFF')
 
+    def box_crash(self, uuid, noticed=None):
+        manager = self.computes[self.admin_api.get_server(uuid)['OS-EXT-SRV-ATTR:host']].manager
+        manager.driver.instances[uuid].state = power_state.SHUTDOWN
+        if noticed:
+            manager.handle_lifecycle_event(event.LifecycleEvent(uuid, event.EVENT_LIFECYCLE_STOPPED))
+            self._wait_for_state_change({'id': uuid}, 'SHUTOFF')
+
+    def box_reboot(self, uuid):
+        self.admin_api.post_server_action(uuid, {'reboot': {'type': 'HARD'}})
+        self._wait_for_state_change({'id': uuid}, 'ACTIVE')
+
     def box_delete(self, uuid):
         self.admin_api.delete_server(uuid)
         self._wait_until_deleted({'id': uuid})
@@ -162,6 +185,10 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
     def box_service(self, host):
         service, = self.admin_api.get_services(host=host, binary='nova-compute')
         return service['status'], service['forced_down']
+
+    def box_ail(self, *ailments):
+        left, self.ailments = self.ailments, list(ailments)
+        return left
 
     def box_lose(self, count):
         self.to_lose = int(count)
