@@ -491,7 +491,8 @@ mod tests {
             ..Controller::new("/d".into(), "l:1".into(), "a:1".into())
         };
         assert_eq!(keys_of(&controller), sorted(Controller::KEYS));
-        let agent = Agent { metrics_listen, ..Agent::new("/d".into(), "h1".parse().expect("a name")) };
+        let agent =
+            Agent { metrics_listen, memory_mib: Some(1024), ..Agent::new("/d".into(), "h1".parse().expect("a name")) };
         assert_eq!(keys_of(&agent), sorted(Agent::KEYS));
     }
 
