@@ -1,4 +1,4 @@
-//! S7: a linearizable read sees every change acknowledged before it began.
+//! S7: a linearizable read sees every change acknowledged before it began, also one that only another read told of.
 
 use std::collections::BTreeMap;
 
@@ -27,14 +27,17 @@ impl Promise for FreshReads {
         } else if let Seen::Answered { call, answer } = &observation.seen {
             let due = self.reads.remove(call).flatten();
             match (answer, due) {
-                (Answer::Written(index), _) => self.acknowledged = self.acknowledged.max(Some(*index)),
+                (Answer::Written(index), _) | (Answer::Read(index), None) => {
+                    self.acknowledged = self.acknowledged.max(Some(*index));
+                }
                 (Answer::Read(seen), Some(due)) => {
                     self.judged += 1;
+                    self.acknowledged = self.acknowledged.max(Some(*seen));
                     if *seen < due {
                         return Err(format!("read {call} saw up to {seen}; {due} was acknowledged before it began"));
                     }
                 }
-                (Answer::Read(_), None) | (Answer::Refused(_) | Answer::Unknown(_), _) => {}
+                (Answer::Refused(_) | Answer::Unknown(_), _) => {}
             }
         }
         Ok(())
@@ -71,6 +74,16 @@ mod tests {
         let story = Story::new().answered(1, written(5)).called(3, Request::Read).answered(2, written(7));
         acquits::<FreshReads>(&story.clone().answered(3, read(5)));
         convicts::<FreshReads>(&story.answered(3, read(4)), "saw up to #4; #5 was acknowledged");
+    }
+
+    #[test]
+    fn a_read_does_not_go_back_behind_one_that_was_answered() {
+        let first = Story::new().called(1, Request::Read);
+        let after = first.clone().answered(1, read(9)).called(2, Request::Read);
+        convicts::<FreshReads>(&after.clone().answered(2, read(8)), "saw up to #8; #9 was acknowledged");
+        acquits::<FreshReads>(&after.answered(2, read(9)));
+        let beside = first.called(2, Request::Read).answered(1, read(9)).answered(2, read(8));
+        acquits::<FreshReads>(&beside.called(3, Request::Read).answered(3, read(9)));
     }
 
     #[test]

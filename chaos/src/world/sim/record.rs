@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{self, Happening, Laboratory};
-use quorumfence_machine::{ControllerId, Flaw, LogIndex, State};
+use quorumfence_machine::{ClusterTime, ControllerId, Flaw, LogIndex, State};
 use quorumfence_proto::pb;
 use quorumfence_raft::{Passage, Witness};
 
@@ -34,6 +34,8 @@ struct Inner {
     broken: Option<Broken>,
     /// The first state that contradicted itself.
     flawed: Option<Broken>,
+    /// The newest entry that anybody applied, and the cluster's clock behind it.
+    clock: (LogIndex, ClusterTime),
     journal: Journal,
     platters: Platters,
 }
@@ -63,6 +65,18 @@ impl Record {
             return;
         }
         self.doubt("state", format!("the state of {controller} contradicts itself behind {at}: {flaws:?}"));
+    }
+
+    /// Hears what the cluster's clock says behind an entry. Permits and windows end by it, so it must not go back.
+    fn read_clock(&self, at: LogIndex, clock: ClusterTime) {
+        let (last, before) = self.lock().clock;
+        if at <= last {
+            return;
+        }
+        self.lock().clock = (at, clock);
+        if clock < before {
+            self.doubt("state", format!("the cluster's clock goes back at {at}, by {} ms", before.0 - clock.0));
+        }
     }
 
     /// Remembers what must not be, and is no fact that the judges know, in the same way.
@@ -149,6 +163,7 @@ impl Witness for Clerk {
             self.record.doubt("S6", why);
         }
         self.record.accept(self.controller, *at, &state.check());
+        self.record.read_clock(*at, state.cluster().map(|cluster| cluster.clock).unwrap_or_default());
         self.record.see(Seen::Applied {
             controller: self.controller,
             index: *at,
@@ -184,5 +199,17 @@ mod tests {
         let broken = record.broken().expect("it was told");
         assert_eq!(broken.promise, "state");
         assert!(broken.why.starts_with("the state of controller-2 contradicts itself behind #32: "), "{broken}");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_clock_that_goes_back_in_the_log_breaks_the_run_and_a_replica_that_lags_does_not() {
+        let verdict = |readings: [(u64, u64); 3]| {
+            let record = Record::new(Laboratory::open(Pace::default()));
+            readings.into_iter().for_each(|(at, clock)| record.read_clock(LogIndex(at), ClusterTime(clock)));
+            record.close();
+            record.broken().map(|broken| broken.why)
+        };
+        assert_eq!(verdict([(5, 900), (4, 800), (6, 900)]), None);
+        assert_eq!(verdict([(4, 800), (5, 900), (6, 899)]).unwrap(), "the cluster's clock goes back at #6, by 1 ms");
     }
 }
