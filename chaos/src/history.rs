@@ -2,7 +2,8 @@
 
 use std::io::{self, BufRead, Write};
 
-use crate::observation::Observation;
+use crate::observation::{Observation, Seen};
+use crate::verdict::Broken;
 
 /// What was seen in one run, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -53,6 +54,25 @@ pub enum Error {
 }
 
 impl History {
+    /// Returns the history of a run that has ended, with its conviction where there was one.
+    pub fn judged(observations: &[Observation], broken: Option<&Broken>) -> Self {
+        let conviction = broken.map(|Broken { promise, at, why }| Observation {
+            at: *at,
+            seen: Seen::Convicted { promise: (*promise).into(), why: why.clone() },
+        });
+        Self { observations: observations.iter().cloned().chain(conviction).collect() }
+    }
+
+    /// Takes the conviction off the end, where there is one.
+    pub fn take_conviction(&mut self) -> Option<Broken> {
+        let Some(Observation { at, seen: Seen::Convicted { promise, why } }) = self.observations.last().cloned() else {
+            return None;
+        };
+        self.observations.pop();
+        // Judges have their names for as long as the program runs, and a history is read once.
+        Some(Broken { promise: promise.leak(), at, why })
+    }
+
     /// Writes one JSON object a line.
     ///
     /// # Errors
@@ -87,7 +107,7 @@ mod tests {
 
     use super::*;
     use crate::invariants::sample::{Story, host, off_proof, planned, token};
-    use crate::observation::{Answer, Cause, Request, Seen, Stop};
+    use crate::observation::{Answer, Cause, Request, Stop};
 
     fn one_of_everything() -> History {
         let why = Outcome::Observed(());

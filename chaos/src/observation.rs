@@ -83,6 +83,8 @@ pub enum Seen {
     Healed,
     /// The run ends.
     Closed,
+    /// The run was convicted. Last in a history that is written: not everything that convicts is a public fact.
+    Convicted { promise: String, why: String },
 }
 
 /// Who cut a host's power.
@@ -178,6 +180,7 @@ impl fmt::Display for Seen {
             Self::Fault { what } => write!(f, "fault: {what}"),
             Self::Healed => f.write_str("everything is healed"),
             Self::Closed => f.write_str("the run ends"),
+            Self::Convicted { promise, why } => write!(f, "{promise} is broken: {why}"),
         }
     }
 }

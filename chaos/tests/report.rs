@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 use quorumfence_chaos::history::History;
 use quorumfence_chaos::observation::{Cause, Observation, Seen};
 use quorumfence_chaos::report::{Summary, page};
-use quorumfence_chaos::verdict::Court;
+use quorumfence_chaos::verdict::{Broken, Court};
 use quorumfence_machine::{BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Segment, Settings};
 
 /// A word that would be code if anybody believed it.
@@ -130,6 +130,13 @@ fn a_case_and_the_history_of_its_run_give_pages() {
     let ran = chaos(&["report", "--history", &path("guilty.jsonl"), "--out", &path("guilty.html")]);
     assert_eq!(ran.status.code(), Some(1));
     assert!(String::from_utf8(ran.stdout).unwrap().contains("guilty.html: S1 is broken at 4.000 s: "));
+
+    // No judge of public facts sees a panic.
+    let panic = Broken { promise: "panic", at: Millis(7000), why: "a controller ended".into() };
+    History::judged(&[], Some(&panic)).write(fs::File::create(path("panic.jsonl")).unwrap()).unwrap();
+    let ran = chaos(&["report", "--history", &path("panic.jsonl"), "--out", &path("panic.html")]);
+    assert_eq!(ran.status.code(), Some(1));
+    assert!(String::from_utf8(ran.stdout).unwrap().ends_with("panic is broken at 7.000 s: a controller ended\n"));
 
     let ran = chaos(&["report", "--history", &path("case.html"), "--out", &path("x.html")]);
     assert_eq!(ran.status.code(), Some(2));

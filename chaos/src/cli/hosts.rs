@@ -58,7 +58,7 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
     let ended = play(&what).with_context(|| format!("seed {seed} ({again})"))?;
     if let Some(path) = &args.history {
         let file = fs::File::create(path).with_context(|| format!("{} cannot be written", path.display()))?;
-        History { observations: ended.history.clone() }.write(std::io::BufWriter::new(file))?;
+        History::judged(&ended.history, ended.broken.as_ref()).write(std::io::BufWriter::new(file))?;
     }
     if args.json {
         say(&(serde_json::to_string(&report(seed, &ended))? + "\n"))?;

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use quorumfence_chaos::nemesis::CHAOS_MIN;
+use quorumfence_chaos::swarm::{Kind, Plan};
 use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
 
@@ -45,6 +46,17 @@ impl Making {
             arguments.extend(["--seconds".into(), seconds.to_string()]);
         }
         Ok(arguments)
+    }
+
+    /// Returns those arguments as the end of a command, each behind a blank.
+    pub(crate) fn words(&self) -> anyhow::Result<String> {
+        Ok(self.arguments()?.iter().map(|word| format!(" {word}")).collect())
+    }
+
+    /// Returns the kinds of trouble that its seeds draw from.
+    pub(crate) fn kinds(&self) -> Vec<Kind> {
+        let all = Plan { kinds: Kind::ALL.into(), ..Plan::of(0) };
+        if self.nova { all.on_nova().kinds } else { all.kinds }
     }
 
     /// Whether something is asked for that only the simulation has.

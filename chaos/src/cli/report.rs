@@ -51,7 +51,9 @@ fn of_case(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
 
 fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
     let file = std::fs::File::open(path).with_context(|| format!("{} cannot be read", path.display()))?;
-    let History { observations } = History::read(BufReader::new(file)).with_context(|| path.display().to_string())?;
+    let mut history = History::read(BufReader::new(file)).with_context(|| path.display().to_string())?;
+    let conviction = history.take_conviction();
+    let History { observations } = history;
     let mut court = Court::on_a_real_machine();
     for observation in &observations {
         drop(court.see(observation));
@@ -79,8 +81,9 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Answered { .. }
         | Seen::Fault { .. }
         | Seen::Healed
-        | Seen::Closed => None,
+        | Seen::Closed
+        | Seen::Convicted { .. } => None,
     });
     let run = run.unwrap_or_else(|| path.display().to_string());
-    Ok((Summary { run, broken: court.broken().cloned(), judged, again: None }, observations))
+    Ok((Summary { run, broken: conviction.or_else(|| court.broken().cloned()), judged, again: None }, observations))
 }

@@ -122,6 +122,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
             None => say(&format!("seed {seed}: {}\n", run.plan()))?,
         }
         tell(&ended, &report, args.trace)?;
+        if report.broken.is_some() {
+            say(&format!("  again: quorumfence-chaos run --seed {seed}{} --trace\n", args.making.words()?))?;
+        }
     }
     Ok(code(&report))
 }
@@ -130,7 +133,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
 pub(crate) fn write_history(path: Option<&Path>, ended: &Ended) -> anyhow::Result<()> {
     let Some(path) = path else { return Ok(()) };
     let file = std::fs::File::create(path).with_context(|| format!("{} cannot be written", path.display()))?;
-    Ok(History { observations: ended.history.clone() }.write(std::io::BufWriter::new(file))?)
+    Ok(History::judged(&ended.history, ended.broken.as_ref()).write(std::io::BufWriter::new(file))?)
 }
 
 /// Writes what the log said into a file, where one is wanted.

@@ -99,7 +99,8 @@ impl Hearing {
             | Seen::Applied { .. }
             | Seen::Called { .. }
             | Seen::Answered { .. }
-            | Seen::Closed => {}
+            | Seen::Closed
+            | Seen::Convicted { .. } => {}
         }
     }
 

@@ -123,7 +123,8 @@ impl Reach {
             | Seen::Applied { .. }
             | Seen::Called { .. }
             | Seen::Answered { .. }
-            | Seen::Closed => {}
+            | Seen::Closed
+            | Seen::Convicted { .. } => {}
         }
         Ok(())
     }

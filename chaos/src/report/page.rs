@@ -117,7 +117,8 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Installed { .. }
             | Seen::Running { .. }
             | Seen::Healed
-            | Seen::Closed => "log-row",
+            | Seen::Closed
+            | Seen::Convicted { .. } => "log-row",
         };
         // The line of the breach is shown, whatever it is.
         let kind = if breach == Some(line) { "breach-row" } else { kind };

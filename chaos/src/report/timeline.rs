@@ -211,15 +211,11 @@ impl Desk {
         let mark = |kind| Mark { at, kind, line, words: observation.seen.to_string() };
         match &observation.seen {
             Seen::PowerOff { host, cause } => {
-                let track = self.hosts.entry(host.clone()).or_default();
-                if track.open.is_empty() && track.bars.iter().all(|bar| bar.row == 1) {
-                    track.begin(Millis::ZERO, State::Power, String::new());
-                }
-                track.end(at, "");
-                track.marks.push(mark(match cause {
+                let kind = match cause {
                     Cause::Bmc => Kind::Power,
                     Cause::Outside => Kind::Fault,
-                }));
+                };
+                self.power_off(host, mark(kind));
             }
             Seen::PowerOn { host, .. } => {
                 let track = self.hosts.entry(host.clone()).or_default();
@@ -274,8 +270,23 @@ impl Desk {
                 self.healed = Some(at);
                 self.cluster.marks.push(mark(Kind::Other));
             }
-            Seen::Opened { .. } | Seen::Memory { .. } | Seen::Called { .. } | Seen::Answered { .. } | Seen::Closed => {}
+            Seen::Opened { .. }
+            | Seen::Memory { .. }
+            | Seen::Called { .. }
+            | Seen::Answered { .. }
+            | Seen::Closed
+            | Seen::Convicted { .. } => {}
         }
+    }
+
+    /// A host of which nothing was seen yet had its power from the beginning.
+    fn power_off(&mut self, host: &HostId, mark: Mark) {
+        let track = self.hosts.entry(host.clone()).or_default();
+        if track.open.is_empty() && track.bars.iter().all(|bar| bar.row == 1) {
+            track.begin(Millis::ZERO, State::Power, String::new());
+        }
+        track.end(mark.at, "");
+        track.marks.push(mark);
     }
 
     /// Returns the number of a host, in the order in which hosts were seen.

@@ -70,7 +70,12 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             Seen::OffSent { controller, host } => {
                 lines.push((*at, format!("{controller} sends an off order for {host}")))
             }
-            Seen::Opened { .. } | Seen::Memory { .. } | Seen::Called { .. } | Seen::Answered { .. } | Seen::Closed => {}
+            Seen::Opened { .. }
+            | Seen::Memory { .. }
+            | Seen::Called { .. }
+            | Seen::Answered { .. }
+            | Seen::Closed
+            | Seen::Convicted { .. } => {}
             Seen::PowerOff { .. }
             | Seen::PowerOn { .. }
             | Seen::OffTaken { .. }

@@ -360,7 +360,10 @@ impl World {
             court.see(observation);
         }
         let mut judged = court.judged();
-        *judged.entry("S1").or_default() += u64::try_from(logs.len()).unwrap_or(u64::MAX);
+        let records: usize = logs.values().flatten().map(|(_, records)| records).sum();
+        *judged.entry("S1").or_default() += u64::try_from(records).unwrap_or(u64::MAX);
+        let mute = logs.iter().find(|(_, runs)| runs.is_empty());
+        let mute = mute.map(|(guest, _)| format!("{guest} wrote nothing, so nobody knows whether it ran twice"));
         Ok(Ended {
             broken: two_writers.or_else(|| court.broken().cloned()).or(self.panic(end)?).or(self.crashed.take()),
             judged,
@@ -369,7 +372,7 @@ impl World {
             history,
             script: Script::default(),
             left_out: BTreeMap::new(),
-            doubt: silent.map(|id| format!("{id} runs and does not list what it committed")),
+            doubt: silent.map(|id| format!("{id} runs and does not list what it committed")).or(mute),
             kept: None,
             took: Millis::ZERO,
         })

@@ -59,7 +59,8 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Answered { .. }
         | Seen::Fault { .. }
         | Seen::Healed
-        | Seen::Closed => 5,
+        | Seen::Closed
+        | Seen::Convicted { .. } => 5,
     }
 }
 
