@@ -64,7 +64,7 @@ pub struct Nemesis {
     returning: BTreeSet<HostId>,
     next: Millis,
     storm: Option<Millis>,
-    ambush: Option<Ambush>,
+    ambushes: Vec<Ambush>,
 }
 
 impl Nemesis {
@@ -73,7 +73,10 @@ impl Nemesis {
         let mut chance = Chance::new(seed, "nemesis");
         let storm = chance.percent(70).then(|| chance.time(Millis(5000), plan.chaos - Millis(30_000)));
         let ambush = chance.percent(50).then(|| Ambush::lay(&mut chance, plan.chaos));
-        Self { chance, plan, pending: Vec::new(), returning: BTreeSet::new(), next: Millis::ZERO, storm, ambush }
+        let mut hardware = Chance::new(seed, "chassis");
+        let chassis = hardware.percent(10).then(|| Ambush::shared_chassis(&mut hardware, plan.chaos));
+        let ambushes = ambush.into_iter().chain(chassis).collect();
+        Self { chance, plan, pending: Vec::new(), returning: BTreeSet::new(), next: Millis::ZERO, storm, ambushes }
     }
 
     /// Returns what goes wrong, or is put right, by `now`, which counts from the start of the chaos.
@@ -89,7 +92,7 @@ impl Nemesis {
             let storm = storm::draw(&mut self.chance, sight);
             self.pending.extend(storm.into_iter().map(|(after, fault)| (now + after, fault)));
         }
-        if let Some(ambush) = &mut self.ambush {
+        for ambush in &mut self.ambushes {
             let sprung = ambush.due(&mut self.chance, now, sight);
             self.pending.extend(sprung.into_iter().map(|(after, fault)| (now + after, fault)));
         }

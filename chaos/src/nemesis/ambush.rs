@@ -33,6 +33,8 @@ enum Moment {
     Start,
     /// The same; the line to that host is cut.
     StartIsLost,
+    /// A host that is being fenced goes off. The next one shares its chassis, and goes with it.
+    Off,
 }
 
 type Sprung = Vec<(Millis, Fault)>;
@@ -44,6 +46,11 @@ impl Ambush {
         let moment = chance.pick(&moments).copied().unwrap_or(Moment::Permit);
         let from = Some(chance.time(Millis(3000), chaos - Millis(40_000)));
         Self { moment, from, is_sprung: false }
+    }
+
+    /// Lays the ambush of a BMC whose order takes two hosts.
+    pub(super) fn shared_chassis(chance: &mut Chance, chaos: Millis) -> Self {
+        Self { moment: Moment::Off, ..Self::lay(chance, chaos) }
     }
 
     /// Returns what happens now, and how much later.
@@ -81,6 +88,10 @@ impl Ambush {
                 ]
             }
             Moment::Start | Moment::StartIsLost => slow_starts(chance, sight, host),
+            Moment::Off => vec![
+                (Millis::ZERO, Fault::Isolate(Place::Host(host.clone()))),
+                (chance.time(Millis(10_000), Millis(40_000)), Fault::Rejoin(Place::Host(host))),
+            ],
         }
     }
 
@@ -111,6 +122,16 @@ impl Ambush {
                 }
                 None => Sprung::new(),
             },
+            Moment::Off => {
+                let is_gone = |host: &HostId| sight.off.contains(host) && sight.fenced.contains(host);
+                let pairs = sight.hosts.iter().zip(sight.hosts.iter().cycle().skip(1));
+                let mut neighbours = pairs.filter(|(host, _)| is_gone(host)).map(|(_, next)| next);
+                let neighbour = neighbours.find(|next| !sight.off.contains(*next));
+                neighbour
+                    .map(|next| (Millis::ZERO, Fault::Host(next.clone(), HostBlow::PowerCut)))
+                    .into_iter()
+                    .collect()
+            }
             Moment::Permit | Moment::PermitOfADeadLeader => Sprung::new(),
         }
     }
@@ -125,4 +146,26 @@ fn slow_starts(chance: &mut Chance, sight: &Sight, host: HostId) -> Sprung {
         prepared.push((Millis(25_000), Fault::Hypervisor(other.clone(), HypervisorTrouble::Works)));
     }
     prepared
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::ControllerId;
+
+    use super::*;
+
+    #[test]
+    fn the_neighbour_in_a_chassis_goes_off_with_the_host_that_is_fenced() {
+        let hosts: Vec<HostId> = ["host1", "host2", "host3"].map(|name| name.parse().unwrap()).into();
+        let mut chance = Chance::new(1, "test");
+        let mut ambush = Ambush::shared_chassis(&mut chance, Millis(120_000));
+        let mut due = |sight: &Sight| ambush.due(&mut chance, Millis(120_000), sight);
+        let calm = Sight { leader: Some(ControllerId(1)), hosts: hosts.clone(), ..Sight::default() };
+        assert!(matches!(due(&calm).as_slice(), [(_, Fault::Isolate(_)), (_, Fault::Rejoin(_))]));
+        let lost = Sight { fenced: vec![hosts[2].clone()], ..calm };
+        assert_eq!(due(&lost), []);
+        let off = Sight { off: [hosts[2].clone()].into(), ..lost };
+        assert_eq!(due(&off), [(Millis::ZERO, Fault::Host(hosts[0].clone(), HostBlow::PowerCut))]);
+        assert_eq!(due(&off), []);
+    }
 }
