@@ -13,6 +13,7 @@ pub use parse::{Error, duration};
 
 mod gear;
 mod parse;
+mod tally;
 #[cfg(test)]
 mod tests;
 
@@ -289,15 +290,6 @@ pub enum Deed {
     Report(HostId),
     /// Takes a host into a new segment and back, which leaves it without fencing levels.
     Regroup(HostId),
-}
-
-impl Fault {
-    /// Returns the name of its kind, for counting.
-    pub fn kind(&self) -> String {
-        let words = self.to_string();
-        let is_name = |word: &&str| !word.chars().any(|letter| letter.is_ascii_digit()) && *word != "->";
-        words.split(' ').filter(is_name).collect::<Vec<_>>().join(" ")
-    }
 }
 
 impl fmt::Display for Fault {

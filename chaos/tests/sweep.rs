@@ -15,7 +15,7 @@ use quorumfence_chaos::swarm::{Profile, Shape};
 use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
 use quorumfence_raft::Point;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Seeds of the sweep, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
 const SEEDS: u64 = 300;
@@ -202,6 +202,19 @@ fn a_case_that_breaks_a_promise_is_replayed_and_made_smaller() {
     assert!(done, "{said}");
     let left: Run = serde_json::from_str(&fs::read_to_string(&small).unwrap()).unwrap();
     assert_eq!(left.script.unwrap().to_string(), "5s instance vm1a start host2\n");
+}
+
+#[test]
+fn what_the_world_declines_is_not_counted_and_a_repair_is_told_apart() {
+    let script = "1s operator confirm-dead host1\n2s isolate controller 2\n3s rejoin controller 2\n";
+    let run = Run { chaos: Millis(5000), script: Some(script.parse().unwrap()), ..Run::of(8) };
+    let case = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&case, serde_json::to_string(&run).unwrap()).unwrap();
+    let report: Value = serde_json::from_str(&chaos(&["replay", "--json", case.path().to_str().unwrap()]).1).unwrap();
+    assert_eq!(
+        json!([report["faults"], report["repairs"], report["leftOut"]]),
+        json!([{"isolate controller": 1, "rejoin controller": 1}, 1, {"operator confirm-dead": 1}])
+    );
 }
 
 #[test]

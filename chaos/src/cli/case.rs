@@ -27,10 +27,12 @@ pub(crate) struct Report {
     pub(crate) judged: BTreeMap<String, u64>,
     /// How often each kind of fault happened.
     pub(crate) faults: BTreeMap<String, u64>,
+    /// How many of those ended another one.
+    pub(crate) repairs: u64,
     /// How often a task of the product stood at each stall point.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) stood: BTreeMap<String, u64>,
-    /// How often the nemesis wanted what the world cannot do.
+    /// How often the nemesis wanted what the world cannot do, or declined at that moment.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) left_out: BTreeMap<String, u64>,
     /// How often a node really stood still at each stall point, where the world knows.
@@ -86,9 +88,12 @@ pub(crate) fn sum_up(seed: u64, began: Instant, mut ended: Ended) -> anyhow::Res
     if let (Some(why), None) = (panic, &ended.broken) {
         ended.broken = Some(Broken { promise: "panic", at: ended.simulated, why });
     }
-    let mut faults = BTreeMap::new();
-    for action in &ended.script.actions {
-        *faults.entry(action.fault.kind()).or_default() += 1;
+    let (mut faults, mut left_out, mut repairs) = (BTreeMap::new(), BTreeMap::new(), 0);
+    for (nth, action) in ended.script.actions.iter().enumerate() {
+        let is_declined = ended.declined.contains(&nth);
+        let counts = if is_declined { &mut left_out } else { &mut faults };
+        *counts.entry(action.fault.kind()).or_default() += 1;
+        repairs += u64::from(!is_declined && action.fault.is_repair());
     }
     let report = Report {
         seed,
@@ -96,8 +101,9 @@ pub(crate) fn sum_up(seed: u64, began: Instant, mut ended: Ended) -> anyhow::Res
         promise: ended.broken.as_ref().map(|broken| broken.promise.to_string()),
         judged: ended.judged.iter().map(|(promise, times)| ((*promise).to_string(), *times)).collect(),
         faults,
+        repairs,
         stood: ended.stood.iter().map(|(point, times)| (point.to_string(), *times)).collect(),
-        left_out: BTreeMap::new(),
+        left_out,
         stalls: BTreeMap::new(),
         calls: 0,
         events: events(&ended.history),
@@ -133,6 +139,7 @@ impl Report {
             promise: None,
             judged: BTreeMap::new(),
             faults: BTreeMap::new(),
+            repairs: 0,
             stood: BTreeMap::new(),
             left_out: BTreeMap::new(),
             stalls: BTreeMap::new(),

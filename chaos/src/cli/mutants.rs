@@ -72,6 +72,17 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         let readme = mutants::with_table(&readme, &mutants::table(&all, &convictions))?;
         fs::write(&path, readme).with_context(|| format!("{} cannot be written", path.display()))?;
     }
+    let by = |is_it: fn(&Trial) -> bool| {
+        let is_convicted = |mutant: &&Mutant| convictions.iter().any(|conviction| conviction.name == mutant.name);
+        chosen.iter().filter(is_convicted).filter(|mutant| is_it(&mutant.trial)).count()
+    };
+    say(&format!(
+        "{} by seeds, {} by seeds around cases, {} by their case, {} by their story\n",
+        by(|trial| matches!(trial, Trial::Seeds)),
+        by(|trial| matches!(trial, Trial::Around(_))),
+        by(|trial| matches!(trial, Trial::Case(_))),
+        by(|trial| matches!(trial, Trial::Story(_))),
+    ))?;
     let cpu_ms: u64 = convictions.iter().map(|conviction| conviction.cpu_ms).sum();
     say(&format!("{} of {} bugs convicted, {} s of one core\n", convictions.len(), chosen.len(), cpu_ms / 1000))?;
     Ok(ExitCode::from(u8::from(convictions.len() < chosen.len())))

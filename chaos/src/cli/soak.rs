@@ -43,8 +43,9 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     };
     let until = case::clock().checked_add(length).context("that is longer than any clock runs")?;
     say(&format!(
-        "seeds from {from} on, for {:.1} minutes; again: quorumfence-chaos sim --from {from}\n",
-        length.as_secs_f64() / 60.0
+        "seeds from {from} on, for {:.1} minutes; again: quorumfence-chaos sim --from {from}{}\n",
+        length.as_secs_f64() / 60.0,
+        args.making.words()?
     ))?;
     sweep::run(&sweep::Args {
         seeds: u64::MAX,

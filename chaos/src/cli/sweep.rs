@@ -68,6 +68,8 @@ struct Tally {
     /// The traces of all seeds in one, in whatever order they were played.
     trace: u64,
     faults: BTreeMap<String, u64>,
+    repairs: u64,
+    declined: u64,
     stood: BTreeMap<String, u64>,
     events: BTreeMap<String, u64>,
     judged: BTreeMap<String, u64>,
@@ -81,7 +83,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         return sweep(args);
     }
     let from = fresh(SystemTime::now())?;
-    say(&format!("seeds from {from} on; again: quorumfence-chaos sim --from {from} --seeds {}\n", args.seeds))?;
+    let (seeds, making) = (args.seeds, args.making.words()?);
+    say(&format!("seeds from {from} on; again: quorumfence-chaos sim --from {from} --seeds {seeds}{making}\n"))?;
     sweep(&Args { from, ..args.clone() })
 }
 
@@ -105,7 +108,7 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     }
     let (next, stop) = (AtomicU64::new(args.from), AtomicBool::new(false));
     let end = args.from.saturating_add(args.seeds);
-    let making: String = args.making.arguments()?.iter().map(|word| format!(" {word}")).collect();
+    let making = args.making.words()?;
     let tally = Mutex::new(Tally { making: making.clone(), ..Tally::default() });
     let began = case::clock();
     let progress = Progress::new(args.until.is_none().then_some(args.seeds));
@@ -136,7 +139,7 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     progress.end();
     worked.into_iter().collect::<anyhow::Result<()>>()?;
     let tally = tally.into_inner().expect("no worker panicked");
-    tally.tell(began)?;
+    tally.tell(began, &args.making.kinds())?;
     if let Some(first) = tally.broken.iter().map(|report| report.seed).min() {
         let small = args.cases.join(format!("seed-{first}-small.json"));
         match child.shrink(&args.case_of(first), &small)? {
@@ -182,6 +185,8 @@ impl Tally {
         self.seeds += 1;
         self.simulated_ms += report.simulated_ms;
         self.cpu_ms += report.cpu_ms;
+        self.repairs += report.repairs;
+        self.declined += report.left_out.values().sum::<u64>();
         self.trace ^= u64::from_str_radix(&report.trace, 16).unwrap_or_default();
         for (sum, part) in [
             (&mut self.faults, &report.faults),
@@ -224,12 +229,13 @@ impl Tally {
         self.seeds as f64 * 60.0 / began.elapsed().as_secs_f64().max(0.001)
     }
 
-    fn tell(&self, began: Instant) -> anyhow::Result<()> {
+    fn tell(&self, began: Instant, kinds: &[Kind]) -> anyhow::Result<()> {
         let lines = |counts: &BTreeMap<String, u64>| -> String {
             counts.iter().map(|(name, count)| format!("  {count:>9}  {name}\n")).collect()
         };
-        say(&format!("faults\n{}", lines(&self.faults)))?;
-        let all = vocabulary(&Kind::ALL).into_keys().filter(|kind| !self.faults.contains_key(kind));
+        say(&format!("faults and repairs\n{}", lines(&self.faults)))?;
+        say(&format!("{} of them are repairs; the world declined {} more\n", self.repairs, self.declined))?;
+        let all = vocabulary(kinds).into_keys().filter(|kind| !self.faults.contains_key(kind));
         say(&format!("kinds of faults that never happened: {}\n", all.collect::<Vec<_>>().join(", ")))?;
         say(&format!("stall points at which a task stood\n{}", lines(&self.stood)))?;
         let never = Point::ALL.iter().map(Point::to_string).filter(|point| !self.stood.contains_key(point));
@@ -248,7 +254,7 @@ impl Tally {
             self.trace,
             self.seeds,
             std::time::Duration::from_millis(self.simulated_ms).as_secs_f64() / 3600.0,
-            self.faults.values().sum::<u64>(),
+            self.faults.values().sum::<u64>() - self.repairs,
             self.pace(began),
             self.cpu_ms / self.seeds.max(1),
             self.broken.len()

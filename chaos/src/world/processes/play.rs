@@ -1,6 +1,6 @@
 //! One run from its opening to its verdict: warm up, chaos, heal, converge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -280,7 +280,7 @@ impl Processes {
         let hosts: Vec<_> = self.stations.keys().collect();
         let all = u32::try_from(hosts.len()).unwrap_or(u32::MAX);
         let same = |pick: fn(&quorumfence_proto::pb::StatusReply) -> u64| {
-            let picked: std::collections::BTreeSet<u64> = said.values().map(pick).collect();
+            let picked: BTreeSet<u64> = said.values().map(pick).collect();
             picked.len() == 1
         };
         self.members_are_settled()
@@ -309,6 +309,7 @@ impl Processes {
         self.stop_agents();
         Ok(Ended {
             script,
+            declined: BTreeSet::new(),
             history: judged.history,
             broken: judged.broken.or(crash::first(logs(&self.place)?, simulated)?),
             judged: judged.judged,

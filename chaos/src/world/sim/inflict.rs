@@ -27,6 +27,9 @@ impl Sim {
     /// Does what a fault says.
     pub(super) fn inflict(&mut self, fault: &Fault) {
         self.record.see(Seen::Fault { what: fault.to_string() });
+        if self.declines(fault) {
+            return;
+        }
         if let Fault::Operator(Deed::Regroup(host)) = fault {
             self.regrouped.insert(host.clone());
         }
@@ -47,9 +50,6 @@ impl Sim {
             Fault::Rejoin(place) => self.ether.heal_place(&spot(place)),
             Fault::Weather(weather) => self.ether.set_weather(sky(*weather)),
             Fault::Host(host, blow) => self.strike_host(host, *blow),
-            // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
-            // second witness, which no level has here.
-            Fault::Bmc(host, BmcTrouble::Stale) if !self.laboratory().is_on(host) => {}
             Fault::Bmc(host, trouble) => self.laboratory().set_bmc(host, bmc(*trouble)),
             Fault::Hypervisor(host, trouble) => self.laboratory().set_hypervisor(host, hypervisor(*trouble)),
             Fault::Nova(trouble) => self.nova.iter().for_each(|nova| nova.set_trouble(*trouble)),
@@ -58,6 +58,36 @@ impl Sim {
             Fault::Member(change) => self.change_members(*change),
             Fault::Explain(host) => self.explain(host),
             Fault::Heal => self.heal(),
+        }
+    }
+
+    /// Returns whether nothing comes of a fault now: it lies outside of every promise, or there is nobody to strike.
+    pub(super) fn declines(&self, fault: &Fault) -> bool {
+        match fault {
+            Fault::Controller(which, Blow::Wipe) => !self.chosen(*which).into_iter().any(|id| self.may_damage(id)),
+            Fault::Controller(which, _) => self.chosen(*which).is_empty(),
+            Fault::Disk(id, DiskTrouble::Flip(_)) => !self.may_damage(*id),
+            Fault::Member(change) => !self.may_change(*change),
+            // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
+            // second witness, which no level has here.
+            Fault::Bmc(host, BmcTrouble::Stale) => !self.laboratory().is_on(host),
+            // A person who confirms a living host breaks every promise by hand; this one looks first.
+            Fault::Operator(Deed::ConfirmDead(host)) => self.laboratory().is_on(host),
+            Fault::Disk(..)
+            | Fault::WallClock(..)
+            | Fault::Cut { .. }
+            | Fault::Join { .. }
+            | Fault::Isolate(_)
+            | Fault::Rejoin(_)
+            | Fault::Weather(_)
+            | Fault::Host(..)
+            | Fault::Bmc(..)
+            | Fault::Hypervisor(..)
+            | Fault::Nova(_)
+            | Fault::Instance(..)
+            | Fault::Operator(_)
+            | Fault::Explain(_)
+            | Fault::Heal => false,
         }
     }
 
@@ -136,8 +166,6 @@ impl Sim {
             Deed::Disarm => Change::Disarm { reason },
             Deed::StartMaintenance(host) => Change::HostMaintenance { host: host.clone(), reason: Some(reason) },
             Deed::EndMaintenance(host) => Change::HostMaintenance { host: host.clone(), reason: None },
-            // A person who confirms a living host breaks every promise by hand; this one looks first.
-            Deed::ConfirmDead(host) if self.laboratory().is_on(host) => return,
             Deed::ConfirmDead(host) | Deed::InsistDead(host) => {
                 let boot = self.told_boot(host);
                 Change::HostConfirmDead { host: host.clone(), reason, boot }

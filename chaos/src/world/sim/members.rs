@@ -50,16 +50,22 @@ enum Wish {
 }
 
 impl Sim {
-    /// Takes a wish, unless it would take the group's majority away.
+    /// Returns whether a change of the members leaves the group its majority, and within its limits.
+    pub(super) fn may_change(&self, change: Member) -> bool {
+        match change {
+            Member::Add => self.seats.len() + usize::try_from(self.members.joins).unwrap_or(GROUP_MAX) < GROUP_MAX,
+            Member::Promote(id) => self.may_promote(id),
+            Member::Demote(id) | Member::Remove(id) => self.may_lose(id),
+        }
+    }
+
+    /// Takes a wish that [`Self::may_change`] allows.
     pub(super) fn change_members(&mut self, change: Member) {
         match change {
-            Member::Add if self.seats.len() + usize::try_from(self.members.joins).unwrap_or(GROUP_MAX) >= GROUP_MAX => {
-            }
             Member::Add => self.members.joins += 1,
-            Member::Promote(id) if self.may_promote(id) => drop(self.members.wishes.insert(id, Wish::Voter)),
-            Member::Demote(id) if self.may_lose(id) => drop(self.members.wishes.insert(id, Wish::Learner)),
-            Member::Remove(id) if self.may_lose(id) => drop(self.members.wishes.insert(id, Wish::Gone)),
-            Member::Promote(_) | Member::Demote(_) | Member::Remove(_) => {}
+            Member::Promote(id) => drop(self.members.wishes.insert(id, Wish::Voter)),
+            Member::Demote(id) => drop(self.members.wishes.insert(id, Wish::Learner)),
+            Member::Remove(id) => drop(self.members.wishes.insert(id, Wish::Gone)),
         }
     }
 
@@ -199,7 +205,7 @@ impl Sim {
 
     /// The atlas of damage: a majority of the voters is always whole, and nobody is damaged while members change. A
     /// change goes on when whoever wished it has gone; until it ends the old voters need their majority too.
-    fn may_damage(&self, id: ControllerId) -> bool {
+    pub(super) fn may_damage(&self, id: ControllerId) -> bool {
         let settled = self.members_are_settled() && !self.members.busy.load(Ordering::SeqCst);
         settled
             && self.led().is_some_and(|(_, Status { changing, voters, .. })| {

@@ -1,6 +1,6 @@
 //! One run from its opening to its verdict: warm up, chaos, heal, converge.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorumfence_machine::{
@@ -66,8 +66,10 @@ pub struct Run {
 /// How a run ended.
 #[derive(Debug)]
 pub struct Ended {
-    /// The faults that happened.
+    /// The faults that were wanted.
     pub script: Script,
+    /// The places in the script of those that the simulation declined.
+    pub declined: BTreeSet<usize>,
     /// Everything that was seen.
     pub history: Vec<Observation>,
     /// The promise that broke.
@@ -134,7 +136,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
         if let Some(guilt) = guilt {
             sim.be_guilty(guilt).await;
         }
-        let script = sim.chaos(&what).await;
+        let (script, declined) = sim.chaos(&what).await;
         clients.send_home();
         sim.usual = Some(what.shape.policy().0);
         if sim.record.broken().is_none() {
@@ -143,7 +145,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
         let simulated = sim.laboratory().now();
         let (history, judged) = sim.record.close();
         let (broken, journal) = (sim.record.broken(), sim.record.journal());
-        Ok(Ended { script, history, broken, judged, stood: sim.stood(), simulated, journal })
+        Ok(Ended { script, declined, history, broken, judged, stood: sim.stood(), simulated, journal })
     })
 }
 
@@ -173,12 +175,12 @@ impl Sim {
         }
     }
 
-    async fn chaos(&mut self, what: &Run) -> Script {
+    async fn chaos(&mut self, what: &Run) -> (Script, BTreeSet<usize>) {
         let mut source = match &what.script {
             Some(script) => Source::Script(script.actions.clone().into_iter(), None),
             None => Source::Nemesis(Box::new(Nemesis::new(what.seed, what.plan()))),
         };
-        let mut script = Script::default();
+        let (mut script, mut declined) = (Script::default(), BTreeSet::new());
         let began = self.laboratory().now();
         loop {
             let now = self.laboratory().now() - began;
@@ -189,11 +191,12 @@ impl Sim {
                 Source::Script(actions, next) => due(actions, next, now),
             };
             for fault in due {
+                declined.extend(self.declines(&fault).then_some(script.actions.len()));
                 self.inflict(&fault);
                 script.actions.push(Action { at: now, fault });
             }
             if now >= what.chaos || self.record.broken().is_some() {
-                return script;
+                return (script, declined);
             }
             sleep(TICK).await;
         }
