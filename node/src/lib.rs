@@ -13,6 +13,7 @@ pub mod environment;
 mod evidence;
 mod executor;
 mod leader;
+mod rate;
 #[cfg(test)]
 mod sample;
 pub mod telemetry;

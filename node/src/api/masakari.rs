@@ -15,6 +15,7 @@ pub mod keystone;
 mod listing;
 mod names;
 mod notifications;
+mod rates;
 mod segments;
 pub mod tokens;
 mod vmoves;
@@ -32,14 +33,15 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
-use futures_util::FutureExt;
+use futures_util::{FutureExt, TryFutureExt};
 use quorumfence_machine::{Actor, Change, ClusterId, PersonId, Platform, RequestId, WallMillis};
-use quorumfence_raft::{Clock, ProposeError};
+use quorumfence_raft::{Clock, ProposeError, Runtime};
 
 use self::certificates::ClientCertificate;
 use self::discovery::Microversion;
 use self::fault::Fault;
 use self::keystone::Keystone;
+use self::rates::{Kind, Rates};
 use self::tokens::Tokens;
 use super::Node;
 use crate::environment::{self, Environment};
@@ -61,6 +63,7 @@ const ANYBODY: &str = "masakari";
 pub struct Desk<E: Environment> {
     node: Arc<Node<E>>,
     doors: Doors,
+    rates: Rates,
     /// Whose the instances are in the segments that clients make.
     platform: Platform,
 }
@@ -83,7 +86,7 @@ struct Caller(Actor);
 impl<E: Environment> Desk<E> {
     /// Returns the desk of a controller.
     pub fn new(node: Arc<Node<E>>, doors: Doors, platform: Platform) -> Self {
-        Self { node, doors, platform }
+        Self { node, doors, rates: Rates::default(), platform }
     }
 
     fn cluster(&self) -> ClusterId {
@@ -92,6 +95,15 @@ impl<E: Environment> Desk<E> {
 
     fn wall(&self) -> WallMillis {
         self.node.clock.wall()
+    }
+
+    /// Returns a caller once it is its turn.
+    async fn in_turn(&self, caller: Caller, kind: Kind) -> Result<Caller, Fault> {
+        let wait = self.rates.wait(&caller, kind, self.node.clock.now())?;
+        if !wait.is_zero() {
+            E::Runtime::sleep(wait).await;
+        }
+        Ok(caller)
     }
 
     /// Looks at a state that holds everything which was acknowledged before. `look` must be short: applying waits for it.
@@ -154,7 +166,9 @@ async fn missing() -> Fault {
 async fn attend<E: Environment>(State(desk): State<Arc<Desk<E>>>, mut request: Request, next: Next) -> Response {
     let version = Microversion::asked(request.headers());
     let certificate = request.extensions().get::<ClientCertificate>();
-    let caller = caller(&desk, request.uri(), request.headers(), certificate).await;
+    let kind = Kind::of(request.method(), request.uri().path());
+    let caller = caller(&desk, request.uri(), request.headers(), certificate);
+    let caller = caller.and_then(|caller| desk.in_turn(caller, kind)).await;
     let mut response = match (version.clone(), caller, check_content_type(request.headers())) {
         (_, Err(fault), _) | (Err(fault), _, _) | (_, _, Err(fault)) => fault.into_response(),
         (Ok(version), Ok(caller), Ok(())) => {

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use tonic::Status;
 
 use crate::cluster::identity::Peer;
+use crate::rate;
 
 /// Questions whose work grows with the cluster or its history.
 const COSTLY: [&str; 9] = [
@@ -24,12 +25,6 @@ const COSTLY: [&str; 9] = [
     "HostList",
     "InstanceList",
 ];
-
-/// What somebody who was quiet may ask at once: the requests of this long.
-const ADVANCE: Duration = Duration::from_secs(2);
-
-/// Requests that wait under one rate. Those of all rates together leave most turns free.
-const WAITING_MAX: u32 = 16;
 
 /// Until when what each person asked takes their time. It outlives connections, or hanging up would be a way around it.
 #[derive(Debug, Default)]
@@ -49,18 +44,13 @@ impl Rates {
             (Peer::Reader(_), None) => 1000,
             (Peer::Reader(_), Some(_)) => 20,
         };
-        let each = Duration::from_secs(1) / per_second;
         let taken_until = self.0.entry((peer.clone(), costly)).or_insert(now);
-        let next = now.max(*taken_until) + each;
-        let wait = next.saturating_duration_since(now + ADVANCE);
-        if wait > each * WAITING_MAX {
-            return Err(Status::resource_exhausted(format!(
+        rate::wait(taken_until, per_second, now).ok_or_else(|| {
+            Status::resource_exhausted(format!(
                 "{peer} sends more than {per_second} such requests a second, so this one was not looked at; ask less often, or \
                  let each program join under a name of its own"
-            )));
-        }
-        *taken_until = next;
-        Ok(wait)
+            ))
+        })
     }
 
     /// Lets go of those who have their whole advance again.
@@ -100,7 +90,7 @@ mod tests {
         let later = now + Duration::from_secs(1);
         rates.forget(later);
         assert_eq!(taken(&mut rates, "ada.operator", HOSTS, later), 100);
-        rates.forget(later + ADVANCE * 2);
+        rates.forget(later + rate::ADVANCE * 2);
         assert_eq!(rates.0, BTreeMap::new());
     }
 

@@ -2,6 +2,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
+use std::sync::OnceLock;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -15,7 +16,7 @@ fn bad_requests_are_refused_in_masakaris_form() {
     let (_lab, api, _) = cluster();
     let segment = |fields: Value| json!({ "segment": fields }).to_string();
     let rack = |method: &str| segment(json!({"name": "rack-7", "recovery_method": method, "service_type": "COMPUTE"}));
-    let table: [(&str, &str, String, u16, &str, &str); 14] = [
+    let table: [(&str, &str, String, u16, &str, &str); 15] = [
         ("POST", "/v1/segments", "".into(), 400, "badRequest", "Malformed request body"),
         ("POST", "/v1/segments", "{\"segment\": {}} {}".into(), 400, "badRequest", "Malformed request body"),
         ("POST", "/v1/segments", segment(json!({})), 400, "badRequest", "'name' is a required property"),
@@ -25,6 +26,7 @@ fn bad_requests_are_refused_in_masakaris_form() {
         ("POST", "/v1/segments", rack("luck"), 400, "badRequest", "'luck' is not one of ['auto', 'reserved_host'"),
         ("POST", "/v1/segments", segment(json!({"colour": 1})), 400, "badRequest", "unknown field `colour`"),
         ("POST", "/v1/segments", segment(json!({"enabled": true})), 400, "badRequest", "'enabled' was unexpected"),
+        ("POST", "/v1/segments", rack("auto").replace("rack-7", "rack\\u001b[2J"), 400, "badRequest", "name"),
         ("POST", "/v1/segments", "x".repeat(114_689), 413, "overLimit", "Request is too large."),
         ("PATCH", "/v1/segments", "".into(), 405, "badMethod", "does not know the request method"),
         ("GET", "/v1/nonsense", "".into(), 404, "itemNotFound", "the API is at /v1"),
@@ -47,6 +49,20 @@ fn bad_requests_are_refused_in_masakaris_form() {
         "its name leads to this machine"
     );
     assert_eq!(api.get("/v1/segments").body, json!({"segments": []}), "nothing of it was done");
+}
+
+#[test]
+fn whoever_sends_many_changes_at_once_is_told_to_ask_again() {
+    let (_lab, api, _) = cluster();
+    let refused = OnceLock::new();
+    let flood = || {
+        let answers = (0..1000).take_while(|_| refused.get().is_none()).map(|_| api.post("/v1/segments", &json!({})));
+        answers.filter(|answer| answer.status != 400).for_each(|answer| drop(refused.set(answer)));
+    };
+    std::thread::scope(|scope| (0..32).for_each(|_| drop(scope.spawn(flood))));
+    let refused = refused.get().expect("32 at once are more than may wait");
+    assert_eq!((&refused.body["overLimit"]["code"], refused.headers["retry-after"].as_str()), (&json!(429), "1"));
+    api.segment("rack-7");
 }
 
 #[test]

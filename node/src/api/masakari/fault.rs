@@ -1,6 +1,6 @@
 //! Why a request has no other answer, in the form that Masakari's clients read.
 
-use axum::http::header::WWW_AUTHENTICATE;
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::Rejected;
@@ -51,7 +51,7 @@ impl Fault {
             404 => "itemNotFound",
             405 => "badMethod",
             409 => "conflictingRequest",
-            413 => "overLimit",
+            413 | 429 => "overLimit",
             415 => "badMediaType",
             503 => "serviceUnavailable",
             _ => "masakariFault",
@@ -71,6 +71,9 @@ impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let code = self.status.as_u16();
         let mut words = Words { code, title: None, message: &self.message };
+        if self.status == StatusCode::TOO_MANY_REQUESTS {
+            return (self.status, [(RETRY_AFTER, "1")], Json([(self.key(), words)])).into_response();
+        }
         if self.status != StatusCode::UNAUTHORIZED {
             return (self.status, Json([(self.key(), words)])).into_response();
         }
