@@ -2,8 +2,8 @@
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, cluster, join_host, text};
-use super::lab::{Lab, free_address};
+use super::asking::{Api, cluster, join_host, join_two_controllers, text};
+use super::lab::Lab;
 
 #[test]
 fn a_segment_is_made_changed_and_deleted_as_masakaris_clients_know_it() {
@@ -101,16 +101,8 @@ fn a_host_joins_a_segment_once_its_agent_has_joined_the_cluster() {
 #[test]
 fn any_controller_answers_and_knows_what_another_one_took() {
     let (mut lab, first, known) = cluster();
-    let mut apis = vec![first];
-    for number in ["2", "3"] {
-        let token = lab.must(&["token", "create", "--role", "controller"]);
-        let (address, place) = (free_address(), format!("c{number}"));
-        let listen = ["--listen", &address, "--advertise", &address, "--data-dir", &place, "--profile", "fast"];
-        lab.must(&[&["controller", "join", "--token", token.trim(), "--controller", &known][..], &listen].concat());
-        apis.push(Api::open(&lab, &place, ""));
-        lab.start_controller(&place);
-        lab.must(&["member", "add", number, "--promote", "--wait"]);
-    }
+    let [second, third] = join_two_controllers(&mut lab, &known, "");
+    let apis = [first, second, third];
     for (writer, name) in apis.iter().zip(["rack-1", "rack-2", "rack-3"]) {
         let uuid = writer.segment(name);
         for reader in &apis {

@@ -128,11 +128,31 @@ pub(crate) fn stopped(host: &str, minute: u8) -> Value {
 /// Returns a laboratory with one controller that speaks the API, and its gRPC address.
 pub(crate) fn cluster() -> (Lab, Api, String) {
     let mut lab = Lab::empty();
-    let known = lab.found();
-    let api = Api::open(&lab, "c1", "");
-    lab.start_controller("c1");
-    lab.eventually(&["status"], |ran| ran.code == 0);
+    let (api, known, _) = found(&mut lab, "");
     (lab, api, known)
+}
+
+/// Starts the first controller, with more in its configuration. Returns its API, its gRPC address and its process.
+pub(crate) fn found(lab: &mut Lab, more: &str) -> (Api, String, u32) {
+    let known = lab.found();
+    let api = Api::open(lab, "c1", more);
+    let process = lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    (api, known, process)
+}
+
+/// Lets the controllers 2 and 3 join and vote, with more in their configuration, and returns their APIs.
+pub(crate) fn join_two_controllers(lab: &mut Lab, known: &str, more: &str) -> [Api; 2] {
+    ["2", "3"].map(|number| {
+        let token = lab.must(&["token", "create", "--role", "controller"]);
+        let (address, place) = (free_address(), format!("c{number}"));
+        let listen = ["--listen", &address, "--advertise", &address, "--data-dir", &place, "--profile", "fast"];
+        lab.must(&[&["controller", "join", "--token", token.trim(), "--controller", known][..], &listen].concat());
+        let api = Api::open(lab, &place, more);
+        lab.start_controller(&place);
+        lab.must(&["member", "add", number, "--promote", "--wait"]);
+        api
+    })
 }
 
 /// Lets a host's agent join, which does not run yet.

@@ -1,4 +1,4 @@
-//! The real clients from PyPI, against a running controller: the `openstack` command line, openstacksdk and the sender of
+//! The real clients from PyPI, against three controllers of which one is killed: the `openstack` command line, openstacksdk and the sender of
 //! masakari-monitors.
 
 use std::fs::Permissions;
@@ -8,30 +8,35 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, join_host, text};
+use super::asking::{Api, found, join_host, join_two_controllers, text};
 use super::lab::{Lab, write};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
-/// A controller whose API wants a token, and a host that joined.
+/// Three controllers whose API wants a token, and a host that joined. Clients ask the third.
 struct Office {
     lab: Lab,
     api: Api,
     endpoint: String,
+    first: u32,
 }
 
 impl Office {
     fn open() -> Self {
+        const TOKENS: &str = "masakari_tokens = \"tokens\"\n";
         let mut lab = Lab::empty();
-        let known = lab.found();
         write(&lab.path("tokens"), &format!("monitors {TOKEN}\n"));
         std::fs::set_permissions(lab.path("tokens"), Permissions::from_mode(0o600)).expect("its owner may");
-        let api = Api::open(&lab, "c1", "masakari_tokens = \"tokens\"\n").with("X-Auth-Token", TOKEN);
-        lab.start_controller("c1");
-        lab.eventually(&["status"], |ran| ran.code == 0);
+        let (_, known, first) = found(&mut lab, TOKENS);
+        let [_, api] = join_two_controllers(&mut lab, &known, TOKENS);
         join_host(&lab, &known, "compute01");
         let endpoint = format!("http://{}/v1", api.address);
-        Self { lab, api, endpoint }
+        Self { lab, api: api.with("X-Auth-Token", TOKEN), endpoint, first }
+    }
+
+    /// Kills the controller that founded the cluster, and most likely leads it. Waits for nothing.
+    fn lose_first(&mut self) {
+        self.lab.kill(self.first);
     }
 
     /// Runs a program of the clients, which must succeed, and returns what it printed.
@@ -69,7 +74,7 @@ impl Office {
 
 #[test]
 fn every_command_of_the_openstack_command_line_is_answered() {
-    let office = Office::open();
+    let mut office = Office::open();
     let made = office.openstack("segment create", &["rack-7", "auto", "COMPUTE", "--description", "new"]);
     assert_eq!(
         (&made["name"], &made["is_enabled"], &made["description"]),
@@ -84,6 +89,7 @@ fn every_command_of_the_openstack_command_line_is_answered() {
     let basic = format!("--os-auth-type http_basic --os-username monitors --os-password {TOKEN} segment list");
     assert_eq!(office.openstack(&basic, &[]).as_array().map(Vec::len), Some(1));
 
+    office.lose_first();
     let host = ["compute01", "COMPUTE", "SSH", "rack-7", "--reserved", "False", "--on_maintenance", "False"];
     let host = office.openstack("segment host create", &host);
     assert_eq!((&host["name"], &host["on_maintenance"]), (&json!("compute01"), &json!(false)));
@@ -112,7 +118,9 @@ fn every_command_of_the_openstack_command_line_is_answered() {
 
 #[test]
 fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
-    Office::open().script("sdk.py");
+    let mut office = Office::open();
+    office.lose_first();
+    office.script("sdk.py");
 }
 
 /// Every answer to whatever may be asked is one that the document has, and none is a failure of the server.
@@ -134,16 +142,21 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
 }
 
 #[test]
-fn what_a_host_monitor_of_masakari_sends_is_taken() {
-    let office = Office::open();
+fn what_the_three_monitors_of_masakari_send_is_taken() {
+    let mut office = Office::open();
     let segment = office.api.segment("rack-7");
     office.api.host(&segment, "compute01");
+    office.lose_first();
     office.script("monitor.py");
-    let listed = office.api.get("/v1/notifications").body;
-    let payload = json!({"event": "STOPPED", "cluster_status": "OFFLINE", "host_status": "NORMAL"});
+    let listed = office.api.get("/v1/notifications?sort_key=type&sort_dir=asc").body;
+    let rows = listed["notifications"].as_array().expect("a list");
+    let instance = "11111111-1111-4111-8111-111111111111";
     assert_eq!(
-        (&listed["notifications"][0]["payload"], &listed["notifications"][1]),
-        (&payload, &Value::Null),
-        "{listed}"
+        rows.iter().map(|row| json!([row["type"], row["payload"]])).collect::<Vec<_>>(),
+        [
+            json!(["COMPUTE_HOST", {"event": "STOPPED", "cluster_status": "OFFLINE", "host_status": "NORMAL"}]),
+            json!(["PROCESS", {"event": "STOPPED", "process_name": "/usr/bin/nova-compute"}]),
+            json!(["VM", {"event": "LIFECYCLE", "instance_uuid": instance, "vir_domain_event": "STOPPED_FAILED"}]),
+        ]
     );
 }

@@ -2,22 +2,21 @@
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, cluster, join_host, stopped, text};
+use super::asking::{Api, cluster, found, join_host, join_two_controllers, stopped, text};
 use super::lab::Lab;
 
 /// Lets two hosts run and be admitted, the second one so that the first is not the only one that is silent.
-fn two_hosts() -> (Lab, Api, [u32; 2]) {
-    let (mut lab, api, known) = cluster();
+fn two_hosts(lab: &mut Lab, api: &Api, known: &str) -> [u32; 2] {
     let segment = api.segment("rack-7");
     let agents = ["compute01", "compute02"].map(|host| {
-        join_host(&lab, &known, host);
+        join_host(lab, known, host);
         api.host(&segment, host);
         lab.start(&["agent", "run", "--config", &format!("{host}/agent.toml")], host)
     });
     for host in ["compute01", "compute02"] {
         lab.eventually(&["-o", "json", "host", "show", host], |ran| ran.out.contains("\"state\": \"up\""));
     }
-    (lab, api, agents)
+    agents
 }
 
 fn taken(api: &Api, notification: &Value) -> String {
@@ -32,7 +31,8 @@ fn taken(api: &Api, notification: &Value) -> String {
 
 #[test]
 fn a_host_that_lives_is_left_alone_and_one_that_died_is_recovered_once_that_is_proven() {
-    let (mut lab, api, [agent, _]) = two_hosts();
+    let (mut lab, api, known) = cluster();
+    let [agent, _] = two_hosts(&mut lab, &api, &known);
     lab.must(&["arm", "--reason", "drill", "--despite", "the hosts have no BMC"]);
     let settled = api.settled(&taken(&api, &stopped("compute01", 1)));
     assert_eq!(settled["status"], json!("ignored"), "{settled}");
@@ -60,6 +60,47 @@ fn a_host_that_lives_is_left_alone_and_one_that_died_is_recovered_once_that_is_p
     let listed =
         api.get("/v1/notifications?type=COMPUTE_HOST&status=finished&generated-since=2026-11-21T01:02:00").body;
     assert_eq!(listed["notifications"].as_array().map(Vec::len), Some(1), "{listed}");
+}
+
+#[test]
+fn a_notification_ends_although_the_controller_that_took_it_dies() {
+    let mut lab = Lab::empty();
+    let (api, known, first) = found(&mut lab, "");
+    let [second, _] = join_two_controllers(&mut lab, &known, "");
+    let [agent, _] = two_hosts(&mut lab, &api, &known);
+    lab.must(&["arm", "--reason", "drill", "--despite", "the hosts have no BMC"]);
+    lab.kill(agent);
+    lab.eventually(&["-o", "json", "host", "show", "compute01"], |ran| ran.out.contains("\"state\": \"lost\""));
+    // The command line learns where the others are.
+    lab.must(&["status"]);
+    let uuid = taken(&api, &stopped("compute01", 1));
+    lab.kill(first);
+    let confirm = ["host", "confirm-dead", "compute01", "--reason", "I pulled the cable", "--yes"];
+    lab.eventually(&confirm, |ran| ran.code == 0);
+    assert_eq!(second.settled(&uuid)["status"], json!("finished"));
+}
+
+#[test]
+fn a_monitor_whose_clock_is_far_off_is_heard_all_the_same() {
+    let (lab, api, known) = cluster();
+    join_host(&lab, &known, "compute01");
+    api.host(&api.segment("rack-7"), "compute01");
+    let at = |moment: &str| {
+        let mut notification = stopped("compute01", 1);
+        notification["notification"]["generated_time"] = json!(moment);
+        api.post("/v1/notifications", &notification)
+    };
+    // The one from the future makes no later one a duplicate.
+    for moment in ["2999-01-01T00:00:00.000000", "1970-01-01T00:00:01.000000", "2026-11-21T01:38:50.000000"] {
+        let answer = at(moment);
+        assert_eq!(
+            (answer.status, &answer.body["notification"]["generated_time"]),
+            (202, &json!(moment)),
+            "{answer:?}"
+        );
+        api.settled(&text(&answer.body["notification"]["notification_uuid"]));
+    }
+    assert_eq!(at("99999-01-01T00:00:00").status, 400);
 }
 
 #[test]
