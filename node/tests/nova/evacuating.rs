@@ -38,6 +38,9 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     let taken = words(&[&report[..], &["-f", "value", "-c", "notification_uuid"]].concat());
     let told = words(&["notification", "vmove", "list", &taken, "-f", "csv"]);
     assert_eq!((told.matches("succeeded").count(), told.matches("cmp-3").count() > 0), (3, true), "{told}");
+    let moves = words(&["notification", "vmove", "list", &taken, "-f", "value", "-c", "uuid"]);
+    let first = moves.lines().next().expect("there are three");
+    assert_eq!(words(&["notification", "vmove", "show", &taken, first, "-f", "value", "-c", "source_host"]), "cmp-1");
 }
 
 #[test]
@@ -70,7 +73,7 @@ fn a_controller_that_dies_while_nova_moves_a_server_asks_for_it_once_in_both_liv
 #[test]
 fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeated() {
     let mut site = Site::with_hosts("nova-shared-disks", "password", &["cmp-1", "cmp-2", "cmp-3", "cmp-4", "cmp-5"]);
-    let servers = BTreeSet::from(["cmp-1", "cmp-2"].map(|host| site.cloud.boot(host, "web")));
+    let servers = BTreeSet::from(["cmp-1", "cmp-2"].map(|host| site.cloud.boot_apart(host, "web", "apart")));
     site.cloud.ask::<()>("lose/2");
     site.cloud.ask::<Vec<String>>("ail/fails/hangs/fails");
     site.fail_hosts(2);
@@ -81,6 +84,7 @@ fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeat
     let guests = site.recovered();
     assert_eq!(guests.keys().collect::<Vec<_>>(), ["cmp-3", "cmp-4", "cmp-5"]);
     assert_eq!(in_state(&guests, "running"), servers.iter().map(String::as_str).collect());
+    assert!(guests.values().all(|guests| guests.len() < 2), "they are of one anti-affinity group: {guests:?}");
     assert_eq!(site.cloud.ask::<Vec<String>>("ail"), Vec::<String>::new(), "Nova has suffered all of it");
     let mut calls = site.cloud.calls();
     calls.sort();

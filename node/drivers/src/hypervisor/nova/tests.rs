@@ -5,6 +5,8 @@ use super::*;
 
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
+mod troubles;
+
 fn host(name: &str) -> HostId {
     name.parse().expect("a name")
 }
