@@ -59,8 +59,16 @@ fn usual<T: Listed>(format: Format) -> Vec<&'static Column<T>> {
     T::COLUMNS.iter().filter(|column| column.place == Place::Everywhere || format == Format::Wide).collect()
 }
 
+/// Returns what a verb prints whose whole answer is a list.
+pub(super) fn list<T: Listed>(format: Format, columns: &[&Column<T>], items: &[T]) -> String {
+    match T::COLUMNS.first().filter(|_| format == Format::Name) {
+        Some(name) => items.iter().map(|item| (name.cell)(item) + "\n").collect(),
+        None => rows(columns, items),
+    }
+}
+
 /// Returns a listing with these columns.
-pub(super) fn rows<T: Listed>(columns: &[&Column<T>], items: &[T]) -> String {
+fn rows<T: Listed>(columns: &[&Column<T>], items: &[T]) -> String {
     let names: Vec<&str> = columns.iter().map(|column| column.name).collect();
     let row = |item: &T| columns.iter().map(|column| (column.cell)(item)).collect();
     table(&names, items.iter().map(row).collect(), T::NONE)
@@ -93,15 +101,26 @@ impl LookAtList {
         ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
     ) -> Result<(), Failure> {
         let columns = chosen::<T>(globals.output, &self.columns)?;
-        self.look.print(globals, ask, |items| rows(&columns, items)).await
+        self.look.show(globals, ask, |items| list(globals.output, &columns, items)).await
     }
 }
 
 impl Look {
     /// Prints what `ask` returns, as `text` for people, once or again and again.
-    ///
-    /// Who watches wants to see a failure pass: only one that will not ends it.
     pub async fn print<T: Printed>(
+        &self,
+        globals: &Globals,
+        ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
+        text: impl Fn(&[T]) -> String,
+    ) -> Result<(), Failure> {
+        if globals.output == Format::Name {
+            return Err(Failure::new(Exit::Usage, "-o name is for lists, and this is none; scripts take -o json here"));
+        }
+        self.show(globals, ask, text).await
+    }
+
+    /// Who watches wants to see a failure pass: only one that will not ends it.
+    async fn show<T: Printed>(
         &self,
         globals: &Globals,
         ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
@@ -138,7 +157,10 @@ pub(super) fn chosen<T: Listed>(format: Format, names: &[String]) -> Result<Vec<
     }
     match format {
         Format::Table | Format::Wide => {}
-        Format::Json | Format::Yaml => {
+        Format::Name => {
+            return Err(Failure::new(Exit::Usage, "-o name prints one column; leave it out, or --columns"));
+        }
+        Format::Json | Format::Yaml | Format::Jsonl => {
             let message =
                 "a document has fields and no columns; leave --columns out, and take the fields that you need";
             return Err(Failure::new(Exit::Usage, message));
@@ -178,7 +200,7 @@ mod tests {
     fn check(format: Format, names: &[&str], expect: &str) {
         let names: Vec<String> = names.iter().map(ToString::to_string).collect();
         let columns = chosen::<Row>(format, &names).expect("they exist");
-        assert_eq!(rows(&columns, &[Row(3)]), expect, "{names:?}");
+        assert_eq!(list(format, &columns, &[Row(3)]), expect, "{names:?}");
     }
 
     #[test]
@@ -187,6 +209,13 @@ mod tests {
         check(Format::Wide, &[], "NUMBER  TWICE AS MUCH\n3       6\n");
         check(Format::Table, &["twice-as-much", "NUMBER"], "TWICE AS MUCH  NUMBER\n6              3\n");
         assert_eq!(listing::<Row>(Format::Table, &[]), "No row.\n");
+    }
+
+    #[test]
+    fn scripts_get_one_line_for_each_item_and_none_for_an_empty_list() {
+        let printed = |format, items: &[Row]| output::document(format, items, |items| list(format, &[], items));
+        assert_eq!(printed(Format::Name, &[Row(3), Row(4)]), "3\n4\n");
+        assert_eq!([Format::Name, Format::Jsonl].map(|format| printed(format, &[])), ["", ""]);
     }
 
     #[test]

@@ -21,6 +21,10 @@ pub enum Format {
     Json,
     /// The same as YAML.
     Yaml,
+    /// For scripts that read line by line: each item as JSON on a line of its own.
+    Jsonl,
+    /// For loops of a shell: the first column of a list, without a heading.
+    Name,
 }
 
 /// Something that can be printed.
@@ -44,7 +48,10 @@ struct Document<'a, T> {
 pub fn document<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> String {
     let document = Document { api_version: API_VERSION, kind: T::KIND, items };
     match format {
-        Format::Table | Format::Wide => text(items),
+        Format::Table | Format::Wide | Format::Name => text(items),
+        Format::Jsonl => {
+            items.iter().map(|item| serde_json::to_string(item).expect("documents have text keys") + "\n").collect()
+        }
         Format::Json => serde_json::to_string_pretty(&document).expect("documents have text keys") + "\n",
         Format::Yaml => yaml(&document),
     }
@@ -53,7 +60,7 @@ pub fn document<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T])
 /// Returns `items` as one of several documents: JSON on one line, YAML after a separator.
 pub fn part<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> String {
     match format {
-        Format::Table | Format::Wide => text(items),
+        Format::Table | Format::Wide | Format::Jsonl | Format::Name => document(format, items, text),
         Format::Json => {
             let document = Document { api_version: API_VERSION, kind: T::KIND, items };
             serde_json::to_string(&document).expect("documents have text keys") + "\n"

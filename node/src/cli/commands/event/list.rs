@@ -7,7 +7,7 @@ use quorumfence_proto::pb;
 use tokio::time::sleep;
 
 use super::super::super::client::{Client, understood};
-use super::super::super::output;
+use super::super::super::output::{self, Format};
 use super::super::super::progress::Pause;
 use super::super::super::view::event::EventView;
 use super::super::super::{Failure, Globals, listing};
@@ -42,8 +42,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let record: EventRecord = understood(row)?;
         events.push(record.into());
     }
-    if !args.columns.is_empty() {
-        return output::write(&listing::rows(&columns, &events));
+    if !args.columns.is_empty() || globals.output == Format::Name {
+        return output::write(&listing::list(globals.output, &columns, &events));
     }
     output::print(globals.output, &events, |events| events.iter().map(EventView::line).collect())
 }
@@ -62,7 +62,9 @@ async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<()
                     let record: EventRecord = understood(row)?;
                     let event = EventView::from(record);
                     next = event.sequence() + 1;
-                    output::print_line(globals.output, &event, EventView::line)?;
+                    let number = |event: &EventView| format!("{}\n", event.sequence());
+                    let line = if globals.output == Format::Name { number } else { EventView::line };
+                    output::print_line(globals.output, &event, line)?;
                 }
                 Ok(None) => break,
                 Err(status) => {
