@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{Actor, BootId, Change, Rejected, RequestId, Version};
@@ -173,8 +174,10 @@ pub async fn start(config: &config::Controller) -> Result<Running, Error> {
 }
 
 /// The same, as a release does that speaks cluster versions up to `speaks`.
-pub async fn start_release(config: &config::Controller, speaks: Version) -> Result<Running, Error> {
-    start_with(config, speaks, SealedDevices::new).await
+///
+/// Boxed, or whoever calls it from another crate compiles the whole controller again.
+pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFuture<'_, Result<Running, Error>> {
+    Box::pin(start_with(config, speaks, SealedDevices::new))
 }
 
 /// Starts a controller whose drivers are made by what `devices` makes of the cluster key.
