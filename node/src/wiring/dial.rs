@@ -24,7 +24,8 @@ pub struct NotConnected(Box<dyn std::error::Error + Send + Sync>);
 /// A failure is `Unavailable` with [`NotConnected`] as its source.
 pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Result<Channel, Status> {
     let endpoint = Endpoint::from_shared(format!("https://{address}"))
-        .and_then(|endpoint| endpoint.tls_config(tls))
+        // Also for the handshakes of a channel that dials again by itself.
+        .and_then(|endpoint| endpoint.tls_config(tls.timeout(limit)))
         .map_err(unreachable)?
         .connect_timeout(limit)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

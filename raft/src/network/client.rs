@@ -23,6 +23,9 @@ use crate::{CallError, Peer};
 
 /// How long a dial may take; a peer that does not answer within it is dialled again at the next call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long the handshake of TLS may take after that. A lane waits for it, and neither a call's deadline nor a keep-alive ends it: a
+/// peer that took the connection while it hung, and then lost its power, would keep the lane for ever.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection on which nothing answers for the interval and the timeout together is given up.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -116,7 +119,7 @@ impl Grpc {
 
 fn dial(peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_shared(format!("https://{}", peer.address))?
-        .tls_config(tls.clone().domain_name(name::server_name(peer.id)))?
+        .tls_config(tls.clone().domain_name(name::server_name(peer.id)).timeout(HANDSHAKE_TIMEOUT))?
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)

@@ -3,8 +3,9 @@ use std::time::Duration;
 use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 use quorumfence_raft::{
-    CallError, Expect, Grpc, HandleError, Lane, Options, Request, Response, Transport, controller_in_certificate,
+    CallError, Expect, Grpc, HandleError, Lane, Options, Peer, Request, Response, Transport, controller_in_certificate,
 };
+use tokio::net::TcpListener;
 
 use crate::certificates::Authority;
 use crate::group::{Group, create, eventually};
@@ -25,6 +26,25 @@ async fn a_client_refuses_a_server_with_another_nodes_certificate() {
     let outcome = client.call(&group.peer(1), Lane::Log, vote_of(3), PATIENCE).await;
     let Err(CallError::Unreachable(why)) = outcome else { panic!("{outcome:?}") };
     assert!(why.contains("certificate"), "{why}");
+}
+
+/// A machine that hangs takes connections and says nothing. When it then loses its power, nobody ever closes them.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_peer_that_never_shows_a_certificate_is_dialled_again() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let peer = Peer { id: ControllerId(1), address: listener.local_addr().unwrap().to_string() };
+    let client = Group::empty(Options::fast()).client("controller-3");
+    let calls = async {
+        for _ in 0..PATIENCE.as_secs() * 2 {
+            let outcome = client.call(&peer, Lane::Log, vote_of(3), Duration::from_secs(1)).await;
+            assert!(matches!(outcome, Err(CallError::TimedOut | CallError::Unreachable(_))), "{outcome:?}");
+        }
+    };
+    let two_dials = async { (listener.accept().await.unwrap(), listener.accept().await.unwrap()) };
+    tokio::select! {
+        () = calls => panic!("every call waits for the first handshake"),
+        _ = two_dials => {}
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
