@@ -173,7 +173,8 @@ impl<E: Environment> Replica<E> {
             // A leader without a vote is about to hand over; nobody could tell who it left behind.
             return Err(MembershipError::Leads(id));
         }
-        self.written(self.raft().change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id.0])), false)).await
+        // Every change also ends one that an earlier leader began: who loses its vote by that must be retained as a learner.
+        self.written(self.raft().change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id.0])), true)).await
     }
 
     /// Returns whether the group is between two sets of voters, and every decision needs a majority of both.
