@@ -11,7 +11,7 @@ use quorumfence_machine::{ControllerId, Millis};
 
 use crate::fault::{Blow, Fault, Which};
 use crate::script::{Action, Script};
-use crate::swarm::{Profile, Shape};
+use crate::swarm::{Profile, Shape, Workload};
 use crate::world::sim::Run;
 
 /// What the world does that no correct product survives.
@@ -50,6 +50,7 @@ impl Guilt {
             one_stays_off: false,
             leader_is_blind: false,
             outage: None,
+            workload: Workload::default(),
         };
         let cut = |at, blow| Action { at, fault: Fault::Controller(Which::All, blow) };
         let actions = match self {

@@ -2,7 +2,6 @@
 //!
 //! Adding a kind here makes every world fail to compile until it handles it.
 
-use std::fmt;
 use std::str::FromStr;
 
 use quorumfence_machine::{ControllerId, HostId, JoinTokenId, Millis, PersonId};
@@ -10,12 +9,14 @@ use quorumfence_raft::Point;
 
 pub use gear::{Gear, Levels};
 pub use parse::{Error, duration};
+pub(crate) use text::Time;
 
 mod gear;
 mod parse;
 mod tally;
 #[cfg(test)]
 mod tests;
+mod text;
 
 /// One thing done to the world.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -42,6 +43,9 @@ pub enum Fault {
     },
     /// Everything from and to a place is cut.
     Isolate(Place),
+    /// The same by a firewall, which tells who calls: connections are reset, and datagrams come back as unreachable. The
+    /// simulation tells replicas only; agents and devices wait for their deadlines there.
+    Reject(Place),
     /// Everything from and to a place works again.
     Rejoin(Place),
     /// How the whole network behaves.
@@ -157,6 +161,8 @@ pub enum HostBlow {
     Reboot,
     /// Its agent does not run for so long, and goes on.
     Freeze(Millis),
+    /// Nobody feeds its watchdog any more, which cycles its power so much later.
+    Watchdog(Millis),
     /// Its agent starts anew; the host and its instances go on.
     RestartAgent,
     /// The next task of its agent that comes by a stall point stands there for so long.
@@ -188,6 +194,8 @@ pub enum BmcTrouble {
     Restarts(Millis),
     /// It has too much to do: it says so now and then, loses, repeats and garbles answers, and forgets who is logged in.
     Falters,
+    /// Its address is another machine's BMC's.
+    Swapped,
 }
 
 /// How a hypervisor behaves.
@@ -290,193 +298,6 @@ pub enum Deed {
     Report(HostId),
     /// Takes a host into a new segment and back, which leaves it without fencing levels.
     Regroup(HostId),
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Controller(which, blow) => write!(f, "controller {which} {blow}"),
-            Self::Disk(id, trouble) => write!(f, "disk {} {trouble}", id.0),
-            Self::WallClock(id, millis) => write!(f, "clock {} {millis:+}ms", id.0),
-            Self::Cut { from, to } => write!(f, "cut {from} -> {to}"),
-            Self::Join { from, to } => write!(f, "join {from} -> {to}"),
-            Self::Isolate(place) => write!(f, "isolate {place}"),
-            Self::Rejoin(place) => write!(f, "rejoin {place}"),
-            Self::Weather(weather) => write!(
-                f,
-                "weather loss {}% duplicate {}% delay {}",
-                weather.loss_percent,
-                weather.duplicate_percent,
-                Time(weather.delay_max)
-            ),
-            Self::Host(host, blow) => write!(f, "host {host} {blow}"),
-            Self::Bmc(host, trouble) => write!(f, "bmc {host} {trouble}"),
-            Self::Hypervisor(host, trouble) => write!(f, "hypervisor {host} {trouble}"),
-            Self::Nova(trouble) => write!(f, "nova {trouble}"),
-            Self::Instance(name, hands) => write!(f, "instance {name} {hands}"),
-            Self::Operator(deed) => write!(f, "operator {deed}"),
-            Self::Member(Member::Add) => f.write_str("member add"),
-            Self::Member(Member::Demote(id)) => write!(f, "member demote {}", id.0),
-            Self::Member(Member::Promote(id)) => write!(f, "member promote {}", id.0),
-            Self::Member(Member::Remove(id)) => write!(f, "member remove {}", id.0),
-            Self::Explain(host) => write!(f, "explain {host}"),
-            Self::Heal => f.write_str("heal"),
-        }
-    }
-}
-
-/// A length of time as scripts write it.
-pub(crate) struct Time(pub(crate) Millis);
-
-impl fmt::Display for Time {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0.0 {
-            millis if millis % 1000 == 0 => write!(f, "{}s", millis / 1000),
-            millis => write!(f, "{millis}ms"),
-        }
-    }
-}
-
-impl fmt::Display for Which {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::One(id) => id.0.fmt(f),
-            Self::Leader => f.write_str("leader"),
-            Self::All => f.write_str("all"),
-        }
-    }
-}
-
-impl fmt::Display for Blow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Kill => f.write_str("kill"),
-            Self::PowerCut => f.write_str("power-cut"),
-            Self::Start => f.write_str("start"),
-            Self::Pause(time) => write!(f, "pause {}", Time(*time)),
-            Self::Snapshot => f.write_str("snapshot"),
-            Self::HandOver => f.write_str("hand-over"),
-            Self::Stall(point, time) => write!(f, "stall {point} {}", Time(*time)),
-            Self::Wipe => f.write_str("wipe"),
-        }
-    }
-}
-
-impl fmt::Display for DiskTrouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Works => f.write_str("works"),
-            Self::Slow(time) => write!(f, "slow {}", Time(*time)),
-            Self::FailSync => f.write_str("fail-sync"),
-            Self::Full => f.write_str("full"),
-            Self::Flip(Kept::Log) => f.write_str("flip log"),
-            Self::Flip(Kept::Meta) => f.write_str("flip meta"),
-            Self::Flip(Kept::Records) => f.write_str("flip records"),
-        }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Controller(id) => write!(f, "controller {}", id.0),
-            Self::Host(host) => write!(f, "host {host}"),
-            Self::Bmc(host) => write!(f, "bmc {host}"),
-        }
-    }
-}
-
-impl fmt::Display for HostBlow {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::PowerCut => f.write_str("power-cut"),
-            Self::PowerOn => f.write_str("power-on"),
-            Self::Reboot => f.write_str("reboot"),
-            Self::Freeze(time) => write!(f, "freeze {}", Time(*time)),
-            Self::RestartAgent => f.write_str("restart-agent"),
-            Self::Stall(point, time) => write!(f, "stall {point} {}", Time(*time)),
-        }
-    }
-}
-
-impl fmt::Display for BmcTrouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Works => f.write_str("works"),
-            Self::Silent => f.write_str("silent"),
-            Self::Ignores => f.write_str("ignores"),
-            Self::RefusesLogin => f.write_str("refuses-login"),
-            Self::Late(time) => write!(f, "late {}", Time(*time)),
-            Self::Stale => f.write_str("stale"),
-            Self::Busy => f.write_str("busy"),
-            Self::PowersBackOn(time) => write!(f, "powers-back-on {}", Time(*time)),
-            Self::LosesAnswer => f.write_str("loses-answer"),
-            Self::Restarts(time) => write!(f, "restarts {}", Time(*time)),
-            Self::Falters => f.write_str("falters"),
-        }
-    }
-}
-
-impl fmt::Display for HypervisorTrouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Works => f.write_str("works"),
-            Self::Fails => f.write_str("fails"),
-            Self::Hangs => f.write_str("hangs"),
-            Self::LosesAnswer => f.write_str("loses-answer"),
-            Self::Late(time) => write!(f, "late {}", Time(*time)),
-            Self::Stale => f.write_str("stale"),
-            Self::RefusesLate(time) => write!(f, "refuses-late {}", Time(*time)),
-        }
-    }
-}
-
-impl fmt::Display for NovaTrouble {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Works => f.write_str("works"),
-            Self::Silent => f.write_str("silent"),
-            Self::RefusesLogin => f.write_str("refuses-login"),
-            Self::LosesAnswer => f.write_str("loses-answer"),
-            Self::Late(time) => write!(f, "late {}", Time(*time)),
-            Self::Fails => f.write_str("fails"),
-            Self::StartsAndFails => f.write_str("starts-and-fails"),
-        }
-    }
-}
-
-impl fmt::Display for Hands {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::End => f.write_str("end"),
-            Self::Start(host) => write!(f, "start {host}"),
-            Self::Migrate(host) => write!(f, "migrate {host}"),
-            Self::Move(host) => write!(f, "move {host}"),
-        }
-    }
-}
-
-impl fmt::Display for Deed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Arm => f.write_str("arm"),
-            Self::Disarm => f.write_str("disarm"),
-            Self::StartMaintenance(host) => write!(f, "start-maintenance {host}"),
-            Self::EndMaintenance(host) => write!(f, "end-maintenance {host}"),
-            Self::ConfirmDead(host) => write!(f, "confirm-dead {host}"),
-            Self::InsistDead(host) => write!(f, "insist-dead {host}"),
-            Self::Enrol(host, levels) => write!(f, "enrol {host} {levels}"),
-            Self::Set(line) => write!(f, "set {line}"),
-            Self::RevokeToken(id) => write!(f, "revoke-token {id}"),
-            Self::Upgrade => f.write_str("upgrade"),
-            Self::Retire(id) => write!(f, "retire {}", id.0),
-            Self::LetIn(name) => write!(f, "let-in {name}"),
-            Self::ShowOut(name) => write!(f, "show-out {name}"),
-            Self::Rotate => f.write_str("rotate"),
-            Self::Report(host) => write!(f, "report {host}"),
-            Self::Regroup(host) => write!(f, "regroup {host}"),
-        }
-    }
 }
 
 impl FromStr for Fault {

@@ -6,9 +6,11 @@
 
 mod ambush;
 mod storm;
+mod variety;
 mod vocabulary;
 
 use std::collections::BTreeSet;
+use std::fmt;
 
 use quorumfence_machine::{ControllerId, HostId, Millis};
 use quorumfence_raft::Point;
@@ -57,6 +59,8 @@ pub struct Sight {
 #[derive(Debug)]
 pub struct Nemesis {
     chance: Chance,
+    /// Decides how a fault that was chosen comes about, and what comes with it.
+    variety: Chance,
     plan: Plan,
     /// What is to come: the ends of faults, and the rest of storms.
     pending: Vec<(Millis, Fault)>,
@@ -76,7 +80,8 @@ impl Nemesis {
         let mut hardware = Chance::new(seed, "chassis");
         let chassis = hardware.percent(10).then(|| Ambush::shared_chassis(&mut hardware, plan.chaos));
         let ambushes = ambush.into_iter().chain(chassis).collect();
-        Self { chance, plan, pending: Vec::new(), returning: BTreeSet::new(), next: Millis::ZERO, storm, ambushes }
+        let (variety, pending, returning) = (Chance::new(seed, "variety"), Vec::new(), BTreeSet::new());
+        Self { chance, variety, plan, pending, returning, next: Millis::ZERO, storm, ambushes }
     }
 
     /// Returns what goes wrong, or is put right, by `now`, which counts from the start of the chaos.
@@ -99,7 +104,7 @@ impl Nemesis {
         // Stable: what was decided first happens first.
         self.pending.sort_by_key(|(at, _)| *at);
         let due = self.pending.iter().take_while(|(at, _)| *at <= now).count();
-        self.pending.drain(..due).map(|(_, fault)| fault).collect()
+        self.pending.drain(..due).flat_map(|(_, fault)| variety::of(&mut self.variety, fault)).collect()
     }
 
     /// Somebody walks to the rack and switches on what is off.
@@ -409,6 +414,17 @@ impl Nemesis {
             }
         }
         Some((Fault::Instance(name, Hands::Move(to)), None))
+    }
+}
+
+/// What was chosen before the first fault. The rest is chosen at its moment, and stands in the run's script.
+impl fmt::Display for Nemesis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.plan.mix())?;
+        if let Some(at) = self.storm {
+            write!(f, "; a storm at {at}")?;
+        }
+        self.ambushes.iter().try_for_each(|ambush| write!(f, "; {ambush}"))
     }
 }
 

@@ -95,6 +95,8 @@ pub enum Cause {
     Bmc,
     /// Somebody or something outside the product.
     Outside,
+    /// Its watchdog, which nobody fed.
+    Watchdog,
 }
 
 /// Why a controller stopped.
@@ -147,6 +149,7 @@ impl fmt::Display for Seen {
             Self::Memory { host, mib, .. } => write!(f, "{host} has {mib} MiB for instances"),
             Self::PowerOff { host, cause: Cause::Bmc } => write!(f, "{host} goes off, by its BMC"),
             Self::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} loses its power"),
+            Self::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} goes off, by its watchdog"),
             Self::PowerOn { host, boot } => write!(f, "{host} goes on, boot {boot}"),
             Self::OffTaken { host } => write!(f, "the BMC of {host} takes an off order"),
             Self::Started { instance, host, token: Some(token) } => {

@@ -48,6 +48,26 @@ pub struct Shape {
     /// What happens to the agents' network once everything else is healed and has been calm for long.
     #[serde(default)]
     pub outage: Option<Outage>,
+    /// What clients do meanwhile.
+    #[serde(default)]
+    pub workload: Workload,
+}
+
+/// Clients that write and read through any controller, each one call after the other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Workload {
+    /// How many work at the same time.
+    pub clients: u64,
+    /// Of a hundred calls, how many write.
+    pub write_percent: u8,
+    /// The longest pause between two calls of one.
+    pub pause_max: Millis,
+}
+
+impl Default for Workload {
+    fn default() -> Self {
+        Self { clients: 3, write_percent: 50, pause_max: Millis(3000) }
+    }
 }
 
 /// Who loses the network, and for how long. Everybody lives.
@@ -172,6 +192,7 @@ impl Plan {
             one_stays_off: chance.percent(40),
             leader_is_blind: false,
             outage: None,
+            workload: workload(&mut Chance::new(seed, "workload")),
         };
         let mut kinds: Vec<Kind> = Kind::ALL.into_iter().filter(|_| chance.percent(55)).collect();
         // Without a host that fails there is nothing to fence, and nothing to break.
@@ -187,6 +208,12 @@ impl Plan {
         Self { shape, kinds, pause, chaos: CHAOS }
     }
 
+    /// Returns its mix of faults in words.
+    pub fn mix(&self) -> String {
+        let kinds: Vec<String> = self.kinds.iter().map(|kind| format!("{kind:?}").to_lowercase()).collect();
+        format!("a fault each {} on average: {}", self.pause, kinds.join(", "))
+    }
+
     /// Returns the same plan where the instances are Nova's: it misbehaves too, and nobody moves them behind its back.
     #[must_use]
     pub fn on_nova(mut self) -> Self {
@@ -194,6 +221,14 @@ impl Plan {
         self.kinds.retain(|kind| *kind != Kind::Hands);
         self.kinds.extend([Kind::Nova, Kind::Guests]);
         self
+    }
+}
+
+fn workload(chance: &mut Chance) -> Workload {
+    Workload {
+        clients: chance.between(2, 4),
+        write_percent: *chance.pick(&[20, 50, 80]).unwrap_or(&50),
+        pause_max: chance.time(Millis(1500), Millis(6000)),
     }
 }
 
@@ -241,8 +276,7 @@ impl Shape {
 
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let kinds: Vec<String> = self.kinds.iter().map(|kind| format!("{kind:?}").to_lowercase()).collect();
-        write!(f, "{}; a fault each {} on average: {}", self.shape, self.pause, kinds.join(", "))
+        write!(f, "{}; {}", self.shape, self.mix())
     }
 }
 
@@ -255,6 +289,8 @@ impl fmt::Display for Shape {
         if !host_drift.is_empty() {
             write!(f, " and those of the hosts by {host_drift:?}")?;
         }
+        let Workload { clients, write_percent, pause_max } = self.workload;
+        write!(f, "; {clients} clients call within {pause_max} each, and write {write_percent} times in 100")?;
         if let Some(room_for) = self.room_for {
             write!(f, "; room for {room_for} on each host")?;
         }
@@ -304,12 +340,14 @@ mod tests {
             one_stays_off: true,
             leader_is_blind: true,
             outage: Some(Outage::EveryHost(Millis(2500))),
+            workload: Workload::default(),
         };
         let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };
         assert_eq!(
             plan.to_string(),
             "3 controllers, 4 hosts, 8 instances, Fast settings, a snapshot each 40 entries, clocks off by [0, -1200, 7] \
-             ppm and those of the hosts by [0, 0, 12, -9]; room for 3 on each host; hosts are pinged; the instances are Nova's; once all is well, the hosts lose the network for 2.500 s; in the end one host stays off, whose BMC the \
+             ppm and those of the hosts by [0, 0, 12, -9]; 3 clients call within 3.000 s each, and write 50 times in 100; \
+             room for 3 on each host; hosts are pinged; the instances are Nova's; once all is well, the hosts lose the network for 2.500 s; in the end one host stays off, whose BMC the \
              leader does not reach; a fault each 1.500 s on average: hosts, cuts"
         );
     }
@@ -332,6 +370,10 @@ mod tests {
         let spares = |plan: &Plan| plan.shape.room_for.map(|room| room - plan.shape.instances_per_host);
         for spare in [None, Some(0), Some(1)] {
             assert!(plans.iter().any(|plan| spares(plan) == spare), "{spare:?}");
+        }
+        for (clients, write_percent) in [(2, 20), (3, 50), (4, 80)] {
+            let mut workloads = plans.iter().map(|plan| plan.shape.workload);
+            assert!(workloads.any(|load| (load.clients, load.write_percent) == (clients, write_percent)));
         }
         assert!(plans.iter().any(|plan| plan.shape.ping) && plans.iter().any(|plan| !plan.shape.ping));
         assert!(plans.iter().any(|plan| plan.shape.drift.iter().any(|drift| *drift != 0)));

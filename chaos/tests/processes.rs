@@ -30,11 +30,15 @@ const EVERYTHING: &str = "
 3s rejoin host host1
 3s controller 2 pause 2s
 4s clock 3 +900ms
+4s reject host host3
 5s weather loss 0% duplicate 0% delay 0s
+5s rejoin host host3
 5s bmc host2 stale
 5s hypervisor host3 fails
 6s cut controller 1 -> host host3
 6s operator start-maintenance host3
+6s reject controller 3
+7s rejoin controller 3
 7s bmc host2 busy
 8s join controller 1 -> host host3
 8s operator end-maintenance host3
@@ -55,6 +59,7 @@ const EVERYTHING: &str = "
 14s hypervisor host3 hangs
 15s host host1 power-on
 16s host host3 freeze 3s
+16s host host1 watchdog 1s
 16s bmc host2 powers-back-on 2s
 18s controller leader hand-over
 18s hypervisor host3 works
@@ -78,6 +83,7 @@ const EVERYTHING_ELSE: &str = "
 1500ms operator set fences_in_flight_max = 1
 1500ms instance vm1a move host2
 2s disk 2 slow 200ms
+2s reject bmc host1
 2s hypervisor host2 refuses-late 1s
 3s join controller 1 -> controller 2
 3s join host host3 -> controller 1
@@ -85,6 +91,7 @@ const EVERYTHING_ELSE: &str = "
 3500ms isolate bmc host3
 4s controller 2 kill
 5s rejoin bmc host3
+5s rejoin bmc host1
 5s join bmc host1 -> controller 1
 5s join controller 2 -> bmc host2
 6s disk 3 full
@@ -94,8 +101,10 @@ const EVERYTHING_ELSE: &str = "
 8s disk 3 works
 8s controller 3 start
 9s isolate controller 1
+9s bmc host1 swapped
 10s operator set storm_fences_max = 3
 11s rejoin controller 1
+11s bmc host1 works
 11s instance vm3a end
 12s disk 1 fail-sync
 13s disk 1 works

@@ -33,6 +33,7 @@ fn every_promise_holds_under_seeds_that_are_fresh() {
         chaos(&["sim", "--fresh", "--keep-going", "--seeds", &seeds, "--cases", cases.to_str().unwrap()]);
     assert!(held, "{said}");
     assert!(said.contains(&format!("{SEEDS} seeds, ")) && said.ends_with("; 0 broken\n"), "{said}");
+    assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
 }
 
 /// Seeds on which the instances are OpenStack Nova's, the same in each run. Fresh ones: `quorumfence-chaos sim --nova --fresh`.

@@ -7,6 +7,7 @@ use std::process::ExitCode;
 
 use anyhow::Context;
 use quorumfence_chaos::history::History;
+use quorumfence_chaos::nemesis::Nemesis;
 use quorumfence_chaos::script::Script;
 use quorumfence_chaos::story::Story;
 use quorumfence_chaos::swarm::Kind;
@@ -45,12 +46,9 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
     let what = Run { seed, chaos, script, program: args.program.clone() };
     if !args.json {
         let plan = what.plan();
-        let words = format!(
-            "{:?} settings; a fault each {} on average: {}",
-            plan.shape.profile,
-            plan.pause,
-            kinds(&plan.kinds)
-        );
+        let profile = plan.shape.profile;
+        let faults = if what.script.is_some() { "a script".into() } else { Nemesis::new(seed, plan).to_string() };
+        let words = format!("{profile:?} settings; {faults}");
         say(&format!("seed {}: 3 controllers, 3 hosts, {} guests; {words}\n", seed, GUESTS.len()))?;
         say(&format!("left out here: {}\n", kinds(&KINDS_LEFT_OUT)))?;
     }

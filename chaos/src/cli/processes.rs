@@ -54,7 +54,12 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
     if args.json {
         say(&(serde_json::to_string(&report)? + "\n"))?;
     } else {
-        say(&format!("seed {} of processes: {}\n", seed, plan))?;
+        say(&format!("seed {seed} of processes: {}\n", plan.shape))?;
+        if args.script.is_none() {
+            for (nemesis, round) in processes::rounds(seed, &plan).iter().zip(1..) {
+                say(&format!("round {round}: {nemesis}\n"))?;
+            }
+        }
         tell(&ended, &report, args.trace)?;
         if !report.left_out.is_empty() {
             say(&format!("left out, because this world cannot do it: {}\n", counts(&report.left_out)))?;

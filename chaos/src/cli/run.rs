@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use quorumfence_chaos::history::History;
 use quorumfence_chaos::journal::Journal;
+use quorumfence_chaos::nemesis::Nemesis;
 use quorumfence_chaos::world::sim::Ended;
 use quorumfence_machine::{HostId, Millis};
 
@@ -119,7 +120,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
             Some(script) => {
                 say(&format!("seed {seed}: {}; {} faults around a case\n", run.shape, script.actions.len()))?
             }
-            None => say(&format!("seed {seed}: {}\n", run.plan()))?,
+            None => say(&format!("seed {seed}: {}; {}\n", run.shape, Nemesis::new(seed, run.plan())))?,
         }
         tell(&ended, &report, args.trace)?;
         if report.broken.is_some() {

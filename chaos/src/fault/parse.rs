@@ -39,6 +39,7 @@ fn read(words: &mut Words<'_>) -> Result<Fault, String> {
         "cut" => line(words).map(|(from, to)| Fault::Cut { from, to }),
         "join" => line(words).map(|(from, to)| Fault::Join { from, to }),
         "isolate" => place(words).map(Fault::Isolate),
+        "reject" => place(words).map(Fault::Reject),
         "rejoin" => place(words).map(Fault::Rejoin),
         "weather" => weather(words).map(Fault::Weather),
         "host" => Ok(Fault::Host(host(words)?, host_blow(words)?)),
@@ -198,6 +199,7 @@ fn host_blow(words: &mut Words<'_>) -> Result<HostBlow, String> {
         "power-on" => Ok(HostBlow::PowerOn),
         "reboot" => Ok(HostBlow::Reboot),
         "freeze" => time(words).map(HostBlow::Freeze),
+        "watchdog" => time(words).map(HostBlow::Watchdog),
         "restart-agent" => Ok(HostBlow::RestartAgent),
         "stall" => stall(words, true).map(|(point, time)| HostBlow::Stall(point, time)),
         other => Err(format!("'{other}' happens to no host")),
@@ -217,6 +219,7 @@ fn bmc_trouble(words: &mut Words<'_>) -> Result<BmcTrouble, String> {
         "loses-answer" => Ok(BmcTrouble::LosesAnswer),
         "restarts" => time(words).map(BmcTrouble::Restarts),
         "falters" => Ok(BmcTrouble::Falters),
+        "swapped" => Ok(BmcTrouble::Swapped),
         other => Err(format!("no BMC is '{other}'")),
     }
 }

@@ -1,7 +1,7 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 78] = [
+const ALL: [&str; 81] = [
     "controller 2 kill",
     "controller leader power-cut",
     "controller all power-cut",
@@ -29,12 +29,14 @@ const ALL: [&str; 78] = [
     "join bmc host2 -> controller 3",
     "isolate host host2",
     "isolate bmc host2",
+    "reject controller 2",
     "rejoin controller 2",
     "weather loss 5% duplicate 2% delay 100ms",
     "host host2 power-cut",
     "host host2 power-on",
     "host host2 reboot",
     "host host2 freeze 10s",
+    "host host2 watchdog 10s",
     "host host2 restart-agent",
     "bmc host2 works",
     "bmc host2 silent",
@@ -47,6 +49,7 @@ const ALL: [&str; 78] = [
     "bmc host2 loses-answer",
     "bmc host2 restarts 20s",
     "bmc host2 falters",
+    "bmc host2 swapped",
     "hypervisor host2 works",
     "hypervisor host2 fails",
     "hypervisor host2 hangs",

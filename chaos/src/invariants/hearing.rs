@@ -164,14 +164,16 @@ impl Hearing {
 
     fn fault(&mut self, fault: &Fault, at: Millis) {
         match fault {
-            Fault::Isolate(Place::Host(host)) => {
+            Fault::Isolate(Place::Host(host)) | Fault::Reject(Place::Host(host)) => {
                 let seat = self.seat(host);
                 if seat.cut.is_none_or(|(_, back)| back.is_some()) {
                     seat.cut = Some((at, None));
                 }
             }
             Fault::Rejoin(Place::Host(host)) => self.seat(host).is_back(at),
-            Fault::Isolate(place @ Place::Controller(_)) => drop(self.troubles.insert(format!("isolate {place}"))),
+            Fault::Isolate(place @ Place::Controller(_)) | Fault::Reject(place @ Place::Controller(_)) => {
+                self.troubles.insert(format!("isolate {place}"));
+            }
             Fault::Rejoin(place @ Place::Controller(_)) => self.ends(&format!("isolate {place}"), at),
             Fault::Cut { from, to } => drop(self.troubles.insert(format!("{from} -> {to}"))),
             Fault::Join { from, to } => self.ends(&format!("{from} -> {to}"), at),
@@ -198,7 +200,7 @@ impl Hearing {
             }
             // Wall clocks decide nothing, and what people and tools do is not between a host and its controllers.
             Fault::WallClock(..) | Fault::Nova(_) | Fault::Instance(..) | Fault::Operator(_) | Fault::Explain(_) => {}
-            Fault::Isolate(Place::Bmc(_)) | Fault::Rejoin(Place::Bmc(_)) => {}
+            Fault::Isolate(Place::Bmc(_)) | Fault::Reject(Place::Bmc(_)) | Fault::Rejoin(Place::Bmc(_)) => {}
         }
     }
 
@@ -237,6 +239,8 @@ impl Seat {
     fn suffer(&mut self, blow: HostBlow, at: Millis) {
         let until = match blow {
             HostBlow::Freeze(time) => at + time,
+            // A host is well until its watchdog runs out, and that is seen.
+            HostBlow::Watchdog(_) => return,
             HostBlow::PowerCut | HostBlow::PowerOn | HostBlow::Reboot | HostBlow::RestartAgent => at,
             // Nobody knows when somebody comes by.
             HostBlow::Stall(..) => {

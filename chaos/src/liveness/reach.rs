@@ -200,7 +200,7 @@ impl Reach {
         match fault {
             Fault::Cut { from, to } => drop(self.cut.insert((from.clone(), to.clone()))),
             Fault::Join { from, to } => drop(self.cut.remove(&(from.clone(), to.clone()))),
-            Fault::Isolate(place) => drop(self.isolated.insert(place.clone())),
+            Fault::Isolate(place) | Fault::Reject(place) => drop(self.isolated.insert(place.clone())),
             Fault::Rejoin(place) => drop(self.isolated.remove(place)),
             Fault::Weather(weather) => self.turn("weather".into(), *weather == Weather::default(), at),
             Fault::Disk(id, trouble) => self.turn(format!("disk {id}"), *trouble == DiskTrouble::Works, at),

@@ -3,6 +3,8 @@
 //! A fault that is timed by chance meets a window of some milliseconds once in thousands of runs. One that waits for the
 //! window meets it every time, and finds what a protocol does in it.
 
+use std::fmt;
+
 use quorumfence_machine::{HostId, Millis};
 use quorumfence_raft::Point;
 
@@ -146,6 +148,22 @@ fn slow_starts(chance: &mut Chance, sight: &Sight, host: HostId) -> Sprung {
         prepared.push((Millis(25_000), Fault::Hypervisor(other.clone(), HypervisorTrouble::Works)));
     }
     prepared
+}
+
+impl fmt::Display for Ambush {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let what = match self.moment {
+            Moment::Permit => "an executor stands still with its permit",
+            Moment::PermitOfADeadLeader => "an executor dies with its permit",
+            Moment::Start => "a target reboots before it answers",
+            Moment::StartIsLost => "a target is cut off before it answers",
+            Moment::Off => "a host goes off with the one that is fenced",
+        };
+        match self.from {
+            Some(from) => write!(f, "an ambush from {from} on: {what}"),
+            None => write!(f, "an ambush: {what}"),
+        }
+    }
 }
 
 #[cfg(test)]

@@ -64,3 +64,13 @@ fn the_host_that_is_being_fenced_and_the_leader_are_hit_more_often_than_others()
     assert!(count("host4") > 2 * count("host5"), "{} and {}", count("host4"), count("host5"));
     assert!(count("controller 2") > count("controller 3"), "{} and {}", count("controller 2"), count("controller 3"));
 }
+
+#[test]
+fn a_nemesis_tells_its_storm_and_its_ambushes() {
+    let told: Vec<String> = (0..100).map(|seed| Nemesis::new(seed, Plan::of(seed)).to_string()).collect();
+    assert!(told.iter().zip(0..).all(|(text, seed)| text.starts_with(&Plan::of(seed).mix())));
+    for words in ["; a storm at ", " on: an executor dies with its permit", " on: a host goes off with"] {
+        let times = told.iter().filter(|text| text.contains(words)).count();
+        assert!(0 < times && times < told.len(), "{words}: {times}");
+    }
+}

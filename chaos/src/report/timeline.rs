@@ -213,7 +213,7 @@ impl Desk {
             Seen::PowerOff { host, cause } => {
                 let kind = match cause {
                     Cause::Bmc => Kind::Power,
-                    Cause::Outside => Kind::Fault,
+                    Cause::Outside | Cause::Watchdog => Kind::Fault,
                 };
                 self.power_off(host, mark(kind));
             }

@@ -43,7 +43,7 @@ impl Cast {
             Fault::Controller(Which::One(id), _) | Fault::Disk(id, _) | Fault::WallClock(id, _) => controller(id),
             Fault::Member(Member::Demote(id) | Member::Promote(id) | Member::Remove(id)) => controller(id),
             Fault::Cut { from, to } | Fault::Join { from, to } => place(from).or_else(|| place(to)),
-            Fault::Isolate(one) | Fault::Rejoin(one) => place(one),
+            Fault::Isolate(one) | Fault::Reject(one) | Fault::Rejoin(one) => place(one),
             Fault::Host(name, _) | Fault::Bmc(name, _) | Fault::Hypervisor(name, _) | Fault::Explain(name) => {
                 host(name)
             }

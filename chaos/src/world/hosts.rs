@@ -260,7 +260,7 @@ impl World {
                 Some(actions) => std::iter::from_fn(|| actions.next_if(|action| action.at <= now))
                     .map(|action| action.fault)
                     .collect(),
-                None => nemesis.due(now, &self.sight()?),
+                None => nemesis.due(now, &self.sight()?).into_iter().map(lacks::without_firewall).collect(),
             };
             for fault in due {
                 if lacks(&fault).is_some() {

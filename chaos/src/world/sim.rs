@@ -84,7 +84,7 @@ pub struct Sim {
     usual: Option<Settings>,
     /// Hosts that were taken to another segment, where they may have stayed without a fencing level.
     regrouped: BTreeSet<HostId>,
-    /// Hosts whose BMC has refused its password.
+    /// Hosts whose BMC has refused its password, or has answered for another machine.
     locked_out: BTreeSet<HostId>,
     moves: hands::Moves,
     /// Whose the instances are, where they are not libvirt's.

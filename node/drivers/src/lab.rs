@@ -1,7 +1,7 @@
 //! The laboratory: simulated hardware, and the truth about it.
 //!
-//! It is the witness. Hosts, BMCs and instances live here, and every fact about them is written down when it happens,
-//! whatever the controllers believe. Simulated drivers are made only from a [`Laboratory`]: without one there is no
+//! It is the witness. Hosts, BMCs, watchdogs and instances live here, and every fact about them is written down when it
+//! happens, whatever the controllers believe. Simulated drivers are made only from a [`Laboratory`]: without one there is no
 //! way to have them, so no production path can fence by pretending.
 
 mod bmc;
@@ -105,6 +105,17 @@ impl Laboratory {
     /// Gives a host its power back; it boots anew.
     pub fn restore_power(&self, host: &HostId, boot: BootId) {
         self.world().power_on(host, boot);
+    }
+
+    /// Lets nobody feed a host's watchdog any more. After `timeout` it cycles the power (IPMI 2.0, section 27.6), unless
+    /// the present boot has ended by then.
+    pub fn starve_watchdog(&self, host: &HostId, timeout: Duration) {
+        self.world().starve_watchdog(host, millis(timeout));
+    }
+
+    /// Lets a host's watchdog be fed again.
+    pub fn feed_watchdog(&self, host: &HostId) {
+        self.world().feed_watchdog(host);
     }
 
     /// Sets how a host's BMC behaves. What it accepted before happens all the same.

@@ -97,6 +97,7 @@ impl World {
             | Fault::WallClock(_, _)
             | Fault::Cut { .. }
             | Fault::Join { .. }
+            | Fault::Reject(_)
             | Fault::Weather(_)
             | Fault::Nova(_)
             | Fault::Instance(_, _)
@@ -144,7 +145,7 @@ impl World {
                 Ok(())
             }
             HostBlow::RestartAgent => Ok(self.powered(id)?.kill_command()?),
-            HostBlow::Stall(..) => Err(anyhow!("this world cannot do it")),
+            HostBlow::Watchdog(_) | HostBlow::Stall(..) => Err(anyhow!("this world cannot do it")),
         }
     }
 

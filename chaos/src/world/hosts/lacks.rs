@@ -72,6 +72,11 @@ pub fn never(happened: &BTreeMap<String, u64>) -> Vec<String> {
     possible.map(|(kind, _)| kind).filter(|kind| !happened.contains_key(kind)).collect()
 }
 
+/// Returns a fault as it is, but for a firewall: the cable is pulled instead.
+pub(super) fn without_firewall(fault: Fault) -> Fault {
+    if let Fault::Reject(place) = fault { Fault::Isolate(place) } else { fault }
+}
+
 /// Returns why this world cannot do a fault; `None` when it can.
 #[must_use]
 pub fn lacks(fault: &Fault) -> Option<&'static str> {
@@ -116,7 +121,8 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
         Fault::Controller(_, Blow::Snapshot | Blow::HandOver) => Some("nobody outside of the process can ask for it"),
         Fault::Disk(_, _) => Some("the controllers share the disk of this machine"),
         Fault::WallClock(_, _) => Some("everything runs on one machine with one clock"),
-        Fault::Cut { .. } | Fault::Join { .. } => Some("cables are pulled as a whole"),
+        Fault::Host(_, HostBlow::Watchdog(_)) => Some("a namespace has no watchdog"),
+        Fault::Cut { .. } | Fault::Join { .. } | Fault::Reject(_) => Some("cables are pulled as a whole"),
         Fault::Isolate(Place::Controller(_)) | Fault::Rejoin(Place::Controller(_)) => {
             Some("the controllers have no cable of their own")
         }
@@ -131,7 +137,8 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             | BmcTrouble::PowersBackOn(_)
             | BmcTrouble::LosesAnswer
             | BmcTrouble::Restarts(_)
-            | BmcTrouble::Falters,
+            | BmcTrouble::Falters
+            | BmcTrouble::Swapped,
         ) => Some("a BMC here answers, is silent or is gone"),
         Fault::Hypervisor(
             _,
@@ -166,6 +173,14 @@ mod tests {
         for kind in ["host reboot", "bmc stale", "disk full"] {
             assert!(!never.contains(&kind.to_string()), "{kind}: {never:?}");
         }
+    }
+
+    #[test]
+    fn one_script_has_every_kind_and_nothing_that_cannot_be_done() {
+        let script: Script = include_str!("../../../scripts/every-fault-of-hosts.txt").parse().unwrap();
+        let faults = || script.actions.iter().map(|action| &action.fault);
+        assert_eq!(faults().filter(|fault| lacks(fault).is_some()).collect::<Vec<_>>(), Vec::<&Fault>::new());
+        assert_eq!(never(&faults().map(|fault| (fault.kind(), 1)).collect()), Vec::<String>::new());
     }
 
     #[test]

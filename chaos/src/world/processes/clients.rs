@@ -18,9 +18,7 @@ use crate::chance::Chance;
 use crate::linear::clients::{Cluster, Plan, Silent, Workload, run};
 use crate::linear::history::History;
 use crate::observation::{Answer, Request, Seen};
-
-/// Clients that work at the same time.
-const CLIENTS: u64 = 3;
+use crate::swarm;
 
 /// Clients whose calls are judged as one history, object by object.
 const WITNESSES: u64 = 3;
@@ -74,12 +72,17 @@ impl Clients {
 
 impl Processes {
     /// Lets clients work until they are sent home, and witnesses as long as is said, if at all.
-    pub(super) fn open_for_clients(&self, witnessed: Option<Millis>) -> anyhow::Result<Clients> {
+    pub(super) fn open_for_clients(
+        &self,
+        workload: swarm::Workload,
+        witnessed: Option<Millis>,
+    ) -> anyhow::Result<Clients> {
         let stop = Arc::new(AtomicBool::new(false));
         let mut tasks = Vec::new();
-        for number in 0..CLIENTS {
+        for number in 0..workload.clients {
             let client = Client {
                 number,
+                workload,
                 chance: Chance::new(self.seed, &format!("client {number}")),
                 roll: self.roll.clone(),
                 lines: self.lines()?,
@@ -111,6 +114,7 @@ fn witness(cluster: Cluster, plan: Plan) -> JoinHandle<Result<History, Silent>> 
 
 struct Client {
     number: u64,
+    workload: swarm::Workload,
     chance: Chance,
     roll: Roll,
     lines: Lines,
@@ -121,11 +125,15 @@ struct Client {
 impl Client {
     async fn work(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::SeqCst) {
-            sleep(Duration::from_millis(self.chance.between(50, 1000))).await;
+            sleep(Duration::from_millis(self.chance.between(50, self.workload.pause_max.0))).await;
             let Some(controller) = self.chance.pick(&self.roll.present()).copied() else { return };
             self.calls += 1;
-            let call = self.calls * CLIENTS + self.number;
-            if self.chance.percent(50) { self.write(call, controller).await } else { self.read(call, controller).await }
+            let call = self.calls * self.workload.clients + self.number;
+            if self.chance.percent(self.workload.write_percent.into()) {
+                self.write(call, controller).await
+            } else {
+                self.read(call, controller).await
+            }
         }
     }
 

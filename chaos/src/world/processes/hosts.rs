@@ -15,6 +15,7 @@ use tokio::net::{UdpSocket, UnixListener};
 use super::bmc::{Account, BmcServer, Level, Wire};
 use super::controllers::{end, signal, spawn};
 use super::net::{bmc, bmc_of, host as address_of};
+use super::uptime::Booted;
 use super::{Processes, clock};
 use crate::fault::{BmcTrouble, Place};
 use crate::story::{INSTANCES, Machine};
@@ -59,6 +60,7 @@ pub(super) struct Station {
     /// The boot whose agent runs or is about to.
     boot: Option<BootId>,
     boots: u64,
+    booted: Booted,
     /// When the agent starts.
     due: Option<Instant>,
     /// Until when the agent stands still.
@@ -98,14 +100,17 @@ impl Processes {
         let password = Secret::new(PASSWORD);
         let account = Account { user: USER.into(), password, kg: None, level: Level::Administrator };
         let bmc = BmcServer::serve(self.laboratory.clone(), host.clone(), socket, account).context("a BMC")?;
-        let station = Station { number, directory, agent: None, boot: None, boots, due: None, still_until: None, bmc };
+        let (agent, boot, booted) = (None, None, Booted::now());
+        let station = Station { number, directory, agent, boot, boots, booted, due: None, still_until: None, bmc };
         self.stations.insert(host.clone(), station);
         Ok(())
     }
 
     /// Sets how a host's BMC behaves.
     pub(super) fn trouble_bmc(&self, host: &HostId, trouble: BmcTrouble) {
-        let wire = if trouble == BmcTrouble::Falters { BAD_WIRE } else { Wire::default() };
+        // It only names another machine here: what it reads and switches is its own host.
+        let wrong_guid = if trouble == BmcTrouble::Swapped { 100 } else { 0 };
+        let wire = if trouble == BmcTrouble::Falters { BAD_WIRE } else { Wire { wrong_guid, ..Wire::default() } };
         if let Some(station) = self.stations.get(host) {
             station.bmc.set_wire(wire);
         }
@@ -162,7 +167,7 @@ impl Processes {
                 // Nobody hears that its connections end.
                 self.net.unplug(&place).context("a host's network")?;
                 station.end_agent();
-                station.boot = boot;
+                (station.boot, station.booted) = (boot, Booted::now());
                 station.due = boot.map(|_| now + BOOT_TIME);
             }
             if station.still_until.is_some_and(|until| until <= now) {
@@ -185,6 +190,7 @@ impl Processes {
             fs::write(station.directory.join("boot"), format!("{boot}\n")).context("a boot's name")?;
             let mut command = Command::new(&self.program);
             command.args(["agent", "run", "--config"]).arg(station.directory.join("agent.toml"));
+            station.booted.rule(&mut command);
             station.agent = Some(spawn(&self.net, &place, &mut command, &station.directory.with_extension("log"))?);
         }
         Ok(())

@@ -36,6 +36,7 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         | Fault::Cut { .. }
         | Fault::Join { .. }
         | Fault::Isolate(_)
+        | Fault::Reject(_)
         | Fault::Rejoin(_)
         | Fault::Weather(_)
         | Fault::Host(..)
@@ -110,7 +111,8 @@ impl Processes {
             Fault::Cut { from, to } => self.net.cut(from.clone(), to.clone()),
             Fault::Join { from, to } => self.net.join(from, to),
             Fault::Isolate(place) => self.net.isolate(place.clone()),
-            Fault::Rejoin(place) => self.net.rejoin(place),
+            Fault::Reject(place) => self.net.reject(place.clone()).context("a firewall")?,
+            Fault::Rejoin(place) => self.net.rejoin(place).context("a firewall")?,
             Fault::Weather(weather) => self.net.set_weather(*weather),
             Fault::Host(host, blow) => self.strike_host(host, *blow)?,
             // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
@@ -158,6 +160,7 @@ impl Processes {
                 self.restore_power(host);
             }
             HostBlow::Freeze(time) => self.freeze(host, Duration::from(time))?,
+            HostBlow::Watchdog(time) => self.laboratory.starve_watchdog(host, time.into()),
             HostBlow::RestartAgent => self.restart_agent(host),
             HostBlow::Stall(point, time) => stall(&self.place.join(host.as_str()), point, time)?,
         }
@@ -195,10 +198,11 @@ impl Processes {
 
     /// Mends everything, starts whoever stopped, and opens the brakes.
     fn heal(&mut self) -> anyhow::Result<()> {
-        self.net.heal();
+        self.net.heal().context("a firewall")?;
         self.net.set_weather(Weather::default());
         for host in self.stations.keys() {
             self.trouble_bmc(host, BmcTrouble::Works);
+            self.laboratory.feed_watchdog(host);
             self.laboratory.set_hypervisor(host, HypervisorMode::Works);
         }
         for id in self.seats.keys().copied().collect::<Vec<_>>() {

@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 
 use quorumfence_machine::{HostId, Millis};
 
+use super::firewall;
 use super::switch::{self, Device, Namespace, Port, Switch};
 use crate::fault::{Place, Weather};
 
@@ -26,6 +27,8 @@ pub(super) struct Net {
     plugs: BTreeMap<Place, Plug>,
     cut: BTreeSet<(Place, Place)>,
     isolated: BTreeSet<Place>,
+    /// Places behind a closed firewall.
+    rejecting: BTreeSet<Place>,
 }
 
 #[derive(Debug)]
@@ -40,13 +43,17 @@ impl Net {
     pub(super) fn new(seed: u64) -> io::Result<Self> {
         let switch = Switch::new(seed)?;
         switch.attach(&operators_namespace()?, &device(OPERATOR))?;
-        Ok(Self { switch, plugs: BTreeMap::new(), cut: BTreeSet::new(), isolated: BTreeSet::new() })
+        let (cut, isolated, rejecting) = Default::default();
+        Ok(Self { switch, plugs: BTreeMap::new(), cut, isolated, rejecting })
     }
 
     /// Gives a place a namespace of its own, with nothing of an earlier one, and plugs it in.
     pub(super) fn plug(&mut self, place: Place, address: Ipv4Addr) -> io::Result<()> {
         self.unplug(&place)?;
         let namespace = Namespace::new()?;
+        if self.rejecting.contains(&place) {
+            firewall::close(&namespace)?;
+        }
         let port = self.switch.attach(&namespace, &device(address))?;
         if self.isolated.contains(&place) {
             self.switch.isolate(port);
@@ -104,7 +111,13 @@ impl Net {
         self.isolated.insert(place);
     }
 
-    pub(super) fn rejoin(&mut self, place: &Place) {
+    pub(super) fn reject(&mut self, place: Place) -> io::Result<()> {
+        self.plugs.get(&place).map_or(Ok(()), |plug| firewall::close(&plug.namespace))?;
+        self.rejecting.insert(place);
+        Ok(())
+    }
+
+    pub(super) fn rejoin(&mut self, place: &Place) -> io::Result<()> {
         if let Some(port) = self.port(place) {
             self.switch.rejoin(port);
         }
@@ -113,6 +126,8 @@ impl Net {
         for (from, to) in self.cut.extract_if(.., |line| touches(line)).collect::<Vec<_>>() {
             self.join(&from, &to);
         }
+        let rejected = self.rejecting.take(place).and_then(|place| self.plugs.get(&place));
+        rejected.map_or(Ok(()), |plug| firewall::open(&plug.namespace))
     }
 
     pub(super) fn set_weather(&self, weather: Weather) {
@@ -126,10 +141,12 @@ impl Net {
         });
     }
 
-    pub(super) fn heal(&mut self) {
+    pub(super) fn heal(&mut self) -> io::Result<()> {
         self.cut.clear();
         self.isolated.clear();
         self.switch.heal();
+        let rejected = std::mem::take(&mut self.rejecting);
+        rejected.iter().filter_map(|place| self.plugs.get(place)).try_for_each(|plug| firewall::open(&plug.namespace))
     }
 
     fn port(&self, place: &Place) -> Option<Port> {

@@ -101,6 +101,8 @@ pub fn plan(seed: u64, chaos: Millis) -> Plan {
     plan.shape.room_for = None;
     // The kernel that answers for them is this machine's, and has power when they have none.
     plan.shape.ping = false;
+    // Runs are few here, and a call costs no seeds.
+    plan.shape.workload.pause_max.0 /= 3;
     plan
 }
 
@@ -119,7 +121,7 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let (patience, lie, bends_clocks) = (run.shape.profile, lie.clone(), needs_bent_clocks(run));
     let mut processes = Processes::open(Opening { place, program, scene: &scene, patience, lie, bends_clocks }).await?;
     processes.pass(WARM_UP).await?;
-    let clients = processes.open_for_clients(Some(run.chaos))?;
+    let clients = processes.open_for_clients(run.shape.workload, Some(run.chaos))?;
     let (script, left_out) = processes.chaos(run).await?;
     clients.send_home();
     processes.usual = Some(scene.settings.clone());

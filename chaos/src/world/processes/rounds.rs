@@ -60,8 +60,7 @@ impl Source {
 
 impl Rounds {
     fn new(seed: u64, plan: Plan) -> Self {
-        let rounds = (plan.chaos.0 / ROUND.0).max(1);
-        let nemesis = Nemesis::new(seed, mix(&plan, seed, 0, rounds));
+        let (rounds, nemesis) = (count(&plan), nemesis(seed, &plan, 0));
         Self { seed, plan, rounds, round: 0, nemesis, restarts: Vec::new() }
     }
 
@@ -70,8 +69,7 @@ impl Rounds {
         let round = (now.0 / length.0.max(1)).min(self.rounds - 1);
         if round > self.round {
             self.round = round;
-            let seed = self.seed.wrapping_add(round << 32);
-            self.nemesis = Nemesis::new(seed, mix(&self.plan, seed, round, self.rounds));
+            self.nemesis = nemesis(self.seed, &self.plan, round);
             let each = sight.controllers.iter().zip(1..);
             self.restarts = each.map(|(id, nth)| (now + Millis(NEXT_RESTART.0 * nth), *id)).collect();
             return vec![Fault::Heal];
@@ -82,6 +80,20 @@ impl Rounds {
         due.extend(restarts.map(|(_, id)| Fault::Controller(Which::One(id), Blow::HandOver)));
         due
     }
+}
+
+/// Returns the nemesis of each round of a seed.
+pub fn rounds(seed: u64, plan: &Plan) -> Vec<Nemesis> {
+    (0..count(plan)).map(|round| nemesis(seed, plan, round)).collect()
+}
+
+fn count(plan: &Plan) -> u64 {
+    (plan.chaos.0 / ROUND.0).max(1)
+}
+
+fn nemesis(seed: u64, plan: &Plan, round: u64) -> Nemesis {
+    let seed = seed.wrapping_add(round << 32);
+    Nemesis::new(seed, mix(plan, seed, round, count(plan)))
 }
 
 /// Returns the plan of one round. A run of one round has the mix of its seed.

@@ -21,6 +21,7 @@ use crate::fault::Fault;
 use crate::journal::Journal;
 use crate::story::{self, Cue, Ending, Prompter, Story};
 use crate::swarm::Profile;
+use crate::swarm::Workload;
 use crate::world::sim::asides::Aside;
 use crate::world::sim::story::Told;
 
@@ -83,7 +84,8 @@ pub async fn tell(staging: &Staging<'_>) -> anyhow::Result<Told> {
     let mut processes = Processes::open(opening).await?;
     processes.pass(WARM_UP).await?;
     let began = processes.record.now();
-    let clients = if scene.clients { processes.open_for_clients(None)? } else { Clients::none() };
+    let workload = Workload { pause_max: Millis(1000), ..Workload::default() };
+    let clients = if scene.clients { processes.open_for_clients(workload, None)? } else { Clients::none() };
     processes.perform(story).await?;
     clients.send_home();
     match ending {

@@ -13,7 +13,7 @@
 //! The TAP devices and the namespaces belong to open files of this process. When it ends, in whatever way, they are gone.
 
 mod forward;
-mod kernel;
+pub(super) mod kernel;
 mod line;
 mod namespace;
 #[cfg(test)]

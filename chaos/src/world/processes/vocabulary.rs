@@ -16,6 +16,7 @@ bmc host1 refuses-login
 bmc host1 restarts 1s
 bmc host1 silent
 bmc host1 stale
+bmc host1 swapped
 bmc host1 works
 clock 1 +900ms
 controller 1 hand-over
@@ -43,6 +44,7 @@ host host1 power-cut
 host host1 power-on
 host host1 reboot
 host host1 restart-agent
+host host1 watchdog 1s
 hypervisor host1 fails
 hypervisor host1 hangs
 hypervisor host1 late 1s
@@ -73,6 +75,9 @@ operator set max_restart_attempts = 1
 operator set starts_per_host_max = 1
 operator set storm_fences_max = 1
 operator start-maintenance host1
+reject bmc host1
+reject controller 1
+reject host host1
 rejoin bmc host1
 rejoin controller 1
 rejoin host host1

@@ -10,8 +10,8 @@ const NEW_PASSWORD: [u8; 1] = [1];
 
 impl Sim {
     /// Operators see what holds fences back, and open it; and turn the settings back that they had turned. A host that was
-    /// left without a fencing level on its way to another segment is enrolled again, and devices that refused their password
-    /// get a new one: under the old one nobody asks them any more (rule 11).
+    /// left without a fencing level on its way to another segment is enrolled again, and devices that refused get a new
+    /// password: under the old one nobody asks them any more (rule 11).
     pub(super) async fn attend(&mut self) {
         let Some(leader) = self.leader() else { return };
         let wanted = self.read(leader, |state| {

@@ -25,7 +25,7 @@ use crate::story::{INSTANCES, Machine, Vm};
 const BOOT_TIME: Duration = Duration::from_millis(800);
 
 /// The machine of no host.
-const STRANGER: SystemUuid = SystemUuid([0xee; 16]);
+pub(super) const STRANGER: SystemUuid = SystemUuid([0xee; 16]);
 
 /// One host of the simulation.
 #[derive(Debug)]

@@ -33,7 +33,7 @@ impl Sim {
         if let Fault::Operator(Deed::Regroup(host)) = fault {
             self.regrouped.insert(host.clone());
         }
-        if let Fault::Bmc(host, BmcTrouble::RefusesLogin) = fault {
+        if let Fault::Bmc(host, BmcTrouble::RefusesLogin | BmcTrouble::Swapped) = fault {
             self.locked_out.insert(host.clone());
         }
         match fault {
@@ -47,10 +47,11 @@ impl Sim {
             Fault::Cut { from, to } => self.ether.cut(spot(from), spot(to)),
             Fault::Join { from, to } => self.ether.heal(&spot(from), &spot(to)),
             Fault::Isolate(place) => self.ether.cut_all(spot(place)),
+            Fault::Reject(place) => self.ether.reject(spot(place)),
             Fault::Rejoin(place) => self.ether.heal_place(&spot(place)),
             Fault::Weather(weather) => self.ether.set_weather(sky(*weather)),
             Fault::Host(host, blow) => self.strike_host(host, *blow),
-            Fault::Bmc(host, trouble) => self.laboratory().set_bmc(host, bmc(*trouble)),
+            Fault::Bmc(host, trouble) => self.trouble_bmc(host, *trouble),
             Fault::Hypervisor(host, trouble) => self.laboratory().set_hypervisor(host, hypervisor(*trouble)),
             Fault::Nova(trouble) => self.nova.iter().for_each(|nova| nova.set_trouble(*trouble)),
             Fault::Instance(name, hands) => self.lay_hands_on(name, hands),
@@ -78,6 +79,7 @@ impl Sim {
             | Fault::Cut { .. }
             | Fault::Join { .. }
             | Fault::Isolate(_)
+            | Fault::Reject(_)
             | Fault::Rejoin(_)
             | Fault::Weather(_)
             | Fault::Host(..)
@@ -140,6 +142,15 @@ impl Sim {
         }
     }
 
+    fn trouble_bmc(&self, host: &HostId, trouble: BmcTrouble) {
+        if trouble == BmcTrouble::Swapped {
+            self.ether.swap_bmc(host.clone());
+        } else {
+            self.ether.restore_bmc(host);
+        }
+        self.laboratory().set_bmc(host, bmc(trouble));
+    }
+
     fn strike_host(&mut self, host: &HostId, blow: HostBlow) {
         match blow {
             HostBlow::PowerCut => self.cut_power(host),
@@ -149,6 +160,7 @@ impl Sim {
                 self.restore_power(host);
             }
             HostBlow::Freeze(time) => self.freeze(host, time.into()),
+            HostBlow::Watchdog(time) => self.laboratory().starve_watchdog(host, time.into()),
             HostBlow::RestartAgent => self.restart_agent(host),
             HostBlow::Stall(point, time) => {
                 if let Some(seated) = self.hosts.get(host) {
@@ -235,7 +247,8 @@ impl Sim {
         self.ether.set_weather(Sky::FAIR);
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
         for host in &hosts {
-            self.laboratory().set_bmc(host, BmcMode::Works);
+            self.trouble_bmc(host, BmcTrouble::Works);
+            self.laboratory().feed_watchdog(host);
             self.laboratory().set_hypervisor(host, HypervisorMode::Works);
         }
         self.nova.iter().for_each(Nova::mend);
@@ -268,7 +281,8 @@ fn sky(weather: Weather) -> Sky {
 
 pub(in crate::world) fn bmc(trouble: BmcTrouble) -> BmcMode {
     match trouble {
-        BmcTrouble::Works => BmcMode::Works,
+        // It is the network that takes requests elsewhere.
+        BmcTrouble::Works | BmcTrouble::Swapped => BmcMode::Works,
         BmcTrouble::Silent => BmcMode::Silent,
         BmcTrouble::Ignores => BmcMode::Ignores,
         BmcTrouble::RefusesLogin => BmcMode::RefusesLogin,

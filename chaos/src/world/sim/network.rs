@@ -97,6 +97,10 @@ struct Inner {
     stations: BTreeMap<ControllerId, Station>,
     /// Places that nothing leaves and nothing reaches.
     isolated: BTreeSet<Place>,
+    /// Those of them that say so to who calls.
+    rejecting: BTreeSet<Place>,
+    /// Hosts at whose BMC's address another machine's answers.
+    swapped: BTreeSet<HostId>,
     /// Lines that carry nothing, from one place to another.
     cut: BTreeSet<(Place, Place)>,
     weather: Weather,
@@ -109,6 +113,8 @@ impl Ether {
         let inner = Inner {
             stations: BTreeMap::new(),
             isolated: BTreeSet::new(),
+            rejecting: BTreeSet::new(),
+            swapped: BTreeSet::new(),
             cut: BTreeSet::new(),
             weather: Weather::FAIR,
             witness: None,
@@ -154,16 +160,34 @@ impl Ether {
         self.lock().isolated.insert(place);
     }
 
+    /// The same, and calls between replicas fail at once there instead of at their deadline.
+    pub fn reject(&self, place: Place) {
+        self.cut_all(place.clone());
+        self.lock().rejecting.insert(place);
+    }
+
+    /// Lets new sessions with a host's BMC reach that of another machine, which is off.
+    pub fn swap_bmc(&self, host: HostId) {
+        self.lock().swapped.insert(host);
+    }
+
+    /// Ends [`Self::swap_bmc`].
+    pub fn restore_bmc(&self, host: &HostId) {
+        self.lock().swapped.remove(host);
+    }
+
     /// Mends the line from one place to another. A place that was cut off as a whole stays so.
     pub fn heal(&self, from: &Place, to: &Place) {
         self.note(format_args!("heal {from:?} -> {to:?}"));
         self.lock().cut.remove(&(from.clone(), to.clone()));
     }
 
-    /// Ends [`Self::cut_all`] of a place. Lines that were cut one by one stay so.
+    /// Ends [`Self::cut_all`] and [`Self::reject`] of a place. Lines that were cut one by one stay so.
     pub fn heal_place(&self, place: &Place) {
         self.note(format_args!("heal {place:?}"));
-        self.lock().isolated.remove(place);
+        let mut inner = self.lock();
+        inner.isolated.remove(place);
+        inner.rejecting.remove(place);
     }
 
     /// Mends every line and every place. The weather stays.
@@ -172,6 +196,7 @@ impl Ether {
         let mut inner = self.lock();
         inner.cut.clear();
         inner.isolated.clear();
+        inner.rejecting.clear();
     }
 
     /// Sets what happens to messages from here on; those under way keep their time.
@@ -216,6 +241,11 @@ impl Ether {
         let inner = self.lock();
         let is_isolated = inner.isolated.contains(from) || inner.isolated.contains(to);
         is_isolated || inner.cut.contains(&(from.clone(), to.clone()))
+    }
+
+    fn is_rejected(&self, from: &Place, to: &Place) -> bool {
+        let inner = self.lock();
+        inner.rejecting.contains(from) || inner.rejecting.contains(to)
     }
 
     /// Takes one message from a place to another; returns whether it arrived.

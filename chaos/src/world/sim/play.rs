@@ -132,7 +132,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
         let Shape { controllers, hosts, instances_per_host, .. } = what.shape;
         sim.found(controllers, hosts, instances_per_host, what.shape.policy()).await?;
         sleep(Duration::from_secs(2)).await;
-        let clients = sim.open_for_clients();
+        let clients = sim.open_for_clients(what.shape.workload);
         if let Some(guilt) = guilt {
             sim.be_guilty(guilt).await;
         }

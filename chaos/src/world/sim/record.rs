@@ -141,6 +141,7 @@ pub(in crate::world) fn told(fact: Happening) -> Seen {
     match fact {
         Happening::PowerOff { host, cause: lab::Cause::Bmc } => Seen::PowerOff { host, cause: Cause::Bmc },
         Happening::PowerOff { host, cause: lab::Cause::Outside } => Seen::PowerOff { host, cause: Cause::Outside },
+        Happening::PowerOff { host, cause: lab::Cause::Watchdog } => Seen::PowerOff { host, cause: Cause::Watchdog },
         Happening::PowerOn { host, boot } => Seen::PowerOn { host, boot },
         Happening::OffOrdered { host } => Seen::OffTaken { host },
         Happening::Started { instance, host, token } => Seen::Started { instance, host, token },

@@ -17,7 +17,7 @@ use crate::journal::Journal;
 use crate::observation::{Observation, Seen};
 use crate::script::Script;
 use crate::story::{Ending, Machine, Scene};
-use crate::swarm::LastBlow;
+use crate::swarm::{LastBlow, Workload};
 use crate::verdict::Broken;
 
 /// Scripts begin at a multiple of this, so that their times are easy to find in a trace.
@@ -56,7 +56,7 @@ pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<To
         let over = Millis(sim.laboratory().now().0 % ROUND.0);
         sleep((ROUND - over).into()).await;
         let began = sim.laboratory().now();
-        let clients = if scene.clients { sim.open_for_clients() } else { Clients::none() };
+        let clients = if scene.clients { sim.open_for_clients(Workload::default()) } else { Clients::none() };
         sim.perform(script, began + ending.at()).await;
         clients.send_home();
         if sim.record.broken().is_none() {

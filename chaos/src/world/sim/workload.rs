@@ -18,9 +18,7 @@ use super::record::Record;
 use super::runtime::in_the_world;
 use crate::chance::Chance;
 use crate::observation::{Answer, Request, Seen};
-
-/// Clients that work at the same time.
-const CLIENTS: u64 = 3;
+use crate::swarm::Workload;
 
 /// A client gives up after this long; what it asked for may still happen.
 const PATIENCE: Duration = Duration::from_secs(12);
@@ -51,11 +49,12 @@ impl Clients {
 
 impl Sim {
     /// Lets clients work until they are sent home.
-    pub(super) fn open_for_clients(&self) -> Clients {
+    pub(super) fn open_for_clients(&self, workload: Workload) -> Clients {
         let stop = Arc::new(AtomicBool::new(false));
-        let tasks = (0..CLIENTS).map(|number| {
+        let tasks = (0..workload.clients).map(|number| {
             let client = Client {
                 number,
+                workload,
                 chance: Chance::new(self.seed, &format!("client {number}")),
                 controllers: self.seats.keys().copied().collect(),
                 ether: Arc::clone(&self.ether),
@@ -81,6 +80,7 @@ impl Sim {
 
 struct Client {
     number: u64,
+    workload: Workload,
     chance: Chance,
     controllers: Vec<ControllerId>,
     ether: Arc<Ether>,
@@ -91,11 +91,15 @@ struct Client {
 impl Client {
     async fn work(mut self, stop: Arc<AtomicBool>) {
         while !stop.load(Ordering::SeqCst) {
-            sleep(Duration::from_millis(self.chance.between(100, 3000))).await;
+            sleep(Duration::from_millis(self.chance.between(100, self.workload.pause_max.0))).await;
             let Some(controller) = self.chance.pick(&self.controllers).copied() else { return };
             self.calls += 1;
-            let call = self.calls * CLIENTS + self.number;
-            if self.chance.percent(50) { self.write(call, controller).await } else { self.read(call, controller).await }
+            let call = self.calls * self.workload.clients + self.number;
+            if self.chance.percent(self.workload.write_percent.into()) {
+                self.write(call, controller).await
+            } else {
+                self.read(call, controller).await
+            }
         }
     }
 

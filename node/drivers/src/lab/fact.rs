@@ -60,6 +60,8 @@ pub enum Cause {
     Bmc,
     /// Somebody or something outside the product.
     Outside,
+    /// Its watchdog, which nobody fed.
+    Watchdog,
 }
 
 impl fmt::Display for Fact {
@@ -68,6 +70,7 @@ impl fmt::Display for Fact {
         match &self.what {
             Happening::PowerOff { host, cause: Cause::Bmc } => write!(f, "{host} off, by its BMC"),
             Happening::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} off, power cut"),
+            Happening::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} off, by its watchdog"),
             Happening::PowerOn { host, boot } => write!(f, "{host} on, boot {boot}"),
             Happening::OffOrdered { host } => write!(f, "off ordered at the BMC of {host}"),
             Happening::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),

@@ -401,3 +401,31 @@ async fn a_late_start_is_gone_with_the_boot_that_it_was_ordered_in() {
     sleep(Duration::from_secs(30)).await;
     assert_eq!(laboratory.runs_on(VM), Vec::<HostId>::new());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watchdog_that_nobody_feeds_cycles_the_power() {
+    let laboratory = laboratory();
+    laboratory.starve_watchdog(&host(), Duration::from_secs(5));
+    sleep(Duration::from_secs(10)).await;
+    let boot = laboratory.boot(&host()).unwrap();
+    assert_ne!(boot, BootId([1; 16]));
+    let expected = [
+        Fact { at: Millis(5000), what: Happening::PowerOff { host: host(), cause: Cause::Watchdog } },
+        Fact { at: Millis(6000), what: Happening::PowerOn { host: host(), boot } },
+    ];
+    assert_eq!(laboratory.facts(), expected);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watchdog_spares_who_feeds_it_again_and_the_next_boot() {
+    let laboratory = laboratory();
+    laboratory.starve_watchdog(&host(), Duration::from_secs(5));
+    laboratory.feed_watchdog(&host());
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(laboratory.facts(), []);
+    laboratory.starve_watchdog(&host(), Duration::from_secs(5));
+    laboratory.cut_power(&host());
+    laboratory.restore_power(&host(), BootId([2; 16]));
+    sleep(Duration::from_secs(10)).await;
+    assert_eq!(laboratory.boot(&host()), Some(BootId([2; 16])));
+}

@@ -9,6 +9,9 @@ use super::fact::{Cause, Fact, Happening};
 use super::mode::{BmcMode, HypervisorMode};
 use crate::order::Domain;
 
+/// How long a power cycle leaves a host dark: the least that IPMI 2.0 allows (section 28.3).
+const CYCLE: Millis = Millis(1000);
+
 #[derive(Debug, Default)]
 pub(super) struct World {
     now: Millis,
@@ -30,6 +33,8 @@ enum Due {
     Off(HostId),
     /// The power comes back by itself.
     On(HostId),
+    /// A watchdog runs out, if the host is still in this boot.
+    Expiry { host: HostId, boot: BootId },
     /// A hypervisor starts an instance, if the host is still in this boot.
     Start { host: HostId, boot: BootId, domain: Domain, token: Token },
     /// A hypervisor gives up starting an instance, in this boot.
@@ -171,6 +176,11 @@ impl World {
             match next.remove() {
                 Due::Off(host) => self.power_off(&host, Cause::Bmc),
                 Due::On(host) => self.power_back_on(&host),
+                Due::Expiry { host, boot } => {
+                    if self.boot(&host) == Some(boot) {
+                        self.power_off(&host, Cause::Watchdog);
+                    }
+                }
                 Due::Start { host, boot, domain, token } => {
                     if self.boot(&host) == Some(boot) {
                         self.start(&host, domain, Some(token));
@@ -248,7 +258,7 @@ impl World {
             Due::Start { host, boot, domain, .. } | Due::GiveUp { host, boot, domain } => {
                 (host == at && Some(*boot) == present).then_some(domain)
             }
-            Due::Off(_) | Due::On(_) | Due::Stop { .. } => None,
+            Due::Off(_) | Due::On(_) | Due::Expiry { .. } | Due::Stop { .. } => None,
         })
     }
 
@@ -259,9 +269,19 @@ impl World {
         }
     }
 
+    pub(super) fn starve_watchdog(&mut self, host: &HostId, timeout: Millis) {
+        if let Some(boot) = self.boot(host) {
+            self.schedule(timeout, Due::Expiry { host: host.clone(), boot });
+        }
+    }
+
+    pub(super) fn feed_watchdog(&mut self, of: &HostId) {
+        self.due.retain(|_, due| !matches!(due, Due::Expiry { host, .. } if host == of));
+    }
+
     pub(super) fn power_off(&mut self, host: &HostId, cause: Cause) {
         match cause {
-            Cause::Bmc => {}
+            Cause::Bmc | Cause::Watchdog => {}
             // Nothing comes back by itself once somebody pulled the plug.
             Cause::Outside => self.forget_return(host),
         }
@@ -271,6 +291,7 @@ impl World {
         }
         let returns_after = match (cause, machine.bmc) {
             (Cause::Bmc, BmcMode::PowersBackOn(after)) => Some(super::millis(after)),
+            (Cause::Watchdog, _) => Some(CYCLE),
             (Cause::Outside, _)
             | (
                 Cause::Bmc,

@@ -29,6 +29,18 @@ pub(super) fn enter_network(namespace: BorrowedFd<'_>) -> io::Result<()> {
     checked(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWNET) })
 }
 
+/// Makes a time namespace, which the caller is not in yet.
+pub(in crate::world::processes) fn unshare_time() -> io::Result<()> {
+    // SAFETY: takes no pointer.
+    checked(unsafe { libc::unshare(libc::CLONE_NEWTIME) })
+}
+
+/// Moves a process of one thread into a time namespace.
+pub(in crate::world::processes) fn enter_time(namespace: BorrowedFd<'_>) -> io::Result<()> {
+    // SAFETY: takes no pointer, and the descriptor is open.
+    checked(unsafe { libc::setns(namespace.as_raw_fd(), libc::CLONE_NEWTIME) })
+}
+
 /// Makes a TAP device in the calling thread's namespace. It ends with the file that is returned.
 pub(super) fn tap(name: &str) -> io::Result<File> {
     let file = OpenOptions::new().read(true).write(true).custom_flags(libc::O_NONBLOCK).open("/dev/net/tun")?;

@@ -73,7 +73,9 @@ impl FenceDevice for SimBmc {
     type Session = Self;
 
     async fn open(&self, deadline: Duration) -> Outcome<Self> {
-        let opened = self.ask("open", deadline, |bmc| async move { bmc.open(PATIENCE).await }).await;
+        let is_swapped = self.ether.lock().swapped.contains(&self.place);
+        let open = |bmc: Wired| if is_swapped { Wired::Stranger } else { bmc }.open(PATIENCE);
+        let opened = self.ask("open", deadline, open).await;
         opened.map(|device| Self { device, ..self.clone() })
     }
 }

@@ -3,11 +3,16 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft_rt::AsyncRuntime;
 use quorumfence_machine::ControllerId;
 use quorumfence_raft::{CallError, HandleError, Lane, Peer, Request, Response, Transport};
 
 use super::{Arrives, Errand, Ether, Place};
 use crate::world::sim::record::Record;
+use crate::world::sim::runtime::SimRuntime;
+
+/// Until a firewall has answered.
+const RESET: Duration = Duration::from_millis(2);
 
 /// Calls replicas over the simulated network. What is under way arrives even when its sender dies meanwhile.
 #[derive(Debug, Clone)]
@@ -26,6 +31,10 @@ impl Transport for SimTransport {
             what: format!("{lane:?} {}", name(&request)),
             arrives: arrives(&request),
         };
+        if self.ether.is_rejected(&errand.from, &errand.to) {
+            SimRuntime::sleep(RESET).await;
+            return Err(CallError::Unreachable("connection refused".into()));
+        }
         let vote = if let Request::Vote(asked) = &request { asked.vote } else { None };
         let serve = || {
             let (ether, record, request) = (Arc::clone(&self.ether), self.record.clone(), request.clone());

@@ -6,6 +6,8 @@ use quorumfence_drivers::lab::{Laboratory, LaboratoryBmc};
 use quorumfence_drivers::order::{FenceDevice, FenceSession};
 use quorumfence_machine::{Device, HostId, Outcome, Power, SystemUuid};
 
+use crate::world::sim::hosts::STRANGER;
+
 /// What an outlet's address begins with.
 const OUTLET: &str = "pdu";
 
@@ -18,6 +20,8 @@ pub(super) enum Wired {
     Bmc(LaboratoryBmc),
     /// It knows no machine, and what it switches off is off.
     Outlet(Laboratory, HostId),
+    /// The BMC of a machine that is no host, and is off: who believes it takes a living host for dead.
+    Stranger,
 }
 
 impl Wired {
@@ -36,7 +40,7 @@ impl Wired {
     pub(super) async fn open(self, deadline: Duration) -> Outcome<Self> {
         match self {
             Self::Bmc(bmc) => bmc.open(deadline).await.map(Self::Bmc),
-            outlet @ Self::Outlet(..) => Outcome::Observed(outlet),
+            other @ (Self::Outlet(..) | Self::Stranger) => Outcome::Observed(other),
         }
     }
 
@@ -44,6 +48,7 @@ impl Wired {
         match self {
             Self::Bmc(mut bmc) => bmc.identity(deadline).await,
             Self::Outlet(..) => Outcome::Observed(None),
+            Self::Stranger => Outcome::Observed(Some(STRANGER)),
         }
     }
 
@@ -53,6 +58,7 @@ impl Wired {
             Self::Outlet(laboratory, host) => {
                 Outcome::Observed(if laboratory.is_on(&host) { Power::On } else { Power::Off })
             }
+            Self::Stranger => Outcome::Observed(Power::Off),
         }
     }
 
@@ -63,6 +69,7 @@ impl Wired {
                 laboratory.cut_power(&host);
                 Outcome::Observed(())
             }
+            Self::Stranger => Outcome::Observed(()),
         }
     }
 }
