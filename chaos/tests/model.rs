@@ -8,6 +8,7 @@ use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
 use quorumfence_chaos::model::*;
+use quorumfence_chaos::story::Story;
 
 const WHOLE: Bounds = Bounds {
     controllers: 2,
@@ -88,6 +89,13 @@ fn every_guard_is_missed() {
 }
 
 #[test]
+fn every_guard_has_a_story_that_a_world_plays() {
+    for guard in Guard::ALL {
+        Story::read(&folder().join("..").join(guard.story())).unwrap_or_else(|error| panic!("{guard}: {error}"));
+    }
+}
+
+#[test]
 fn no_story_is_left_over() {
     let files = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let files: Vec<String> = files.collect();
@@ -114,7 +122,8 @@ fn compared(name: &str, told: &str) -> Result<(), String> {
 /// Tells what happens without a guard, or panics when nothing does.
 fn without(guard: Guard) -> String {
     let bounds = guard.bounds();
-    let mut text = format!("without: {}\nguard:   {}\nworld:   {bounds}\n", guard.rule(), guard.place());
+    let (rule, place, story) = (guard.rule(), guard.place(), guard.story());
+    let mut text = format!("without: {rule}\nguard:   {place}\nstory:   {story}\nworld:   {bounds}\n");
     if let Some(goal) = guard.goal() {
         let whole = check(bounds, None, Until::Exhausted);
         let lifted = check(bounds, Some(guard), Until::Exhausted);

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::{Beginning, Bounds, promise};
 
 macro_rules! guards {
-    ($($(#[doc = $doc:literal])+ $name:ident, $text:literal, $place:literal, $bounds:expr;)+) => {
+    ($($(#[doc = $doc:literal])+ $name:ident, $text:literal, $place:literal, $story:literal, $bounds:expr;)+) => {
         /// A guard of the protocol.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Guard {
@@ -28,6 +28,13 @@ macro_rules! guards {
             pub fn place(self) -> &'static str {
                 match self {
                     $(Self::$name => $place,)+
+                }
+            }
+
+            /// Returns the story that does to the product what breaks the model without it.
+            pub fn story(self) -> &'static str {
+                match self {
+                    $(Self::$name => $story,)+
                 }
             }
 
@@ -58,35 +65,50 @@ const fn fenced(controllers: u8, hosts: u8, log: u8, faults: u8) -> Bounds {
 
 guards! {
     /// A fence that timed out is not proven.
-    TimeoutIsNoProof, "timeout-is-no-proof", "raft/machine/src/state/fence.rs, result", within(1, 2, 4, 1);
+    TimeoutIsNoProof, "timeout-is-no-proof", "raft/machine/src/state/fence.rs, result",
+        "fencing/silent-bmc-waits-for-a-person", within(1, 2, 4, 1);
     /// A device that accepted the order to switch off has not switched off.
-    AcceptedIsNotOff, "accepted-is-not-off", "node/drivers/src/fencing/sequence.rs, prove_off", within(1, 2, 4, 1);
+    AcceptedIsNotOff, "accepted-is-not-off", "node/drivers/src/fencing/sequence.rs, prove_off",
+        "fencing/a-bmc-that-only-says-yes", within(1, 2, 4, 1);
     /// A result counts for the fence and the permit that it was made under.
-    ResultOfItsFence, "result-of-its-fence", "raft/machine/src/state/fence.rs, result", Bounds { beginning: Beginning::LateResult, ..within(2, 2, 4, 1) };
+    ResultOfItsFence, "result-of-its-fence", "raft/machine/src/state/fence.rs, result",
+        "fencing/an-old-result-meets-a-new-fence", Bounds { beginning: Beginning::LateResult, ..within(2, 2, 4, 1) };
     /// An executor looks at its leadership and its permit right before it sends off.
-    PermitBeforeOff, "permit-before-off", "node/src/executor/fence.rs, switch_off", Bounds { steps: 2, ..within(2, 2, 8, 2) };
+    PermitBeforeOff, "permit-before-off", "node/src/executor/fence.rs, switch_off",
+        "partitions/leader-paused-past-its-permit", Bounds { steps: 2, ..within(2, 2, 8, 2) };
     /// Nothing is switched off without a permit that a quorum committed.
-    PermitFromTheLog, "permit-from-the-log", "node/src/executor/fence.rs, ask_permit", Bounds { steps: 1, ..within(2, 2, 8, 2) };
+    PermitFromTheLog, "permit-from-the-log", "node/src/executor/fence.rs, ask_permit",
+        "fencing/no-quorum-grants-its-permit", Bounds { steps: 1, ..within(2, 2, 8, 2) };
     /// A host starts nothing by itself when it boots.
-    NoAutostart, "no-autostart", "node/drivers/src/hypervisor/libvirt, transient domains", fenced(1, 2, 2, 0);
+    NoAutostart, "no-autostart", "node/drivers/src/hypervisor/libvirt, transient domains",
+        "admission/it-starts-its-old-instance-by-itself", fenced(1, 2, 2, 0);
     /// A host is admitted only after every order of its fence has arrived or is lost.
-    AdmissionWaits, "admission-waits", "raft/machine/src/state/host.rs, admission_waits_for", within(1, 2, 7, 1);
+    AdmissionWaits, "admission-waits", "raft/machine/src/state/host.rs, admission_waits_for",
+        "fencing/late-orders-hit-the-host-that-returned", within(1, 2, 7, 1);
     /// An assignment ends when its target is proven dead, and not when it is only suspected.
-    SuspicionEndsNothing, "suspicion-ends-nothing", "raft/machine/src/state/recovery.rs, open", fenced(1, 3, 4, 1);
+    SuspicionEndsNothing, "suspicion-ends-nothing", "raft/machine/src/state/recovery.rs, open",
+        "recovery/a-suspected-target-keeps-its-order", fenced(1, 3, 4, 1);
     /// A start names the boot that it is meant for, and the agent refuses it in another.
-    StartNamesItsBoot, "start-names-its-boot", "raft/machine/src/agent.rs, ordered", fenced(1, 3, 7, 1);
+    StartNamesItsBoot, "start-names-its-boot", "raft/machine/src/agent.rs, ordered",
+        "recovery/a-start-for-a-boot-that-is-over", fenced(1, 3, 7, 1);
     /// A refusal is final for its token, however often the order arrives.
-    RefusalIsFinal, "refusal-is-final", "raft/machine/src/agent.rs, close", fenced(1, 3, 3, 1);
+    RefusalIsFinal, "refusal-is-final", "raft/machine/src/agent.rs, close",
+        "recovery/refused-and-ordered-once-more", fenced(1, 3, 3, 1);
     /// What an agent refused it refuses also after its restart.
-    RefusalOutlivesAgent, "refusal-outlives-agent", "node/src/agent.rs, keep", Bounds { agents_restart: true, ..fenced(2, 3, 3, 3) };
+    RefusalOutlivesAgent, "refusal-outlives-agent", "node/src/agent.rs, keep",
+        "recovery/refused-by-the-agent-before", Bounds { agents_restart: true, ..fenced(2, 3, 3, 3) };
     /// An instance that is assigned is not assigned again until that start has ended.
-    OneAssignment, "one-assignment", "raft/machine/src/state/recovery.rs, check_move", fenced(2, 3, 2, 2);
+    OneAssignment, "one-assignment", "raft/machine/src/state/recovery.rs, check_move",
+        "recovery/an-old-leaders-plan-comes-late", fenced(2, 3, 2, 2);
     /// The fence of a target ends its assignment, even when no other host is left.
-    TargetFenceEndsIt, "target-fence-ends-it", "raft/machine/src/state/recovery.rs, open", fenced(1, 2, 6, 1);
+    TargetFenceEndsIt, "target-fence-ends-it", "raft/machine/src/state/recovery.rs, open",
+        "recovery/the-target-dies-and-nobody-is-left", fenced(1, 2, 6, 1);
     /// When every host was lost, one may return although instances still belong to it.
-    TotalLossHasAPath, "total-loss-has-a-path", "raft/machine/src/state/host.rs, instances_left", Bounds { steps: 1, ..fenced(1, 2, 9, 1) };
+    TotalLossHasAPath, "total-loss-has-a-path", "raft/machine/src/state/host.rs, instances_left",
+        "total-loss/all-hosts-at-once", Bounds { steps: 1, ..fenced(1, 2, 9, 1) };
     /// A host that is up in another boot than the admitted one has failed.
-    RebootIsAFailure, "reboot-is-a-failure", "raft/machine/src/state/host.rs, report", within(1, 2, 7, 1);
+    RebootIsAFailure, "reboot-is-a-failure", "raft/machine/src/state/host.rs, report",
+        "admission/a-reboot-that-nobody-missed", within(1, 2, 7, 1);
 }
 
 impl Guard {
