@@ -1,5 +1,6 @@
 #!/bin/sh
-# What the gate has no time for: a soak, the planted bugs, and seeds and stories of both real worlds. Needs root, and hours.
+# What the gate has no time for: a soak, seeds and stories of both real worlds, the planted bugs, and cargo-mutants.
+# Needs root, and hours.
 #
 #   ./deploy/court.sh
 #   ./deploy/court.sh 8 10      eight hours of soak instead of one, ten seeds of each real world instead of three
@@ -29,9 +30,12 @@ for seed in $(seq "$first" "$last"); do
     part run --world processes --seed "$seed" --seconds 600
     part run --world hosts --seed "$seed" --seconds 120
 done
-part stories --world processes --scenarios "$root/chaos/scenarios"
+part run --world hosts --seed "$first" --seconds 210 --script "$root/chaos/scripts/every-fault-of-hosts.txt"
+part stories --world processes --jobs 4 --scenarios "$root/chaos/scenarios"
 part stories --world hosts --scenarios "$root/chaos/scenarios"
 part mutants --source "$root"
+"$root/deploy/survey.sh" || failed="$failed
+  deploy/survey.sh"
 
 if [ -n "$failed" ]; then
     echo "court: these parts failed:$failed" >&2
