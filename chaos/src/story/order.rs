@@ -30,7 +30,7 @@ struct Line {
 
 /// Returns what is missing of `expect` in `found`, stands elsewhere there, or must not be there; `None` when all is well.
 pub(super) fn disorder(expect: &str, found: &str) -> Option<String> {
-    let (expect, found) = (expected(expect), lines(found));
+    let (expect, found) = (lines(expect), lines(found));
     missing(&expect, &found).or_else(|| uncalled_for(&expect, &found)).or_else(|| swapped(&expect, &found))
 }
 
@@ -43,7 +43,7 @@ pub(super) fn is_ready(expect: &str, nth: usize, found: &str) -> bool {
     });
     let before = lines_before.collect::<Vec<_>>().join("\n");
     let orders = |log: &str| log.matches(OFF_TAKEN).count();
-    orders(&before) <= orders(found) && missing(&expected(&before), &lines(found)).is_none()
+    orders(&before) <= orders(found) && missing(&lines(&before), &lines(found)).is_none()
 }
 
 /// Returns a log without the orders that BMCs take.
@@ -149,20 +149,6 @@ fn seconds(at_ms: i64) -> f64 {
 
 fn name(about: &str) -> &str {
     if about.is_empty() { "the cluster" } else { about }
-}
-
-/// Reads what must happen. A recovery that ends, is given one more instance and ends again at once may as well end once: whether
-/// that instance comes in time is a matter of milliseconds. Its start is compared all the same.
-fn expected(log: &str) -> Vec<Line> {
-    let mut kept: Vec<Line> = Vec::new();
-    for line in lines(log) {
-        let last = kept.iter().rfind(|last| last.about == line.about);
-        let is_again = last.is_some_and(|last| last.words == line.words && line.at_ms - last.at_ms < TOGETHER_MS);
-        if !(is_again && line.words.starts_with("recovery of ")) {
-            kept.push(line);
-        }
-    }
-    kept
 }
 
 /// Reads what is compared of a log.
@@ -341,17 +327,6 @@ mod tests {
         let log = |last: &str| format!("{WRITTEN}{last}");
         assert_eq!(disorder(&log(&[placed, admitted].concat()), &log(&[admitted, placed].concat())), None);
         assert!(disorder(&log(&[placed, admitted].concat()), &log(admitted)).is_some(), "it is missing");
-    }
-
-    #[test]
-    fn a_recovery_that_ends_twice_at_once_may_end_once() {
-        let ends = |times: &[&str]| {
-            let end = |at| format!("  {at}  #68  recovery of host2 finished, token #42: 1 started, 0 parked\n");
-            WRITTEN.to_string() + &times.iter().map(end).collect::<String>()
-        };
-        assert_eq!(disorder(&ends(&["22.100", "22.180"]), &ends(&["22.180"])), None);
-        assert!(disorder(&ends(&["22.100", "22.180"]), &ends(&[])).is_some());
-        assert!(disorder(&ends(&["22.100", "24.100"]), &ends(&["24.100"])).is_some());
     }
 
     #[test]
