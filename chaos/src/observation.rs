@@ -46,6 +46,8 @@ pub enum Seen {
     Started { instance: InstanceId, host: HostId, token: Option<Token> },
     /// An instance ended, by order or with its host.
     Ended { instance: InstanceId, host: HostId },
+    /// The storage sees two hosts write the volume of one instance.
+    Corrupted { instance: InstanceId, writers: [HostId; 2] },
     /// Nova was told that a host is down, and takes it for that.
     TakenDown { host: HostId },
     /// Nova took an order for an instance that was reported to have crashed.
@@ -157,6 +159,9 @@ impl fmt::Display for Seen {
             }
             Self::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
             Self::Ended { instance, host } => write!(f, "{instance} ends on {host}"),
+            Self::Corrupted { instance, writers: [first, second] } => {
+                write!(f, "{first} and {second} write the volume of {instance}")
+            }
             Self::TakenDown { host } => write!(f, "Nova takes {host} for down"),
             Self::RemedyTaken { instance, remedy, .. } => write!(f, "Nova takes an order to {remedy} {instance}"),
             Self::EvacuationTaken { instance, host } => write!(f, "Nova takes an order to move {instance} off {host}"),

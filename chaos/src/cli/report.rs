@@ -68,6 +68,7 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::OffTaken { .. }
         | Seen::Started { .. }
         | Seen::Ended { .. }
+        | Seen::Corrupted { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }

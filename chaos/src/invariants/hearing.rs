@@ -91,6 +91,7 @@ impl Hearing {
             | Seen::OffTaken { .. }
             | Seen::Started { .. }
             | Seen::Ended { .. }
+            | Seen::Corrupted { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

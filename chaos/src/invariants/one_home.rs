@@ -7,7 +7,7 @@ use quorumfence_machine::{HostId, InstanceId};
 use super::Promise;
 use crate::observation::{Observation, Seen};
 
-/// Judges S1 by the hardware's own word. A second start on the same host is the hypervisor's matter.
+/// Judges S1 by the word of hypervisors and of the storage. A second start on the same host is the hypervisor's matter.
 #[derive(Debug, Default)]
 pub struct OneHome {
     homes: BTreeMap<InstanceId, HostId>,
@@ -32,6 +32,8 @@ impl Promise for OneHome {
             }
         } else if let Seen::PowerOff { host, .. } = &observation.seen {
             self.homes.retain(|_, home| home != host);
+        } else if let Seen::Corrupted { .. } = &observation.seen {
+            return Err(observation.seen.to_string());
         }
         Ok(())
     }
@@ -44,7 +46,7 @@ impl Promise for OneHome {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::invariants::sample::{Story, acquits, convicts};
+    use crate::invariants::sample::{Story, acquits, convicts, host, instance};
     use crate::observation::Cause;
 
     #[test]
@@ -53,6 +55,12 @@ mod tests {
         convicts::<OneHome>(&story.clone().started(1, "b", Some(9)), "on b while it runs on a");
         convicts::<OneHome>(&story.clone().ended(1, "b").started(1, "b", None), "on b while it runs on a");
         convicts::<OneHome>(&story.power_off("c", Cause::Bmc).started(1, "b", Some(9)), "on b while it runs on a");
+    }
+
+    #[test]
+    fn two_writers_are_a_breach_whatever_the_hypervisors_say() {
+        let corrupted = Seen::Corrupted { instance: instance(1), writers: [host("a"), host("b")] };
+        convicts::<OneHome>(&Story::new().started(1, "a", None).seen(corrupted), "a and b write the volume of");
     }
 
     #[test]

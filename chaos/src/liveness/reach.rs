@@ -115,6 +115,7 @@ impl Reach {
             | Seen::OffTaken { .. }
             | Seen::Started { .. }
             | Seen::Ended { .. }
+            | Seen::Corrupted { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

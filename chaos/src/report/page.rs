@@ -109,6 +109,7 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::OffTaken { .. }
             | Seen::Started { .. }
             | Seen::Ended { .. }
+            | Seen::Corrupted { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

@@ -233,7 +233,8 @@ impl Desk {
             }
             Seen::Ended { instance, host } => self.instances.entry(*instance).or_default().end(at, host.as_str()),
             Seen::TakenDown { host } => self.hosts.entry(host.clone()).or_default().marks.push(mark(Kind::Other)),
-            Seen::RemedyTaken { instance, .. }
+            Seen::Corrupted { instance, .. }
+            | Seen::RemedyTaken { instance, .. }
             | Seen::EvacuationTaken { instance, .. }
             | Seen::EvacuationEnded { instance, .. } => {
                 self.instances.entry(*instance).or_default().marks.push(mark(Kind::Other));

@@ -81,6 +81,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::OffTaken { .. }
             | Seen::Started { .. }
             | Seen::Ended { .. }
+            | Seen::Corrupted { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

@@ -72,7 +72,8 @@ impl BmcBench {
             | Happening::PowerOn { .. }
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
-            | Happening::Ended { .. } => None,
+            | Happening::Ended { .. }
+            | Happening::Corrupted { .. } => None,
         };
         self.laboratory.facts().into_iter().filter_map(of_host).collect()
     }

@@ -1,13 +1,14 @@
 //! The laboratory: simulated hardware, and the truth about it.
 //!
-//! It is the witness. Hosts, BMCs, watchdogs and instances live here, and every fact about them is written down when it
-//! happens, whatever the controllers believe. Simulated drivers are made only from a [`Laboratory`]: without one there is no
+//! It is the witness. Hosts, BMCs, watchdogs, instances and their storage live here, and every fact about them is written down
+//! when it happens, whatever the controllers believe. Simulated drivers are made only from a [`Laboratory`]: without one there is no
 //! way to have them, so no production path can fence by pretending.
 
 mod bmc;
 mod fact;
 mod mode;
 pub mod remote;
+mod storage;
 #[cfg(test)]
 mod tests;
 mod vm;

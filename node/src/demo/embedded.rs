@@ -426,7 +426,10 @@ impl Stage for Embedded {
                         run.last_at = moment(fact.at);
                     }
                 }
-                Happening::PowerOff { .. } | Happening::PowerOn { .. } | Happening::OffOrdered { .. } => {}
+                Happening::PowerOff { .. }
+                | Happening::PowerOn { .. }
+                | Happening::OffOrdered { .. }
+                | Happening::Corrupted { .. } => {}
             }
         }
         runs

@@ -50,6 +50,7 @@ fn rank(seen: &Seen) -> u8 {
         Seen::Opened { .. }
         | Seen::Memory { .. }
         | Seen::OffTaken { .. }
+        | Seen::Corrupted { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }

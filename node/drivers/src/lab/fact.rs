@@ -51,6 +51,13 @@ pub enum Happening {
         /// Where.
         host: HostId,
     },
+    /// Two hosts write the volume of one instance.
+    Corrupted {
+        /// The instance.
+        instance: InstanceId,
+        /// Who had it open, and who came then.
+        writers: [HostId; 2],
+    },
 }
 
 /// Who cut a host's power.
@@ -78,6 +85,9 @@ impl fmt::Display for Fact {
                 write!(f, "{instance} runs on {host}, by order {token}")
             }
             Happening::Ended { instance, host } => write!(f, "{instance} ended on {host}"),
+            Happening::Corrupted { instance, writers: [first, second] } => {
+                write!(f, "{first} and {second} write the volume of {instance}")
+            }
         }
     }
 }

@@ -429,3 +429,24 @@ async fn a_watchdog_spares_who_feeds_it_again_and_the_next_boot() {
     sleep(Duration::from_secs(10)).await;
     assert_eq!(laboratory.boot(&host()), Some(BootId([2; 16])));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_volume_is_corrupted_by_two_writers_at_once_and_by_nothing_else() {
+    let laboratory = laboratory();
+    let [second, third]: [HostId; 2] = ["host2", "host3"].map(|name| name.parse().unwrap());
+    laboratory.add_host(second.clone(), SystemUuid([2; 16]), BootId([2; 16]));
+    laboratory.add_host(third.clone(), SystemUuid([3; 16]), BootId([3; 16]));
+    let start = async |on: &HostId| {
+        let started = laboratory.hypervisor(on).start(start_order(), DEADLINE).await;
+        assert_eq!(started, Outcome::Observed(InstanceState::Running));
+    };
+    start(&host()).await;
+    laboratory.begin_move(VM, &second);
+    laboratory.finish_move(VM);
+    laboratory.cut_power(&second);
+    start(&third).await;
+    start(&host()).await;
+    let mut what: Vec<Happening> = laboratory.facts().into_iter().map(|fact| fact.what).collect();
+    what.retain(|what| matches!(what, Happening::Corrupted { .. }));
+    assert_eq!(what, [Happening::Corrupted { instance: VM, writers: [third, host()] }]);
+}

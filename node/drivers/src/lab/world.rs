@@ -7,6 +7,7 @@ use tokio::sync::watch;
 
 use super::fact::{Cause, Fact, Happening};
 use super::mode::{BmcMode, HypervisorMode};
+use super::storage::Storage;
 use crate::order::Domain;
 
 /// How long a power cycle leaves a host dark: the least that IPMI 2.0 allows (section 28.3).
@@ -16,6 +17,7 @@ const CYCLE: Millis = Millis(1000);
 pub(super) struct World {
     now: Millis,
     hosts: BTreeMap<HostId, Machine>,
+    storage: Storage,
     /// What will happen, whether or not somebody still waits for it: by its moment, then in the order of the orders.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,
@@ -313,8 +315,7 @@ impl World {
         let ended = std::mem::take(&mut machine.running);
         self.note(Happening::PowerOff { host: host.clone(), cause });
         for instance in ended.into_keys() {
-            self.drop_incoming(instance);
-            self.note(Happening::Ended { instance, host: host.clone() });
+            self.end(host, instance);
         }
         if let Some(after) = returns_after {
             self.schedule(after, Due::On(host.clone()));
@@ -352,7 +353,17 @@ impl World {
         if machine.running.insert(instance, domain).is_none() {
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(Happening::Started { instance, host: host.clone(), token });
+            if let Some(other) = self.storage.open(instance, host) {
+                self.note(Happening::Corrupted { instance, writers: [other, host.clone()] });
+            }
         }
+    }
+
+    /// Draws the consequences of an instance that runs on a host no more.
+    fn end(&mut self, host: &HostId, instance: InstanceId) {
+        self.drop_incoming(instance);
+        self.storage.close(instance, host);
+        self.note(Happening::Ended { instance, host: host.clone() });
     }
 
     pub(super) fn stop(&mut self, host: &HostId, instance: InstanceId) {
@@ -363,8 +374,7 @@ impl World {
             machine.changes.send_modify(|changes| *changes += 1);
         }
         if ran {
-            self.drop_incoming(instance);
-            self.note(Happening::Ended { instance, host: host.clone() });
+            self.end(host, instance);
         }
     }
 

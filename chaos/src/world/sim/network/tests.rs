@@ -145,7 +145,8 @@ fn offs(sim: &Sim) -> Vec<HostId> {
             | Happening::PowerOn { .. }
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
-            | Happening::Ended { .. } => None,
+            | Happening::Ended { .. }
+            | Happening::Corrupted { .. } => None,
         })
         .collect()
 }
