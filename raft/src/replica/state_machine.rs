@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
@@ -120,6 +121,8 @@ pub(crate) struct StateMachine<E: Environment> {
     shared: Arc<Shared>,
     records: Records<E::Kv>,
     snapshots: Snapshots<E::Files>,
+    /// Where the newest snapshot ends that this process wrote or found.
+    snapshot_end: Arc<AtomicU64>,
     applied: Option<LogId>,
     membership: StoredMembership,
     speaks: Version,
@@ -163,7 +166,8 @@ impl<E: Environment> StateMachine<E> {
         let state = State::from_records(rows);
         let trail = Trail::open(anchor(loaded.records.first().map(|record| record.value.as_slice()))?, &state);
         let shared = Arc::new(Shared::new(state, trail, index(applied.as_ref()), members));
-        Ok(Self { shared, records, snapshots, applied, membership, speaks, witness })
+        let snapshot_end = Arc::default();
+        Ok(Self { shared, records, snapshots, snapshot_end, applied, membership, speaks, witness })
     }
 
     /// Reads the records as they are between two entries.
@@ -282,7 +286,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
         let (began, took) = (Instant::now(), self.shared.snapshot_time.clone());
-        SnapshotBuilder { view: Some(self.view().await), snapshots: self.snapshots.clone(), began, took }
+        let (snapshots, end) = (self.snapshots.clone(), Arc::clone(&self.snapshot_end));
+        SnapshotBuilder { view: Some(self.view().await), snapshots, end, began, took }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
@@ -293,6 +298,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         let header = snapshot::header(meta, rows.len() as u64).encode_to_vec();
         // The file first: a crash while the records are replaced leaves it to install from again.
         self.snapshots.publish(index(meta.last_log_id.as_ref()).0, &header, &data).await?;
+        self.snapshot_end.fetch_max(index(meta.last_log_id.as_ref()).0, Ordering::SeqCst);
         E::pass(Point::InstallBeforeRecords).await;
         install(&self.records, meta, &rows, &trail).await?;
         E::pass(Point::InstallBeforeState).await;
@@ -307,9 +313,21 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         Ok(())
     }
 
+    /// Makes one of the records when the newest file is damaged or gone. An older one ends before the log begins: whoever
+    /// installed it would be sent the same again for ever (found by simulation).
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
-        let snapshots = self.snapshots.clone();
-        E::Runtime::spawn_blocking(move || current(&snapshots)).await?.map_err(io::Error::other)
+        let (snapshots, known) = (self.snapshots.clone(), self.snapshot_end.load(Ordering::SeqCst));
+        let found = E::Runtime::spawn_blocking(move || current(&snapshots)).await?.map_err(io::Error::other)?;
+        let end = index(found.as_ref().and_then(|found| found.meta.last_log_id.as_ref())).0;
+        if end >= known {
+            self.snapshot_end.fetch_max(end, Ordering::SeqCst);
+            return Ok(found);
+        }
+        tracing::warn!(
+            end = known,
+            "the newest snapshot is damaged or gone, so the records are sent; look at the disk"
+        );
+        snapshot_of(&self.view().await?).map(Some).map_err(io::Error::other)
     }
 }
 
@@ -317,6 +335,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
 pub(crate) struct SnapshotBuilder<E: Environment> {
     view: Option<Result<Loaded, io::Error>>,
     snapshots: Snapshots<E::Files>,
+    end: Arc<AtomicU64>,
     began: <E::Runtime as Runtime>::Instant,
     took: watch::Sender<Option<Duration>>,
 }
@@ -328,6 +347,7 @@ impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
         E::pass(Point::SnapshotBeforePublish).await;
         let view = self.view.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
         let snapshot = publish(&self.snapshots, &view).await.map_err(io::Error::other)?;
+        self.end.fetch_max(index(snapshot.meta.last_log_id.as_ref()).0, Ordering::SeqCst);
         self.took.send_replace(Some(self.began.elapsed()));
         Ok(snapshot)
     }
@@ -337,12 +357,15 @@ async fn publish<F: quorumfence_storage::SnapshotFiles>(
     snapshots: &Snapshots<F>,
     view: &Loaded,
 ) -> Result<Snapshot, OpenError> {
+    let made = snapshot_of(view)?;
+    let header = snapshot::header(&made.meta, view.records.len() as u64).encode_to_vec();
+    snapshots.publish(index(made.meta.last_log_id.as_ref()).0, &header, &made.snapshot).await?;
+    Ok(made)
+}
+
+fn snapshot_of(view: &Loaded) -> Result<Snapshot, CodecError> {
     let (last_log_id, last_membership) = position(view)?;
-    let meta = SnapshotMeta { last_log_id, last_membership };
-    let data = snapshot::data(&view.records);
-    let header = snapshot::header(&meta, view.records.len() as u64).encode_to_vec();
-    snapshots.publish(index(meta.last_log_id.as_ref()).0, &header, &data).await?;
-    Ok(Snapshot { meta, snapshot: data })
+    Ok(Snapshot { meta: SnapshotMeta { last_log_id, last_membership }, snapshot: snapshot::data(&view.records) })
 }
 
 async fn install<K: quorumfence_storage::Kv>(

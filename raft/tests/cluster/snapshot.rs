@@ -48,6 +48,19 @@ async fn a_node_restarts_from_an_installed_snapshot() {
     group.digest_at(at).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_snapshots_are_gone_sends_its_records() {
+    let mut group = Group::found_with(1, Options { snapshot_after: 40, ..eager() }).await;
+    for number in 100..150 {
+        create(group.replica(1), &format!("s{number}")).await;
+    }
+    eventually("the log was purged", || async { group.replica(1).status().purged.is_some() }).await;
+    snapshots(&group).iter().for_each(|file| std::fs::remove_file(file).unwrap());
+    group.join(2).await;
+    group.digest_at(create(group.leader().await, "t").await).await;
+    assert!(snapshots(&group).is_empty(), "no later snapshot came to its help");
+}
+
 fn snapshots(group: &Group) -> Vec<PathBuf> {
     let files = std::fs::read_dir(group.path(1).join("snapshots")).unwrap();
     let mut files: Vec<PathBuf> = files.map(|file| file.unwrap().path()).collect();
