@@ -62,6 +62,7 @@ impl<E: Environment> Replica<E> {
             }
             return Err(MembershipError::OtherAddress { id: peer.id, address: known.addr.clone() });
         }
+        self.require_one_set_of_voters()?;
         self.written(self.raft().add_learner(peer.id.0, BasicNode { addr: peer.address }, false)).await
     }
 
@@ -119,6 +120,16 @@ impl<E: Environment> Replica<E> {
         if membership.get_node(&newest.0).is_none() {
             return Err(MembershipError::UnknownController(newest));
         }
+        // Whoever asks again for the change that is under way ends it.
+        let goal = membership.get_joint_config().last();
+        let is_under_way = match change {
+            VoteChange::Give(id) => goal.is_some_and(|goal| goal.contains(&id.0)),
+            VoteChange::Take(id) => goal.is_some_and(|goal| !goal.contains(&id.0)),
+            VoteChange::Pass { .. } => false,
+        };
+        if !is_under_way {
+            self.require_one_set_of_voters()?;
+        }
         let mut voters: BTreeSet<u64> = membership.voter_ids().collect();
         match change {
             VoteChange::Give(id) => {
@@ -138,9 +149,6 @@ impl<E: Environment> Replica<E> {
                 self.require_majority(&voters, id)?;
             }
             VoteChange::Pass { old, new } => {
-                if self.is_between_members() {
-                    return Err(MembershipError::InProgress);
-                }
                 match (voters.contains(&old.0), voters.contains(&new.0)) {
                     (false, true) => return Ok(None),
                     (false, false) => return Err(MembershipError::NoVoteToGive { old, new }),
@@ -173,7 +181,8 @@ impl<E: Environment> Replica<E> {
             // A leader without a vote is about to hand over; nobody could tell who it left behind.
             return Err(MembershipError::Leads(id));
         }
-        // Every change also ends one that an earlier leader began: who loses its vote by that must be retained as a learner.
+        self.require_one_set_of_voters()?;
+        // A change of the voters may begin meanwhile, which this one would end: who loses its vote by that stays as a learner.
         self.written(self.raft().change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id.0])), true)).await
     }
 
@@ -221,6 +230,11 @@ impl<E: Environment> Replica<E> {
             return Ok(());
         }
         Err(MembershipError::NotLeader(leadership.leader.filter(|leader| leader.id != self.id())))
+    }
+
+    /// Refuses a second change: openraft would end the first one with it, unasked.
+    fn require_one_set_of_voters(&self) -> Result<(), MembershipError> {
+        if self.is_between_members() { Err(MembershipError::InProgress) } else { Ok(()) }
     }
 
     /// Returns the voter that is to lead next, if it can.

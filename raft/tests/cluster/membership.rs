@@ -202,3 +202,28 @@ async fn a_second_change_waits_for_the_first() {
     assert!(matches!(first, Err(MembershipError::Unknown(_))), "{first:?}");
     assert_eq!(group.replica(lead).add_learner(absent(9)).await, Err(MembershipError::InProgress));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn between_two_sets_of_voters_no_other_change_is_made() {
+    let mut group = Group::found_with(1, impatient()).await;
+    add_caught_up(&mut group, 2).await;
+    add_caught_up(&mut group, 3).await;
+    let (leader, [second, third]) = (group.replica(1), [2, 3].map(ControllerId));
+    // Whoever asked gives up before the first half of the change is committed, so nobody writes the second.
+    group.running[&1].faults.entries_lost_to.store(2, Ordering::SeqCst);
+    let first = leader.promote(second).await;
+    assert!(matches!(first, Err(MembershipError::Unknown(_))), "{first:?}");
+    group.running[&1].faults.entries_lost_to.store(0, Ordering::SeqCst);
+    let is_committed = || async { leader.status().applied == leader.status().last_log };
+    eventually("the first half is committed", is_committed).await;
+    assert!(leader.is_between_members());
+
+    let absent = Peer { id: ControllerId(9), address: "127.0.0.1:1".into() };
+    let others = [leader.remove(third).await, leader.promote(third).await, leader.add_learner(absent).await];
+    assert_eq!(others, [(); 3].map(|()| Err(MembershipError::InProgress)));
+    assert_eq!(leader.demote(second).await, Err(MembershipError::InProgress));
+
+    leader.promote(second).await.unwrap();
+    assert_eq!((leader.is_between_members(), voters(&group, 1)), (false, vec![1, 2]));
+    leader.remove(third).await.unwrap();
+}
