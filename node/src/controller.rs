@@ -15,6 +15,7 @@ mod board;
 mod foresight;
 mod inventory;
 mod moment;
+mod phases;
 mod tally;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,7 +24,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::{FutureExt, Stream};
 use quorumfence_machine::{
-    BootId, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report, Token, WallMillis,
+    BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report, Token,
+    WallMillis,
 };
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
@@ -34,6 +36,7 @@ pub(crate) use self::inventory::{differs, listed_in};
 use self::moment::Moments;
 pub use self::moment::{Kind, Moment};
 pub(crate) use self::moment::{Mark, subject};
+pub use self::phases::Phases;
 pub use self::tally::{DURATIONS, Durations, Noticed, Tally};
 use crate::agent::{AgentMessage, ControllerMessage};
 use crate::environment::{Environment, Stop};
@@ -311,6 +314,13 @@ impl<E: Environment> Shared<E> {
         for record in records {
             *followed = record.sequence;
             let EventRecord { at, event, .. } = record;
+            // Whoever follows may apply it long after.
+            if let Event::HostLost { host, .. } = &event
+                && self.board().view.leading.is_some()
+            {
+                let silence = self.board().glimpse(host, self.clock.now()).heartbeat_age;
+                silence.into_iter().for_each(|silence| self.tally().phases.detect.add(silence));
+            }
             match subject(&event) {
                 Some((host, Some(token))) => tracing::info!(at = at.0, %host, %token, "{event}"),
                 Some((host, None)) => tracing::info!(at = at.0, %host, "{event}"),

@@ -7,6 +7,8 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{Destination, Event, EventRecord, HostId, Millis, Outcome, ProofClass, State, Token};
 
+use super::Phases;
+
 /// The bounds that durations are counted under, each with those below it.
 pub const DURATIONS: [Millis; 9] = [
     Millis(100),
@@ -39,6 +41,8 @@ pub struct Tally {
     pub parked: u64,
     /// From the decisions of fences that started something until nothing was on its way any more.
     pub recovery_durations: Durations,
+    /// The phases before and behind a fence.
+    pub phases: Phases,
     /// Each host's last fence that is among those: a recovery finishes again whenever something parked is tried.
     recovered: BTreeMap<HostId, Token>,
 }
@@ -66,6 +70,7 @@ pub struct Durations {
 impl Tally {
     /// Counts one event. `state` is at least as new.
     pub(super) fn count(&mut self, record: &EventRecord, state: &State) {
+        self.phases.count(record, state);
         match &record.event {
             Event::HostFenced { token, proof, .. } => {
                 *self.proven.entry(proof.class()).or_default() += 1;

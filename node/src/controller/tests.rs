@@ -92,6 +92,9 @@ async fn silent_host_that_still_runs_is_switched_off_before_anything_starts() {
     world.wait("the recovery is timed", |world| world.controller.tally().recovery_durations.count == 1).await;
     let mut tally = world.controller.tally();
     assert!(tally.recovery_durations.sum >= tally.fence_durations.sum, "{tally:?}");
+    let super::Phases { detect, decide, place, boot, .. } = tally.phases;
+    assert_eq!([detect, decide, place, boot].map(|phase| phase.count), [1; 4]);
+    assert_eq!(tally.fence_durations.sum + place.sum + boot.sum, tally.recovery_durations.sum);
     world.controller.replica().read(|state| state.events_from(1).for_each(|record| tally.count(record, state)));
     assert_eq!(tally.recovery_durations.count, 1, "one that finishes again is not timed again");
     let gaps = world.controller.noticed().heartbeat_gaps;

@@ -4,6 +4,7 @@
 
 mod cloud;
 mod cover;
+mod phases;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -368,13 +369,15 @@ const METRICS: &[Metric<Reading>] = &[
         kind: Kind::Counter,
         help: "Fences that ended, by their proof. Counted from the replicated events since this controller's start.",
         read: |reading, samples| {
+            // IPMI is the one driver that this program has.
             let proofs = [
-                ("power_off", ProofClass::PowerOffVerified),
-                ("new_boot", ProofClass::NewBootId),
-                ("human", ProofClass::Human),
+                ("ipmi", "power_off", ProofClass::PowerOffVerified),
+                ("none", "new_boot", ProofClass::NewBootId),
+                ("none", "human", ProofClass::Human),
             ];
-            for (result, class) in proofs {
-                samples.labelled([("result", result)], reading.tally.proven.get(&class).copied().unwrap_or(0));
+            for (driver, result, class) in proofs {
+                let count = reading.tally.proven.get(&class).copied().unwrap_or(0);
+                samples.labelled([("driver", driver), ("result", result)], count);
             }
         },
     },
@@ -425,12 +428,7 @@ const METRICS: &[Metric<Reading>] = &[
             }
         },
     },
-    Metric {
-        name: "quorumfence_recovery_duration_seconds",
-        kind: Kind::Histogram,
-        help: "From a fence's decision until its instances are started or parked, where one was started.",
-        read: |reading, samples| histogram(&reading.tally.recovery_durations, samples),
-    },
+    phases::DURATIONS,
     Metric {
         name: "quorumfence_vms_unprotected",
         kind: Kind::Gauge,
