@@ -205,6 +205,46 @@ fn a_case_that_breaks_a_promise_is_replayed_and_made_smaller() {
     assert_eq!(left.script.unwrap().to_string(), "5s instance vm1a start host2\n");
 }
 
+/// A BMC obeys much later than the settings allow for, when its host is back. That breaks S4 however the moments are bent.
+const TOO_LATE: &str = "
+1s clock 2 +900ms
+2s bmc host2 late 80s
+5s isolate host host2
+12s host host2 reboot
+15s rejoin host host2
+20s controller 3 pause 1s
+";
+
+#[test]
+fn a_sweep_that_breaks_a_promise_names_the_seed_and_leaves_its_case_and_a_smaller_one() {
+    let (known, cases) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let shape = json!({"controllers": 3, "hosts": 4, "instances_per_host": 1, "profile": "fast", "drift": [0, 0, 0], "snapshot_after": 400});
+    let case =
+        json!({"seed": 1, "shape": shape, "chaos": 100_000, "script": TOO_LATE.trim().lines().collect::<Vec<_>>()});
+    fs::write(known.path().join("late.json"), case.to_string()).unwrap();
+    let mut sweep = Command::new(env!("CARGO_BIN_EXE_quorumfence-chaos"));
+    let ran = sweep
+        .args(["sim", "--jobs", "1", "--around"])
+        .arg(known.path())
+        .arg("--cases")
+        .arg(cases.path())
+        .output()
+        .unwrap();
+    let said = String::from_utf8(ran.stdout).unwrap();
+    assert_eq!(ran.status.code(), Some(1), "{said}");
+    assert!(
+        said.contains("seed 1: S4 is broken at ") && said.contains("again: quorumfence-chaos run --seed 1 "),
+        "{said}"
+    );
+    let faults = ["seed-1.json", "seed-1-small.json"].map(|name| {
+        let path = cases.path().join(name);
+        let (held, said) = chaos(&["replay", path.to_str().unwrap()]);
+        assert!(!held && said.contains("S4 is broken at "), "{name}: {said}");
+        serde_json::from_str::<Run>(&fs::read_to_string(path).unwrap()).unwrap().script.unwrap().actions.len()
+    });
+    assert_eq!(faults, [6, 2]);
+}
+
 #[test]
 fn what_the_world_declines_is_not_counted_and_a_repair_is_told_apart() {
     let script = "1s operator confirm-dead host1\n2s isolate controller 2\n3s rejoin controller 2\n";

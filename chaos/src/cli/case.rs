@@ -53,6 +53,9 @@ pub(crate) struct Report {
     pub(crate) trace: String,
 }
 
+/// The promise that a process breaks which does not end in order.
+const LOST: &str = "process";
+
 /// Panics of any task, also of one that nobody waits for.
 static PANICS: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
@@ -119,7 +122,12 @@ pub(crate) fn sum_up(seed: u64, began: Instant, mut ended: Ended) -> anyhow::Res
 impl Report {
     /// Returns the report of a process that gave none.
     pub(crate) fn lost(seed: u64, why: String) -> Self {
-        Self { broken: Some(why), promise: Some("process".into()), ..Self::blank(seed) }
+        Self { broken: Some(why), promise: Some(LOST.into()), ..Self::blank(seed) }
+    }
+
+    /// Returns whether it stands for a report that was never given.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.promise.as_deref() == Some(LOST)
     }
 
     /// Returns the report of a story: what is told otherwise than it is written counts as broken.

@@ -123,7 +123,9 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
                 }
                 let report = child.seed(seed)?;
                 if report.broken.is_some() {
-                    let run = Run { script: Some(report.script.clone()), ..args.making.run_of(seed)? };
+                    let run = args.making.run_of(seed)?;
+                    // A process that aborted or hung has told no faults; its seed makes them again.
+                    let run = if report.is_lost() { run } else { Run { script: Some(report.script.clone()), ..run } };
                     case::write(&args.case_of(seed), &run)?;
                     stop.fetch_or(!args.keep_going, Ordering::SeqCst);
                 }
