@@ -270,6 +270,8 @@ pub enum Deed {
     Arm,
     /// Stops new fences.
     Disarm,
+    /// Stops them for so long.
+    DisarmFor(Millis),
     /// Takes a host into maintenance.
     StartMaintenance(HostId),
     /// Takes it out.

@@ -12,6 +12,7 @@ mod failure;
 mod foresight;
 pub(crate) mod join;
 pub mod listing;
+mod once;
 pub mod output;
 mod places;
 mod progress;

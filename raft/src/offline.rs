@@ -225,16 +225,22 @@ pub fn survey(place: &Place, identity: &Identity, see: impl FnMut(LogIndex, Term
 ///
 /// A damaged one is left alone: its old files may be all that is left of what they held.
 pub fn compact(place: &Place, identity: &Identity) -> Result<Compacted, Error> {
+    let before = may_compact(place, identity)?;
+    let failed = |source| Error::Database { path: place.database.clone(), source };
+    let rocks = Rocks::open(&place.database).map_err(failed)?;
+    rocks.compact().map_err(failed)?;
+    drop(rocks);
+    Ok(Compacted { before, after: length(&place.database)? })
+}
+
+/// Refuses what [`compact`] refuses, and changes nothing. Returns the length of the database's files.
+pub fn may_compact(place: &Place, identity: &Identity) -> Result<u64, Error> {
     let survey = survey(place, identity, |_, _, _| {})?;
     if survey.damages.iter().any(|damage| damage.harm == Harm::Replica) {
         return Err(Error::Damaged { path: place.database.clone() });
     }
     require_own(&place.database)?;
-    let failed = |source| Error::Database { path: place.database.clone(), source };
-    let rocks = Rocks::open(&place.database).map_err(failed)?;
-    rocks.compact().map_err(failed)?;
-    drop(rocks);
-    Ok(Compacted { before: survey.database_bytes, after: length(&place.database)? })
+    Ok(survey.database_bytes)
 }
 
 /// Refuses a folder of another user: the controller could not open what this one writes there.

@@ -264,6 +264,7 @@ fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
     match words.next("what the operator does")? {
         "arm" => Ok(Deed::Arm),
         "disarm" => Ok(Deed::Disarm),
+        "disarm-for" => time(words).map(Deed::DisarmFor),
         "start-maintenance" => host(words).map(Deed::StartMaintenance),
         "end-maintenance" => host(words).map(Deed::EndMaintenance),
         "confirm-dead" => host(words).map(Deed::ConfirmDead),

@@ -1,7 +1,7 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 81] = [
+const ALL: [&str; 82] = [
     "controller 2 kill",
     "controller leader power-cut",
     "controller all power-cut",
@@ -59,6 +59,7 @@ const ALL: [&str; 81] = [
     "hypervisor host2 stale",
     "operator arm",
     "operator disarm",
+    "operator disarm-for 20s",
     "operator start-maintenance host2",
     "operator end-maintenance host2",
     "operator confirm-dead host2",

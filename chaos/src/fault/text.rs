@@ -181,6 +181,7 @@ impl fmt::Display for Deed {
         match self {
             Self::Arm => f.write_str("arm"),
             Self::Disarm => f.write_str("disarm"),
+            Self::DisarmFor(time) => write!(f, "disarm-for {}", Time(*time)),
             Self::StartMaintenance(host) => write!(f, "start-maintenance {host}"),
             Self::EndMaintenance(host) => write!(f, "end-maintenance {host}"),
             Self::ConfirmDead(host) => write!(f, "confirm-dead {host}"),

@@ -74,6 +74,7 @@ impl Fleet {
                 self.decided.clear();
             }
             Event::Disarmed { .. } => self.armed = false,
+            Event::Rearmed => self.armed = true,
             Event::StormBrakeClosed { .. } => self.storm_closed = true,
             Event::MaintenanceStarted { host, .. } => self.host(host).maintenance = true,
             Event::MaintenanceEnded { host } => self.host(host).maintenance = false,
@@ -101,6 +102,7 @@ impl Fleet {
             | Event::ControllerJoined { .. }
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }
+            | Event::RearmPlanned { .. }
             | Event::VotersChanged { .. }
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }

@@ -236,9 +236,7 @@ impl Desk {
             Seen::Corrupted { instance, .. }
             | Seen::RemedyTaken { instance, .. }
             | Seen::EvacuationTaken { instance, .. }
-            | Seen::EvacuationEnded { instance, .. } => {
-                self.instances.entry(*instance).or_default().marks.push(mark(Kind::Other));
-            }
+            | Seen::EvacuationEnded { instance, .. } => self.mark_instance(*instance, mark(Kind::Other)),
             Seen::OffSent { controller, host } => {
                 self.controllers.entry(*controller).or_default().marks.push(mark(Kind::Off));
                 self.bmcs.entry(host.clone()).or_default();
@@ -278,6 +276,10 @@ impl Desk {
             | Seen::Closed
             | Seen::Convicted { .. } => {}
         }
+    }
+
+    fn mark_instance(&mut self, instance: InstanceId, mark: Mark) {
+        self.instances.entry(instance).or_default().marks.push(mark);
     }
 
     /// A host of which nothing was seen yet had its power from the beginning.
@@ -349,20 +351,18 @@ impl Desk {
                 return;
             }
             Event::InstanceMoved { instance, .. } | Event::InstanceStray { instance, .. } => {
-                return self.instances.entry(*instance).or_default().marks.push(mark(Kind::Other));
+                return self.mark_instance(*instance, mark(Kind::Other));
             }
             Event::RecoveryPlanned { instance, .. }
             | Event::EvacuationBegun { instance, .. }
-            | Event::InstanceStays { instance, .. } => {
-                return self.instances.entry(*instance).or_default().marks.push(mark(Kind::Decision));
-            }
+            | Event::InstanceStays { instance, .. } => return self.mark_instance(*instance, mark(Kind::Decision)),
             Event::StartRefused { instance, .. }
             | Event::InstanceStarted { instance, .. }
-            | Event::InstanceEvacuated { instance, .. } => {
-                return self.instances.entry(*instance).or_default().marks.push(mark(Kind::Start));
-            }
+            | Event::InstanceEvacuated { instance, .. } => return self.mark_instance(*instance, mark(Kind::Start)),
             Event::Armed { .. }
             | Event::Disarmed { .. }
+            | Event::RearmPlanned { .. }
+            | Event::Rearmed
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }
             | Event::ControllerRetired { .. }

@@ -38,6 +38,8 @@ pub struct Scene {
     pub segment: Segment,
     /// Whether it may fence.
     pub armed: bool,
+    /// Whether the simulation puts the newest cluster version in force first; real worlds begin with it.
+    pub upgraded: bool,
     /// Whether clients write and read meanwhile.
     pub clients: bool,
     /// Whether the log tells how the cluster was founded, too.
@@ -128,6 +130,8 @@ struct File {
     #[serde(default = "yes")]
     armed: bool,
     #[serde(default)]
+    upgraded: bool,
+    #[serde(default)]
     clients: bool,
     #[serde(default)]
     founding: bool,
@@ -204,6 +208,7 @@ impl Scene {
             settings,
             segment,
             armed: file.armed,
+            upgraded: file.upgraded,
             clients: file.clients,
             founding: file.founding,
             drift: file.drift,
@@ -258,6 +263,7 @@ impl Scene {
             settings,
             segment,
             armed: true,
+            upgraded: false,
             clients: true,
             founding: true,
             drift: shape.drift.clone(),

@@ -27,7 +27,7 @@ kinds! {
     /// Every kind of event.
     EVENTS, event, Event:
     ReasonGiven
-    ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
+    ClusterCreated SettingsChanged Armed Disarmed RearmPlanned Rearmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
     AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
     HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted

@@ -103,6 +103,11 @@ impl Client {
         &self.context.cluster_name
     }
 
+    /// Returns who asks.
+    pub fn person(&self) -> &Peer {
+        self.context.identity.peer()
+    }
+
     /// Asks until a controller answers for good.
     pub async fn read<Q, A, F>(
         &mut self,

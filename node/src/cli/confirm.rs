@@ -9,7 +9,7 @@ use super::progress::Pause;
 use super::{Exit, Failure, Globals};
 
 /// Why something is taken away.
-#[derive(Debug, Default, clap::Args)]
+#[derive(Debug, clap::Args)]
 pub(super) struct Why {
     /// Why; it stands in the history and the audit trail.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
@@ -19,7 +19,12 @@ pub(super) struct Why {
 impl Why {
     /// Returns the frame of one change.
     pub(super) fn mutation(&self) -> pb::Mutation {
-        mutation(self.reason.as_deref().unwrap_or_default())
+        mutation(self.words())
+    }
+
+    /// Returns the reason; it is empty where none was given.
+    pub(super) fn words(&self) -> &str {
+        self.reason.as_deref().unwrap_or_default()
     }
 }
 

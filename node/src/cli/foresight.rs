@@ -10,7 +10,7 @@ use super::client::Client;
 use super::output::{self, Printed};
 use super::{Exit, Failure, Globals};
 
-/// What every verb understands that changes what the log holds.
+/// What every verb understands that changes the log or a store.
 #[derive(Debug, clap::Args)]
 pub(super) struct DryRun {
     /// Show what it would do, and change nothing.

@@ -202,6 +202,8 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::SettingsChanged { .. }
         | Event::Armed { .. }
         | Event::Disarmed { .. }
+        | Event::RearmPlanned { .. }
+        | Event::Rearmed
         | Event::JoinTokenCreated { .. }
         | Event::ReasonGiven { .. }
         | Event::JoinTokenRevoked { .. }

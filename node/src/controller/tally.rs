@@ -99,6 +99,8 @@ impl Tally {
             | Event::SettingsChanged { .. }
             | Event::Armed { .. }
             | Event::Disarmed { .. }
+            | Event::RearmPlanned { .. }
+            | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }

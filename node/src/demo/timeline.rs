@@ -232,6 +232,8 @@ impl Names<'_> {
             | Event::SettingsChanged { .. }
             | Event::Armed { .. }
             | Event::Disarmed { .. }
+            | Event::RearmPlanned { .. }
+            | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }
             | Event::JoinTokenRevoked { .. }

@@ -27,6 +27,7 @@ pub(super) enum About {
     Report(HostId),
     Notification(LogIndex),
     Reserve(HostId),
+    Rearm,
 }
 
 /// A proposal that ended.
@@ -113,6 +114,7 @@ fn about(change: &Change) -> Option<About> {
         Change::RecoveryPlan { token, .. } => Some(About::Recovery(*token)),
         Change::AgentReport { host, .. } => Some(About::Report(host.clone())),
         Change::NotificationSettle { notification } => Some(About::Notification(*notification)),
+        Change::Rearm => Some(About::Rearm),
         Change::HostService { host, .. } => Some(About::Reserve(host.clone())),
         Change::ClusterCreate { .. }
         | Change::ClusterUpgrade { .. }
@@ -120,6 +122,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::SettingsSet { .. }
         | Change::Arm { .. }
         | Change::Disarm { .. }
+        | Change::DisarmFor { .. }
         | Change::JoinTokenCreate { .. }
         | Change::JoinTokenRevoke { .. }
         | Change::CertificatesEnd { .. }

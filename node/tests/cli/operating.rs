@@ -37,6 +37,35 @@ fn a_cluster_begins_disarmed_and_every_change_has_a_reason_and_a_name() {
 }
 
 #[test]
+fn a_cluster_that_is_disarmed_for_a_while_says_for_how_long_and_arms_itself() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["arm", "--reason", "drill"]);
+    lab.must(&["disarm", "--reason", "new switches", "--for", "1h"]);
+    let status = &lab.items(&["status"])[0];
+    let left = status["rearmInMs"].as_u64().expect("a number");
+    assert!(status["armed"] == false && (3_000_000..=3_600_000).contains(&left), "{status}");
+    let told = lab.must(&["status"]);
+    assert!(told.contains("fences nothing (new switches); it arms itself in 3"), "{told}");
+
+    lab.must(&["arm", "--reason", "done early"]);
+    lab.must(&["disarm", "--reason", "one more cable", "--for", "500ms"]);
+    lab.eventually(&["status"], |ran| ran.out.contains("armed (the time for which it was disarmed is over)\n"));
+}
+
+#[test]
+fn a_command_that_is_given_again_under_its_request_id_changes_nothing_more() {
+    let (lab, _) = Lab::with_one_controller();
+    let once = |verb: &str| lab.run(&[verb, "--reason", "drill", "--request-id", "ticket-4711"]);
+    let is_armed = || lab.items(&["status"])[0]["armed"] == true;
+    lab.must(&["arm", "--reason", "at first"]);
+    assert_eq!((once("disarm").code, is_armed()), (0, false));
+    assert_eq!((once("arm").code, is_armed()), (0, true), "another command under the same text is another request");
+    let again = once("disarm");
+    assert_eq!((again.code, again.out.as_str(), is_armed()), (7, "", true), "it takes nothing back, and says so");
+    assert!(again.err.starts_with("error: this request was carried out before (log #"), "{again:?}");
+}
+
+#[test]
 fn segments_are_printed_as_a_table_and_as_a_document() {
     let (lab, _) = Lab::with_one_controller();
     assert_eq!(lab.must(&["segment", "list"]), "No segment exists; 'quorumfence segment create NAME' makes one.\n");

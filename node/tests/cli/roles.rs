@@ -83,6 +83,7 @@ const MAY: [(&[&str], &[&str]); 7] = [
             "fencing.v1.Cluster/Backup",
             "fencing.v1.Cluster/CertificateEnd",
             "fencing.v1.Cluster/Disarm",
+            "fencing.v1.Cluster/DisarmFor",
             // These log in to BMCs, some of which lock accounts.
             "fencing.v1.Cluster/FenceTest",
             "fencing.v1.Cluster/Foresee",

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Certificates, Cluster, ClusterId, ClusterTime, Controller, ControllerId, JoinToken, Joiner, LogIndex, Version,
+    Certificates, Cluster, ClusterId, ClusterTime, Controller, ControllerId, JoinToken, Joiner, LogIndex, Rearm,
+    Version,
 };
 
 use super::{Error, fixed, missing, name, number, plain_enum, required, sorted, uuid};
@@ -27,6 +28,7 @@ impl From<Cluster> for pb::ClusterRecord {
             last_controller: cluster.last_controller.0,
             applied: cluster.applied.0,
             version: version_number(cluster.version),
+            rearm_ms: cluster.rearm.0.map(|at| at.0),
             // Whoever stores the row adds it: the machine knows no chain.
             audit: None,
         }
@@ -60,6 +62,7 @@ impl TryFrom<pb::ClusterRecord> for Cluster {
             last_controller: ControllerId(message.last_controller),
             applied: LogIndex(message.applied),
             version: version(message.version),
+            rearm: Rearm(message.rearm_ms.map(ClusterTime)),
         })
     }
 }

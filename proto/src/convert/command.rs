@@ -106,6 +106,8 @@ impl From<Change> for pb::Change {
                     uses,
                 })
             }
+            Change::DisarmFor { reason, lasts } => Kind::DisarmFor(change::DisarmFor { reason, lasts_ms: lasts.0 }),
+            Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
             Change::Authority(step) => Kind::Authority(step.into()),
@@ -243,6 +245,10 @@ impl TryFrom<pb::Change> for Change {
             Kind::CertificatesEnd(change) => {
                 certificates_end(change).map_err(|error| error.within("certificates_end"))?
             }
+            Kind::DisarmFor(change::DisarmFor { reason, lasts_ms }) => {
+                Self::DisarmFor { reason, lasts: Millis(lasts_ms) }
+            }
+            Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },
             Kind::JoinTokenRevoke(change::JoinTokenRevoke { id }) => {
                 Self::JoinTokenRevoke { id: name(id, "join_token_revoke.id")? }

@@ -1,7 +1,8 @@
 //! Events.
 
 use quorumfence_machine::{
-    BootId, ClusterTime, ControllerId, Driver, Event, EventRecord, HostId, InstanceId, LogIndex, Token, WallMillis,
+    BootId, ClusterTime, ControllerId, Driver, Event, EventRecord, HostId, InstanceId, LogIndex, Millis, Token,
+    WallMillis,
 };
 
 use super::cluster::{version, version_number};
@@ -48,6 +49,8 @@ impl From<Event> for pb::Event {
             }
             Event::Armed { reason } => Kind::Armed(reason),
             Event::Disarmed { reason } => Kind::Disarmed(reason),
+            Event::RearmPlanned { after } => Kind::RearmPlanned(after.0),
+            Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
             Event::ReasonGiven { wish, reason } => Kind::ReasonGiven(pb::GivenReason { wish, reason }),
             Event::JoinTokenRevoked { id } => Kind::JoinTokenRevoked(id.into()),
@@ -206,6 +209,8 @@ fn parse(kind: Kind) -> Result<Event, Error> {
         }
         Kind::Armed(reason) => Event::Armed { reason },
         Kind::Disarmed(reason) => Event::Disarmed { reason },
+        Kind::RearmPlanned(after) => Event::RearmPlanned { after: Millis(after) },
+        Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
         Kind::ReasonGiven(pb::GivenReason { wish, reason }) => Event::ReasonGiven { wish, reason },
         Kind::JoinTokenRevoked(id) => Event::JoinTokenRevoked { id: name(id, "")? },
@@ -373,6 +378,8 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::SettingsChanged(_) => "settings_changed",
         Kind::Armed(_) => "armed",
         Kind::Disarmed(_) => "disarmed",
+        Kind::RearmPlanned(_) => "rearm_planned",
+        Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",
         Kind::ReasonGiven(_) => "reason_given",
         Kind::JoinTokenRevoked(_) => "join_token_revoked",

@@ -20,6 +20,8 @@ names!(Change, CHANGE_NAMES, change_name, {
     SettingsSet => "settings_set",
     Arm => "arm",
     Disarm => "disarm",
+    DisarmFor => "disarm_for",
+    Rearm => "rearm",
     ReasonGive => "reason_give",
     SegmentSwitch => "segment_switch",
     JoinTokenCreate => "join_token_create",
@@ -96,6 +98,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::authorities::changes());
     changes.extend(super::services::changes());
     changes.extend(super::restarts::changes());
+    changes.extend([Change::DisarmFor { reason: "new switches".into(), lasts: Millis(7_200_000) }, Change::Rearm]);
     named(changes, change_name)
 }
 

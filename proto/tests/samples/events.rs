@@ -1,6 +1,8 @@
 //! Samples of every event.
 
-use quorumfence_machine::{Actor, CertificatesEnd, ControllerId, Driver, Event, LogIndex, Settings, Verdict, Version};
+use quorumfence_machine::{
+    Actor, CertificatesEnd, ControllerId, Driver, Event, LogIndex, Millis, Settings, Verdict, Version,
+};
 
 use super::changes::{destinations, first_verdicts, notices, verdicts};
 use super::records::{findings, proofs};
@@ -16,6 +18,8 @@ names!(Event, EVENT_NAMES, event_name, {
     SettingsChanged => "settings_changed",
     Armed => "armed",
     Disarmed => "disarmed",
+    RearmPlanned => "rearm_planned",
+    Rearmed => "rearmed",
     ReasonGiven => "reason_given",
     JoinTokenCreated => "join_token_created",
     JoinTokenRevoked => "join_token_revoked",
@@ -87,6 +91,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.push(Event::ReasonGiven { wish: "delete segment rack-3".into(), reason: "it was sold".into() });
     events.extend(super::authorities::events());
     events.extend(super::services::events());
+    events.extend([Event::RearmPlanned { after: Millis(7_200_000) }, Event::Rearmed]);
     named(events, event_name)
 }
 

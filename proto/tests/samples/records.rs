@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_machine::{
     Actor, AgentFacts, Assignment, Availability, CastVote, Certificates, Cluster, ClusterId, ClusterTime, Controller,
     ControllerId, Death, EventRecord, Fence, Finding, Host, HostState, Instance, InstanceState, JoinToken, Label,
-    LogIndex, Maintenance, Millis, Notification, Permit, Proof, Record, Recovery, RecoveryStage, Rejected, Reply, Role,
-    Segment, Settled, Stage, StoredReply, Token, Version, WallMillis,
+    LogIndex, Maintenance, Millis, Notification, Permit, Proof, Rearm, Record, Recovery, RecoveryStage, Rejected,
+    Reply, Role, Segment, Settled, Stage, StoredReply, Token, Version, WallMillis,
 };
 
 use super::changes::{first_verdicts, label, members, notices, parkings, segment};
@@ -69,6 +69,8 @@ pub(crate) fn records() -> Vec<(String, Record)> {
         })
     }));
     records.push(Record::Cluster(Cluster { version: Version(2), ..cluster() }));
+    let rearm = Rearm(Some(ClusterTime(7_290_000)));
+    records.push(Record::Cluster(Cluster { version: Version(2), armed: false, rearm, ..cluster() }));
     records.extend(members().into_iter().zip(0..).map(|(of, place)| {
         Record::Certificates(Certificates {
             of,
@@ -153,6 +155,7 @@ fn cluster() -> Cluster {
         last_controller: ControllerId(300),
         applied: LogIndex(4711),
         version: Version::FIRST,
+        rearm: Rearm(None),
     }
 }
 

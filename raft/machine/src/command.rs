@@ -84,6 +84,15 @@ pub enum Change {
         /// Why, in the operator's words.
         reason: String,
     },
+    /// Stops new fences for a while. Refused where the cluster is disarmed for longer: nobody asked to arm it.
+    DisarmFor {
+        /// Why, in the operator's words.
+        reason: String,
+        /// For how long, by the cluster's clock.
+        lasts: Millis,
+    },
+    /// Lets the cluster fence again once the time of [`Self::DisarmFor`] is over. A storm brake stays closed. Idempotent.
+    Rearm,
     /// Puts into the history what a person is about to ask for, and why. Nothing else changes.
     ReasonGive { wish: String, reason: String },
     /// Creates a join token; only the hash of its secret enters the log.

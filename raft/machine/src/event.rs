@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Actor, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding, HostId,
-    InstanceId, JoinTokenId, LogIndex, NoticeKind, Outcome, Proof, RecoveryMethod, Refusal, Rules, SegmentId,
+    InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Proof, RecoveryMethod, Refusal, Rules, SegmentId,
     ServiceNews, Settings, Stay, Token, Verdict, Version, WallMillis,
 };
 
@@ -130,6 +130,10 @@ pub enum Event {
     RecoveryChanged { segment: SegmentId, method: RecoveryMethod, rules: Rules },
     /// Something changed about whether a host takes instances.
     ServiceChanged { host: HostId, news: ServiceNews },
+    /// The cluster arms itself again after so long.
+    RearmPlanned { after: Millis },
+    /// That time is over.
+    Rearmed,
 }
 
 impl fmt::Display for Event {
@@ -141,6 +145,8 @@ impl fmt::Display for Event {
             Self::SettingsChanged { .. } => write!(f, "settings changed"),
             Self::Armed { reason } => write!(f, "armed: {reason}"),
             Self::Disarmed { reason } => write!(f, "disarmed: {reason}"),
+            Self::RearmPlanned { after } => write!(f, "the cluster arms itself again in {after}"),
+            Self::Rearmed => write!(f, "armed: {}", crate::state::REARMED),
             Self::ReasonGiven { wish, reason } => write!(f, "asked to {wish}: {reason}"),
             Self::JoinTokenCreated { id } => write!(f, "join token {id} created"),
             Self::JoinTokenRevoked { id } => write!(f, "join token {id} revoked"),

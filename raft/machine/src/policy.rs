@@ -34,6 +34,9 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     let mut decision = Decision::default();
     let Some(cluster) = state.cluster() else { return decision };
     let clock = view.cluster_time(cluster.clock, now);
+    if cluster.rearm.is_due(clock) {
+        decision.propose(Change::Rearm);
+    }
     let (mut brakes, mut standing) = (Brakes::default(), Standing::of(state, view));
     for host in state.hosts() {
         fencing::decide(state, host, &mut brakes, &mut standing, &mut decision);

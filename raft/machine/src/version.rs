@@ -10,6 +10,7 @@
 //! | 2 | a controller that left is retired: its address is free for another one, its id is not |
 //! | 2 | people join, to operate or to look; certificates are revoked, and renewed on demand |
 //! | 2 | people say why they take something away |
+//! | 2 | the cluster is disarmed for a while, and arms itself again |
 //! | 2 | the certificate authority is replaced |
 //! | 2 | controllers that run on a host say so in their votes |
 //! | 2 | segments are changed and deleted, hosts leave them, and monitors report about hosts |
@@ -80,6 +81,8 @@ impl Change {
             | Self::InstanceRestart { .. }
             | Self::SegmentDelete { .. }
             | Self::ReasonGive { .. }
+            | Self::DisarmFor { .. }
+            | Self::Rearm
             | Self::SegmentSwitch { .. }
             | Self::HostPlace { .. }
             | Self::HostRelease { .. }

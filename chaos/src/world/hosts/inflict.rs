@@ -174,6 +174,7 @@ impl World {
             | Deed::Enrol(..)
             | Deed::Set(_)
             | Deed::RevokeToken(_)
+            | Deed::DisarmFor(_)
             | Deed::Upgrade
             | Deed::Retire(_)
             | Deed::LetIn(_)

@@ -100,6 +100,7 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             | Deed::Enrol(..)
             | Deed::Set(_)
             | Deed::RevokeToken(_)
+            | Deed::DisarmFor(_)
             | Deed::Upgrade
             | Deed::Retire(_)
             | Deed::LetIn(_)

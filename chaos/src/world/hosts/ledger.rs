@@ -40,6 +40,8 @@ impl Ledger {
     fn note(&mut self, event: &Event) {
         if let Event::Armed { .. } = event {
             (self.is_armed, self.is_storm_closed) = (true, false);
+        } else if let Event::Rearmed = event {
+            self.is_armed = true;
         } else if let Event::Disarmed { .. } = event {
             self.is_armed = false;
         } else if let Event::StormBrakeClosed { .. } = event {

@@ -49,6 +49,7 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         | Fault::Operator(
             Deed::Arm
             | Deed::Disarm
+            | Deed::DisarmFor(_)
             | Deed::StartMaintenance(_)
             | Deed::EndMaintenance(_)
             | Deed::ConfirmDead(_)
@@ -172,6 +173,10 @@ impl Processes {
         let said = match deed {
             Deed::Arm => vec!["arm"],
             Deed::Disarm => vec!["disarm"],
+            Deed::DisarmFor(lasts) => {
+                let lasts = format!("{}ms", lasts.0);
+                return self.operator.begin(&[&["disarm", "--for", &lasts][..], &why].concat()).context("a deed");
+            }
             Deed::StartMaintenance(host) => vec!["host", "maintenance", "on", host.as_str()],
             Deed::EndMaintenance(host) => vec!["host", "maintenance", "off", host.as_str()],
             // A person who confirms a living host breaks every promise by hand; this one looks first.

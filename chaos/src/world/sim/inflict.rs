@@ -176,6 +176,7 @@ impl Sim {
         let change = match deed {
             Deed::Arm => Change::Arm { reason },
             Deed::Disarm => Change::Disarm { reason },
+            Deed::DisarmFor(lasts) => Change::DisarmFor { reason, lasts: *lasts },
             Deed::StartMaintenance(host) => Change::HostMaintenance { host: host.clone(), reason: Some(reason) },
             Deed::EndMaintenance(host) => Change::HostMaintenance { host: host.clone(), reason: None },
             Deed::ConfirmDead(host) | Deed::InsistDead(host) => {

@@ -99,8 +99,11 @@ impl Sim {
                 && self.knows(state, instances)
         })
         .await?;
-        if segment.method != RecoveryMethod::Auto || !scene.reserved.is_empty() {
+        let has_method = segment.method != RecoveryMethod::Auto || !scene.reserved.is_empty();
+        if has_method || scene.upgraded {
             self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await?;
+        }
+        if has_method {
             self.propose(Change::SegmentRecovery { segment: segment.id, method: Some(segment.method), rules: None })
                 .await?;
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::{Stream, stream};
 use quorumfence_machine::{
-    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, RequestId, Segment, ServiceStep,
+    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, Millis, RequestId, Segment, ServiceStep,
 };
 use quorumfence_proto::{convert, pb, status as detail};
 use tonic::{Request, Response, Status};
@@ -406,6 +406,13 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let mutation = request.into_inner();
         self.change(by, Some(&mutation), Change::Disarm { reason: reason(Some(&mutation))? }).await
+    }
+
+    async fn disarm_for(&self, request: Request<pb::DisarmForRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::DisarmForRequest { mutation, lasts_ms } = request.into_inner();
+        let change = Change::DisarmFor { reason: reason(mutation.as_ref())?, lasts: Millis(lasts_ms) };
+        self.change(by, mutation.as_ref(), change).await
     }
 
     async fn settings_set(&self, request: Request<pb::SettingsSetRequest>) -> Answer<pb::MutationReply> {

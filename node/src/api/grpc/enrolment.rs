@@ -73,9 +73,19 @@ pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnro
 pub(super) async fn change_login<E: Environment>(
     node: &Node<E>,
     by: Actor,
-    request: pb::HostCredentialsRequest,
+    mut request: pb::HostCredentialsRequest,
 ) -> Result<pb::MutationReply, Status> {
-    request_id(request.mutation.as_ref())?;
+    let mutation = request.mutation.take();
+    request_id(mutation.as_ref())?;
+    let change = login_change(node, request).await?;
+    propose(node, by, mutation.as_ref(), change).await
+}
+
+/// Returns what another account changes, once the device let it in.
+pub(super) async fn login_change<E: Environment>(
+    node: &Node<E>,
+    request: pb::HostCredentialsRequest,
+) -> Result<Change, Status> {
     let host: HostId = convert::name(request.host, "host")?;
     let wanted = match &request.address {
         Some(address) => Some(resolve(address).await?.to_string()),
@@ -97,8 +107,7 @@ pub(super) async fn change_login<E: Environment>(
     };
     let Device { address, user, sealed_password, suite, .. } =
         learn(node, &host, machine.or(known.identity), clear).await?;
-    let change = Change::DeviceCredentials { host, address, user, sealed_password, suite };
-    propose(node, by, request.mutation.as_ref(), change).await
+    Ok(Change::DeviceCredentials { host, address, user, sealed_password, suite })
 }
 
 /// Returns the device at an address; without one, the only device.

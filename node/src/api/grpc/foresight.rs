@@ -1,8 +1,8 @@
 //! What a change would do: applied to a copy of the state, and then judged as a leader judges.
 
-use quorumfence_machine::{Actor, Change, Rejected};
+use quorumfence_machine::{Actor, Change, Rejected, RequestId};
 use quorumfence_proto::pb::foresee_request::Wish;
-use quorumfence_proto::{pb, status};
+use quorumfence_proto::{convert, pb, status};
 use quorumfence_raft::Runtime;
 use tonic::Status;
 
@@ -20,6 +20,8 @@ pub(super) async fn reply<E: Environment>(
     let change: Change = match request.wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
+        Some(Wish::Request(name)) => return unanswered(node, RequestId(convert::uuid(name, "request")?)),
+        Some(Wish::HostCredentials(request)) => enrolment::login_change(node, request).await?,
         Some(Wish::AuthorityRotate(request)) => authority::beginning(node, request.brought)?,
         Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::foresee(node, by, wish).await,
         Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
@@ -35,12 +37,26 @@ pub(super) async fn reply<E: Environment>(
     };
     if let Change::Arm { reason }
     | Change::Disarm { reason }
+    | Change::DisarmFor { reason, .. }
     | Change::HostMaintenance { reason: Some(reason), .. }
     | Change::HostConfirmDead { reason, .. } = &change
     {
         checked_reason(reason)?;
     }
     told(node, Vec::new(), move |controller| controller.foresee(by, change)).await
+}
+
+/// Refuses a request that was answered before, and says how.
+fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Status> {
+    let Some(first) = node.controller.replica().read(|state| state.answered(&request).cloned()) else {
+        return Ok(pb::ForeseeReply::default());
+    };
+    let outcome = first.reply.map_or_else(|why| format!("refused ({why})"), |_| "carried out".into());
+    Err(Status::already_exists(format!(
+        "this request was {outcome} before (log {}), so nothing was done now. Things may have changed since: \
+         'quorumfence event list' shows how, and another --request-id asks anew",
+        first.at
+    )))
 }
 
 /// Returns what a look into the future shows, which may take a while.

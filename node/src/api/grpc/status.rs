@@ -15,6 +15,8 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let members = members::list(node);
     let lease = Duration::from(replica.options().election_max);
     let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
+    // The leader's clock goes on between two entries; elsewhere the last entry's must do.
+    let now = replica.cluster_time();
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -43,6 +45,7 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         digest: state.digest().to_string(),
         members_changing: raft.changing,
         never_armed: state.cluster().is_none_or(|cluster| !cluster.armed && cluster.armed_reason == NEVER_ARMED),
+        rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),
         lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
     })
 }

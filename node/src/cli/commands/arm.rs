@@ -2,8 +2,9 @@
 
 use quorumfence_machine::Change;
 
-use super::super::client::{Client, mutation};
+use super::super::client::Client;
 use super::super::foresight::{DryRun, foresee};
+use super::super::once::Once;
 use super::super::view::print_change;
 use super::super::{Exit, Failure, Globals};
 use super::{doctor, status};
@@ -21,6 +22,8 @@ pub struct Args {
     #[arg(long, value_name = "REASON")]
     despite: Option<String>,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -30,7 +33,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return foresee(&mut client, globals, Change::Arm { reason }).await;
     }
-    let request = mutation(&reason);
+    // What the doctor finds may be another thing the next time.
+    let request = args.once.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
     let reply = client.change(request, |mut client, request| async move { client.arm(request).await }).await?;
     print_change(globals.output, reply.at, "the cluster may fence")
 }

@@ -7,7 +7,6 @@ mod rotate;
 use quorumfence_proto::pb;
 
 use super::super::client::Client;
-use super::super::confirm::Why;
 use super::super::{Failure, Globals};
 use crate::cluster::identity::Peer;
 
@@ -37,9 +36,9 @@ fn member(text: &str) -> Result<Peer, String> {
 }
 
 /// Ends what a member has, and returns the entry that did it.
-async fn end(client: &mut Client, of: &Peer, end: pb::CertificatesEnd, why: &Why) -> Result<u64, Failure> {
+async fn end(client: &mut Client, of: &Peer, end: pb::CertificatesEnd, mutation: pb::Mutation) -> Result<u64, Failure> {
     let of = quorumfence_machine::Actor::from(of.clone());
-    let request = pb::CertificateEndRequest { mutation: Some(why.mutation()), of: Some(of.into()), end: end.into() };
+    let request = pb::CertificateEndRequest { mutation: Some(mutation), of: Some(of.into()), end: end.into() };
     let reply =
         client.change(request, |mut client, request| async move { client.certificate_end(request).await }).await?;
     Ok(reply.at)

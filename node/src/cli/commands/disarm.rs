@@ -1,11 +1,14 @@
 //! `quorumfence disarm`
 
-use quorumfence_machine::Change;
+use std::time::Duration;
 
-use super::super::client::mutation;
+use quorumfence_machine::{Change, Millis};
+use quorumfence_proto::pb;
+
 use super::super::foresight::{DryRun, foresee};
+use super::super::once::Once;
 use super::super::view::print_change;
-use super::super::{Failure, Globals};
+use super::super::{Failure, Globals, duration};
 
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]
@@ -13,16 +16,35 @@ pub struct Args {
     /// Why; it stands in the history with your name.
     #[arg(long)]
     reason: String,
+    /// Let the cluster arm itself again after so long, such as 2h. It may be later when the leader changes, and is never sooner.
+    #[arg(long = "for", value_name = "TIME", value_parser = duration::parse)]
+    lasts: Option<Duration>,
+    #[command(flatten)]
+    once: Once,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { reason, lasts, once, dry_run } = args;
+    let lasts_ms = lasts.map(|lasts| u64::try_from(lasts.as_millis()).expect("durations are limited to ten years"));
+    let change = match lasts_ms {
+        Some(lasts) => Change::DisarmFor { reason: reason.clone(), lasts: Millis(lasts) },
+        None => Change::Disarm { reason: reason.clone() },
+    };
     let mut client = globals.client()?;
-    if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::Disarm { reason: args.reason }).await;
+    if dry_run.is_wanted {
+        return foresee(&mut client, globals, change).await;
     }
-    let request = mutation(&args.reason);
-    let reply = client.change(request, |mut client, request| async move { client.disarm(request).await }).await?;
-    print_change(globals.output, reply.at, "the cluster starts no new fence; those that are decided are carried out")
+    let mutation = once.mutation(&mut client, &change, &reason).await?;
+    let reply = match lasts_ms {
+        Some(lasts_ms) => {
+            let request = pb::DisarmForRequest { mutation: Some(mutation), lasts_ms };
+            client.change(request, |mut client, request| async move { client.disarm_for(request).await }).await?
+        }
+        None => client.change(mutation, |mut client, request| async move { client.disarm(request).await }).await?,
+    };
+    let lasts = lasts_ms.map_or_else(String::new, |lasts| format!(" for {}", duration::written(lasts)));
+    let message = format!("the cluster starts no new fence{lasts}; those that are decided are carried out");
+    print_change(globals.output, reply.at, message)
 }

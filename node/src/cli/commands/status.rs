@@ -1,6 +1,6 @@
 //! `quorumfence status`
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, Version};
+use quorumfence_machine::{Cluster, ControllerId, Fence, Millis, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
@@ -31,6 +31,8 @@ struct StatusView {
     cluster_id: String,
     armed: bool,
     armed_reason: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rearm_in_ms: Option<u64>,
     storm_brake_closed: bool,
     laboratory: bool,
     answered_by: u64,
@@ -107,6 +109,7 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
         cluster_id: cluster.id.to_string(),
         armed: cluster.armed,
         armed_reason: cluster.armed_reason,
+        rearm_in_ms: reply.rearm_in_ms,
         storm_brake_closed: cluster.storm.is_some(),
         laboratory: reply.laboratory,
         answered_by: reply.controller,
@@ -136,10 +139,11 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
 fn text(status: &StatusView, format: Format) -> String {
     let armed = if status.armed { "armed" } else { "DISARMED: it watches and fences nothing" };
     let reason = if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", status.armed_reason) };
+    let rearm = status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", Millis(left)));
     let hosts = &status.hosts;
     let mut lines = vec![
         ("cluster", status.cluster.clone()),
-        ("fencing", format!("{armed}{reason}")),
+        ("fencing", format!("{armed}{reason}{rearm}")),
         ("leader", dash(status.leader.map(ControllerId))),
         ("log", format!("#{} applied at {}, term {}", status.applied, ControllerId(status.answered_by), status.term)),
         (

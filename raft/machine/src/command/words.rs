@@ -15,6 +15,8 @@ impl fmt::Display for Change {
             Self::SettingsSet { .. } => f.write_str("change the settings"),
             Self::Arm { reason } => write!(f, "arm: {reason}"),
             Self::Disarm { reason } => write!(f, "disarm: {reason}"),
+            Self::DisarmFor { reason, lasts } => write!(f, "disarm for {lasts}: {reason}"),
+            Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),
             Self::JoinTokenCreate { id, .. } => write!(f, "create join token {id}"),
             Self::JoinTokenRevoke { id } => write!(f, "revoke join token {id}"),

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, State, StoredReply, authority, certificates,
-    cluster, evacuation, fence, host, notification, recovery, restart, segment, service, vote,
+    Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
+    certificates, cluster, evacuation, fence, host, notification, recovery, restart, segment, service, vote,
 };
 use crate::{
     Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected, Reply,
@@ -84,6 +84,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
                 last_controller: first,
                 applied: at,
                 version: *version,
+                rearm: Rearm(None),
             };
             state.cluster.insert((), row);
             state.controllers.insert(first, Controller { id: first, address: address.clone(), joined_at: at });
@@ -103,6 +104,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             with_cluster(state, |cluster| {
                 cluster.armed = true;
                 cluster.armed_reason.clone_from(reason);
+                cluster.rearm = Rearm(None);
                 cluster.storm = None;
                 cluster.decided.clear();
             })?;
@@ -112,9 +114,12 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             with_cluster(state, |cluster| {
                 cluster.armed = false;
                 cluster.armed_reason.clone_from(reason);
+                cluster.rearm = Rearm(None);
             })?;
             Ok((Reply::Done, vec![Event::Disarmed { reason: reason.clone() }]))
         }
+        Change::DisarmFor { reason, lasts } => cluster::disarm_for(state, reason, *lasts),
+        Change::Rearm => cluster::rearm(state),
         Change::ReasonGive { wish, reason } => {
             Ok((Reply::Done, vec![Event::ReasonGiven { wish: wish.clone(), reason: reason.clone() }]))
         }

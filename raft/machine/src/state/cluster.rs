@@ -1,9 +1,11 @@
 //! The cluster's own record, its controllers and its join tokens.
 
 use std::collections::BTreeSet;
+use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+use super::apply::Effect;
 use super::{Settings, State, certificates};
 use crate::{
     Actor, ClusterId, ClusterTime, ControllerId, Event, HostId, JoinTokenId, Joiner, LogIndex, Millis, Rejected, Reply,
@@ -12,6 +14,9 @@ use crate::{
 
 /// Why a cluster does not fence that nobody has armed or disarmed yet.
 pub const NEVER_ARMED: &str = "a new cluster observes until it is armed";
+
+/// Why a cluster fences that armed itself.
+pub(crate) const REARMED: &str = "the time for which it was disarmed is over";
 
 /// Answered requests that are kept, so that a client's retry gets its first answer.
 pub const REQUESTS_MAX: usize = 4096;
@@ -47,6 +52,29 @@ pub struct Cluster {
     pub applied: LogIndex,
     /// The cluster version in force.
     pub version: Version,
+    /// When it arms itself again.
+    #[serde(default)]
+    pub rearm: Rearm,
+}
+
+/// When a disarmed cluster arms itself again; never without a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Rearm(pub Option<ClusterTime>);
+
+impl Rearm {
+    /// Returns whether it is time.
+    pub fn is_due(self, clock: ClusterTime) -> bool {
+        self.0.is_some_and(|at| at <= clock)
+    }
+}
+
+/// Without a time it leaves no trace: a release that knows none comes to the same digest.
+impl Hash for Rearm {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        if let Some(at) = self.0 {
+            at.hash(state);
+        }
+    }
 }
 
 /// A controller that joined.
@@ -121,6 +149,40 @@ impl Cluster {
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
     }
+}
+
+pub(super) fn disarm_for(state: &mut State, reason: &str, lasts: Millis) -> Effect {
+    let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
+    if !cluster.armed && cluster.rearm.0.is_none() {
+        return Err(Rejected::Conflict(format!(
+            "the cluster is disarmed without an end ({}), and this would arm it; 'quorumfence arm' does that",
+            cluster.armed_reason
+        )));
+    }
+    let end = cluster.clock.after(lasts);
+    if let Some(later) = cluster.rearm.0.filter(|later| *later > end) {
+        return Err(Rejected::Conflict(format!(
+            "the cluster is disarmed for another {} ({}), and this would arm it sooner; 'quorumfence arm' does that",
+            later.since(cluster.clock),
+            cluster.armed_reason
+        )));
+    }
+    cluster.armed = false;
+    cluster.armed_reason = reason.into();
+    cluster.rearm = Rearm(Some(end));
+    Ok((Reply::Done, vec![Event::Disarmed { reason: reason.into() }, Event::RearmPlanned { after: lasts }]))
+}
+
+/// Looks at the time again: somebody may have disarmed anew since the leader did.
+pub(super) fn rearm(state: &mut State) -> Effect {
+    let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
+    if !cluster.rearm.is_due(cluster.clock) {
+        return Ok((Reply::Done, Vec::new()));
+    }
+    cluster.armed = true;
+    cluster.armed_reason = REARMED.into();
+    cluster.rearm = Rearm(None);
+    Ok((Reply::Done, vec![Event::Rearmed]))
 }
 
 pub(super) fn upgrade(state: &mut State, to: Version) -> Result<(Reply, Vec<Event>), Rejected> {

@@ -20,7 +20,7 @@ macro_rules! kinds {
 
 kinds! {
     CHANGES, change, Change:
-    ReasonGive SegmentSwitch
+    ReasonGive SegmentSwitch DisarmFor Rearm
 ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
     SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
     EvacuationResult SegmentRecovery HostService InstanceRestart
@@ -28,7 +28,7 @@ ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join Segmen
 
 kinds! {
     EVENTS, event, Event:
-    ReasonGiven
+    ReasonGiven RearmPlanned Rearmed
     ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
     AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
     HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced

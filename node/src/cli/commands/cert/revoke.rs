@@ -5,6 +5,7 @@ use quorumfence_proto::pb;
 
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::{bearer, end, listed, member};
@@ -19,13 +20,15 @@ pub struct Args {
     #[command(flatten)]
     why: Why,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { member, why, dry_run } = args;
+    let Args { member, why, once, dry_run } = args;
+    let change = Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Refused };
     if dry_run.is_wanted {
-        let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Refused };
         return foresee(&mut globals.client()?, globals, change).await;
     }
     let meaning = match &member {
@@ -41,7 +44,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     // For a hint only: a thief who spends this name's rate of lists must not keep off the revocation.
     let known =
         listed(&mut client, false).await.and_then(|rows| rows.iter().map(bearer).collect::<Result<Vec<_>, _>>());
-    let at = end(&mut client, &member, pb::CertificatesEnd::Refused, &why).await?;
+    let mutation = once.mutation(&mut client, &change, why.words()).await?;
+    let at = end(&mut client, &member, pb::CertificatesEnd::Refused, mutation).await?;
     // Not every person is in the log, so a name that nobody knows may be right.
     let doubt = if known.ok().is_none_or(|known| known.contains(&member)) {
         ""

@@ -3,6 +3,7 @@
 use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_proto::pb;
 
+use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals, output};
@@ -33,6 +34,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Renewed };
         return foresee(&mut client, globals, change).await;
     }
-    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, &super::Why::default()).await?;
+    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, mutation("")).await?;
     print_change(globals.output, at, format!("{member} renews its certificate as soon as it hears of this"))
 }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use quorumfence_machine::{BootId, Change, HostId};
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::client::{Client, mutation};
+use super::super::super::client::Client;
 use super::super::super::confirm::{somebody_is_there, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 use super::wait_until;
@@ -23,6 +24,8 @@ pub struct Args {
     /// Wait until the host counts as fenced, at most for --timeout.
     #[arg(long)]
     wait: bool,
+    #[command(flatten)]
+    once: Once,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -58,7 +61,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&mut client, globals, change).await;
     }
     typed_name(globals, args.host.as_str(), &meaning)?;
-    let mutation = Some(mutation(&args.reason));
+    // Without the boot: a word that is said again must not pass for one about the boot that has come since.
+    let wish = Change::HostConfirmDead { host: args.host.clone(), reason: args.reason.clone(), boot: None };
+    let mutation = Some(args.once.mutation(&mut client, &wish, &args.reason).await?);
     let request = pb::HostConfirmDeadRequest { mutation, host: args.host.to_string(), boot };
     let reply =
         client.change(request, |mut client, request| async move { client.host_confirm_dead(request).await }).await?;

@@ -4,8 +4,10 @@ use std::path::PathBuf;
 
 use quorumfence_machine::HostId;
 use quorumfence_proto::pb;
+use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::client::mutation;
+use super::super::super::foresight::{DryRun, foreseen};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::enrol::{address, password};
@@ -28,6 +30,8 @@ pub struct Args {
     /// A file with the account's password, or - for standard input.
     #[arg(long, value_name = "FILE")]
     password_file: PathBuf,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -39,6 +43,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         password: password(&args.password_file)?,
     };
     let mut client = globals.client()?;
+    if args.dry_run.is_wanted {
+        return foreseen(&mut client, Wish::HostCredentials(request)).await?.print(globals);
+    }
     let reply =
         client.change(request, |mut client, request| async move { client.host_credentials(request).await }).await?;
     print_change(

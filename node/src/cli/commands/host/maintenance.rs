@@ -3,8 +3,8 @@
 use quorumfence_machine::{Change, HostId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -20,6 +20,8 @@ pub struct Args {
     #[arg(long)]
     reason: String,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -33,12 +35,13 @@ enum Switch {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
+    let reason = (args.switch == Switch::On).then(|| args.reason.clone());
+    let change = Change::HostMaintenance { host: args.host.clone(), reason };
     if args.dry_run.is_wanted {
-        let reason = (args.switch == Switch::On).then_some(args.reason);
-        return foresee(&mut client, globals, Change::HostMaintenance { host: args.host, reason }).await;
+        return foresee(&mut client, globals, change).await;
     }
     let request = pb::HostMaintenanceRequest {
-        mutation: Some(mutation(&args.reason)),
+        mutation: Some(args.once.mutation(&mut client, &change, &args.reason).await?),
         host: args.host.to_string(),
         start: args.switch == Switch::On,
     };

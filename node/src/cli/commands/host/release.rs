@@ -5,6 +5,7 @@ use quorumfence_proto::pb;
 
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -16,21 +17,27 @@ pub struct Args {
     #[command(flatten)]
     why: Why,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, why, dry_run } = args;
+    let Args { host, why, once, dry_run } = args;
     let mut client = globals.client()?;
+    let change = Change::HostRelease { host: host.clone() };
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::HostRelease { host }).await;
+        return foresee(&mut client, globals, change).await;
     }
     let meaning = format!(
         "When host {host} dies, nobody fences it and nothing of it starts elsewhere. Its fencing devices and their \
          passwords are forgotten."
     );
     typed_name(globals, host.as_str(), &meaning)?;
-    let request = pb::HostReleaseRequest { mutation: Some(why.mutation()), host: host.to_string() };
+    let request = pb::HostReleaseRequest {
+        mutation: Some(once.mutation(&mut client, &change, why.words()).await?),
+        host: host.to_string(),
+    };
     let reply = client.change(request, |mut client, request| async move { client.host_release(request).await }).await?;
     print_change(globals.output, reply.at, format!("host {host} is in no segment, and nobody watches it"))
 }

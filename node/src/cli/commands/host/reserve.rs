@@ -3,8 +3,8 @@
 use quorumfence_machine::{Change, HostId, ServiceStep};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -17,17 +17,24 @@ pub struct Args {
     #[arg(long)]
     end: bool,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, end, dry_run } = args;
+    let Args { host, end, once, dry_run } = args;
     let (step, words) = if end { (ServiceStep::Unreserve, "not reserved") } else { (ServiceStep::Reserve, "reserved") };
     let mut client = globals.client()?;
+    let change = Change::HostService { host: host.clone(), step };
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::HostService { host, step }).await;
+        return foresee(&mut client, globals, change).await;
     }
-    let request = pb::HostReserveRequest { mutation: Some(mutation("")), host: host.to_string(), end };
+    let request = pb::HostReserveRequest {
+        mutation: Some(once.mutation(&mut client, &change, "").await?),
+        host: host.to_string(),
+        end,
+    };
     let reply = client.change(request, |mut client, request| async move { client.host_reserve(request).await }).await?;
     print_change(globals.output, reply.at, format!("host {host} is {words}"))
 }

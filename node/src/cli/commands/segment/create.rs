@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorumfence_machine::{Change, Millis, Platform, Segment, SegmentId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals, duration};
 
@@ -30,6 +30,8 @@ pub struct Args {
     /// Who starts and stops the instances of its hosts. It stays so.
     #[arg(long, value_name = "PLATFORM", default_value = "libvirt")]
     instances: PlatformName,
+    #[command(flatten)]
+    once: Once,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -67,10 +69,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         ..Segment::default()
     };
     let mut client = globals.client()?;
+    let change = Change::SegmentCreate { segment: segment.clone() };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::SegmentCreate { segment }).await;
+        return foresee(&mut client, globals, change).await;
     }
-    let request = pb::SegmentCreateRequest { mutation: Some(mutation("")), segment: Some(segment.into()) };
+    let request = pb::SegmentCreateRequest {
+        mutation: Some(args.once.mutation(&mut client, &change, "").await?),
+        segment: Some(segment.into()),
+    };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_create(request).await }).await?;
     print_change(globals.output, reply.at, format!("segment {} created", args.segment))

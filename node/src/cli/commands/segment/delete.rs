@@ -5,6 +5,7 @@ use quorumfence_proto::pb;
 
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -16,17 +17,23 @@ pub struct Args {
     #[command(flatten)]
     why: Why,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, why, dry_run } = args;
+    let Args { segment, why, once, dry_run } = args;
     let mut client = globals.client()?;
+    let change = Change::SegmentDelete { segment: segment.clone() };
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::SegmentDelete { segment }).await;
+        return foresee(&mut client, globals, change).await;
     }
     typed_name(globals, segment.as_str(), &format!("Segment {segment} and its policy are forgotten."))?;
-    let request = pb::SegmentDeleteRequest { mutation: Some(why.mutation()), segment: segment.to_string() };
+    let request = pb::SegmentDeleteRequest {
+        mutation: Some(once.mutation(&mut client, &change, why.words()).await?),
+        segment: segment.to_string(),
+    };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_delete(request).await }).await?;
     print_change(globals.output, reply.at, format!("segment {segment} deleted"))

@@ -3,9 +3,9 @@
 use quorumfence_machine::{Change, SegmentId};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
 use super::super::super::confirm::typed_name;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -17,6 +17,8 @@ pub struct Args {
     /// Whether instances are moved after a fence.
     #[arg(long, value_enum, value_name = "SWITCH")]
     evacuation: Switch,
+    #[command(flatten)]
+    once: Once,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -30,19 +32,22 @@ enum Switch {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, evacuation, dry_run } = args;
+    let Args { segment, evacuation, once, dry_run } = args;
     let evacuation_enabled = Some(evacuation == Switch::On);
     let mut client = globals.client()?;
+    let change = Change::SegmentSwitch { segment: segment.clone(), evacuation_enabled: evacuation == Switch::On };
     if dry_run.is_wanted {
-        let change = Change::SegmentSwitch { segment, evacuation_enabled: evacuation == Switch::On };
         return foresee(&mut client, globals, change).await;
     }
     if evacuation == Switch::Off {
         let meaning = format!("When a host of segment {segment} dies, its instances stay down.");
         typed_name(globals, segment.as_str(), &meaning)?;
     }
-    let request =
-        pb::SegmentSetRequest { mutation: Some(mutation("")), segment: segment.to_string(), evacuation_enabled };
+    let request = pb::SegmentSetRequest {
+        mutation: Some(once.mutation(&mut client, &change, "").await?),
+        segment: segment.to_string(),
+        evacuation_enabled,
+    };
     let reply = client.change(request, |mut client, request| async move { client.segment_set(request).await }).await?;
     let message = match evacuation {
         Switch::On => format!("instances of segment {segment} are moved after a fence"),

@@ -3,6 +3,7 @@
 use quorumfence_raft::offline;
 use serde::Serialize;
 
+use super::super::super::foresight::{DryRun, Foreseen};
 use super::super::super::output::{self, Printed};
 use super::super::super::{Failure, Globals};
 use super::Whose;
@@ -12,6 +13,8 @@ use super::Whose;
 pub struct Args {
     #[command(flatten)]
     whose: Whose,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
 
 #[derive(Debug, Serialize)]
@@ -27,6 +30,11 @@ impl Printed for Compaction {
 
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let files = args.whose.files()?;
+    if args.dry_run.is_wanted {
+        let bytes = offline::may_compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
+        let step = format!("write the database of {} anew, which has {bytes} bytes", files.description.controller);
+        return Foreseen { events: vec![step], next: Vec::new() }.print(globals);
+    }
     let compacted = offline::compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
     let compaction = Compaction { bytes_before: compacted.before, bytes_after: compacted.after };
     output::print(globals.output, &[compaction], |compactions| {

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::JoinTokenId;
+use quorumfence_machine::{self as machine, Change, JoinTokenId, Millis};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::super::client::mutation;
+use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::output::{self, Printed};
 use super::super::super::view::carried;
 use super::super::super::{Exit, Failure, Globals, duration};
@@ -25,7 +26,12 @@ pub struct Args {
     /// How often it can be used.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     uses: u32,
+    #[command(flatten)]
+    dry_run: DryRun,
 }
+
+/// Stands for the id that a controller draws, which has hexadecimal digits only.
+const UNDRAWN: &str = "xxxxxxxx";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Role {
@@ -55,14 +61,20 @@ impl Printed for Created {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let (role, role_name) = match args.role {
-        Role::Controller => (pb::Role::Controller, "controller"),
-        Role::Agent => (pb::Role::Agent, "agent"),
-        Role::Operator => (pb::Role::Operator, "operator"),
-        Role::ReadOnly => (pb::Role::ReadOnly, "read-only"),
+        Role::Controller => (machine::Role::Controller, "controller"),
+        Role::Agent => (machine::Role::Agent, "agent"),
+        Role::Operator => (machine::Role::Operator, "operator"),
+        Role::ReadOnly => (machine::Role::ReadOnly, "read-only"),
     };
     let life_ms = u64::try_from(args.ttl.as_millis()).expect("durations are limited to ten years");
-    let request = pb::TokenCreateRequest { mutation: Some(mutation("")), role: role.into(), life_ms, uses: args.uses };
     let mut client = globals.client()?;
+    if args.dry_run.is_wanted {
+        let id = UNDRAWN.parse().expect("letters are a name");
+        let change = Change::JoinTokenCreate { id, secret_hash: [0; 32], role, life: Millis(life_ms), uses: args.uses };
+        return foresee(&mut client, globals, change).await;
+    }
+    let role = pb::Role::from(role).into();
+    let request = pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms, uses: args.uses };
     let reply = client.change(request, |mut client, request| async move { client.token_create(request).await }).await?;
     let token = token(reply)?;
     let created =

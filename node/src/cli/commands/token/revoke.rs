@@ -5,6 +5,7 @@ use quorumfence_proto::pb;
 
 use super::super::super::confirm::Why;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -16,15 +17,21 @@ pub struct Args {
     #[command(flatten)]
     why: Why,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
+    let change = Change::JoinTokenRevoke { id: args.id.clone() };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::JoinTokenRevoke { id: args.id }).await;
+        return foresee(&mut client, globals, change).await;
     }
-    let request = pb::TokenRevokeRequest { mutation: Some(args.why.mutation()), id: args.id.to_string() };
+    let request = pb::TokenRevokeRequest {
+        mutation: Some(args.once.mutation(&mut client, &change, args.why.words()).await?),
+        id: args.id.to_string(),
+    };
     let reply = client.change(request, |mut client, request| async move { client.token_revoke(request).await }).await?;
     print_change(globals.output, reply.at, format!("join token {} admits nobody any more", args.id))
 }
