@@ -126,6 +126,8 @@ pub enum Kept {
     Meta,
     /// Records of the state.
     Records,
+    /// The file of the newest snapshot.
+    Snapshot,
 }
 
 /// Somewhere on the network.

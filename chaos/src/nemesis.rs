@@ -343,13 +343,15 @@ impl Nemesis {
     fn damage(&mut self, sight: &Sight) -> Option<Blowing> {
         let id = controller(&mut self.chance, sight)?;
         let after = self.chance.time(Millis(100), Millis(10_000));
-        let kept = match self.chance.below(4) {
+        let kept = match self.chance.below(5) {
             0 => {
                 let start = Fault::Controller(Which::One(id), Blow::Start);
                 return Some((Fault::Controller(Which::One(id), Blow::Wipe), Some((after, start))));
             }
             1 => Kept::Log,
             2 => Kept::Meta,
+            // It is found at the next start, or when a follower needs it.
+            3 => return Some((Fault::Disk(id, DiskTrouble::Flip(Kept::Snapshot)), None)),
             _ => Kept::Records,
         };
         let end = Fault::Controller(Which::One(id), Blow::PowerCut);

@@ -22,6 +22,7 @@ use serde_json::Value;
 /// Every kind of fault of this world, once or more often, in an order in which they meddle with each other.
 const EVERYTHING: &str = "
 500ms isolate host host1
+500ms bmc host2 stale
 1s weather loss 5% duplicate 5% delay 30ms
 1s bmc host2 late 1500ms
 1500ms controller leader kill
@@ -53,7 +54,6 @@ const EVERYTHING: &str = "
 12s controller all start
 12s operator arm
 13s rejoin host host2
-13s operator confirm-dead host1
 14s host host1 power-cut
 14s bmc host2 ignores
 14s hypervisor host3 hangs
@@ -98,6 +98,7 @@ const EVERYTHING_ELSE: &str = "
 6s bmc host2 restarts 1s
 6s operator set starts_per_host_max = 1
 7s host host2 power-cut
+8s operator confirm-dead host2
 8s disk 3 works
 8s controller 3 start
 9s isolate controller 1
@@ -129,6 +130,8 @@ const EVERYTHING_ELSE: &str = "
 44s member promote 3
 48s controller 3 wipe
 50s member remove 3
+52s disk 1 flip snapshot
+52s disk 2 flip snapshot
 55s heal
 ";
 
@@ -165,18 +168,20 @@ fn play(script: &str, seconds: &str, more: &[&str]) -> (Option<i32>, Value) {
     (code, report.unwrap_or_else(|| panic!("{code:?} {out} {err}")))
 }
 
+/// Returns the kinds of a script's faults that the world declined each time.
+fn never_done(script: &str, report: &Value) -> BTreeSet<String> {
+    let kinds = script.parse::<Script>().unwrap().actions.into_iter().map(|action| action.fault.kind());
+    kinds.filter(|kind| report["faults"][kind].is_null()).collect()
+}
+
 #[test]
 fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
-    let script: Script = EVERYTHING.parse().unwrap();
-    let kinds: BTreeSet<String> = script.actions.iter().map(|action| action.fault.kind()).collect();
     let history = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     let (code, report) = play(EVERYTHING, "25", &["--history", history.to_str().unwrap()]);
     if code != Some(0) {
         panic!("{code:?} {report:#}\nhistory: {}", history.keep().unwrap().display());
     }
-    for kind in kinds {
-        assert!(report["faults"][&kind].as_u64().is_some_and(|times| times > 0), "{kind}: {report:#}");
-    }
+    assert_eq!(never_done(EVERYTHING, &report), BTreeSet::new(), "{report:#}");
     for promise in ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "L1", "L2", "L3"] {
         assert!(report["judged"][promise].as_u64().unwrap() > 0, "{promise}: {report:#}");
     }
@@ -188,7 +193,7 @@ fn the_other_faults_and_every_stall_point_keep_every_promise() {
     let (before, after) = EVERYTHING_ELSE.split_at(EVERYTHING_ELSE.find("19s controller all start").unwrap());
     let script = stalls::everywhere("500ms", HOSTS) + before + &stalls::everywhere("19s", 0) + after;
     let (code, report) = play(&script, "56", &[]);
-    assert_eq!(code, Some(0), "{report:#}");
+    assert_eq!((code, never_done(EVERYTHING_ELSE, &report)), (Some(0), BTreeSet::new()), "{report:#}");
     let actions = [EVERYTHING, EVERYTHING_ELSE].into_iter().flat_map(|text| text.parse::<Script>().unwrap().actions);
     let kinds = actions.map(|action| (action.fault.kind(), 1)).collect();
     assert_eq!(never(&kinds), Vec::<String>::new(), "kinds that no script here has");
@@ -201,8 +206,10 @@ fn the_other_faults_and_every_stall_point_keep_every_promise() {
 
 #[test]
 fn a_bmc_that_says_off_of_a_running_host_is_convicted() {
-    let (code, report) = play("1s isolate host host2\n", "20", &["--lie", "host2"]);
+    let script = "0s operator confirm-dead host1\n1s isolate host host2\n";
+    let (code, report) = play(script, "20", &["--lie", "host2"]);
     assert_eq!(code, Some(1), "{report:#}");
+    assert_eq!(never_done(script, &report), ["operator confirm-dead".into()].into(), "host1 lives");
     assert_eq!(report["promise"], "S2", "{report:#}");
     let why = report["broken"].as_str().unwrap();
     assert!(why.contains("host2") && why.contains("it has had power ever since its fence"), "{why}");

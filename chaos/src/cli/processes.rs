@@ -46,7 +46,10 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
         format!("seed {seed} ({again}): nothing can be judged; the files are in {}", place.path().display())
     })?;
     let (ended, mut report) = case::sum_up(seed, began, ended)?;
-    (report.left_out, report.stalls, report.calls) = (left_out, stalls, clients.calls);
+    for (kind, times) in left_out {
+        *report.left_out.entry(kind).or_default() += times;
+    }
+    (report.stalls, report.calls) = (stalls, clients.calls);
     if report.broken.is_some() {
         place.disable_cleanup(true);
     }
@@ -62,7 +65,10 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
         }
         tell(&ended, &report, args.trace)?;
         if !report.left_out.is_empty() {
-            say(&format!("left out, because this world cannot do it: {}\n", counts(&report.left_out)))?;
+            say(&format!(
+                "left out, because this world cannot do it, or not at that moment: {}\n",
+                counts(&report.left_out)
+            ))?;
         }
         say(&format!("concurrent clients: {clients}\n"))?;
         let never = processes::never(&report.faults);

@@ -137,11 +137,12 @@ fn stall(words: &mut Words<'_>, of_agents: bool) -> Result<(Point, Millis), Stri
 }
 
 fn kept(words: &mut Words<'_>) -> Result<Kept, String> {
-    match words.next("what the disk holds: log, meta or records")? {
+    match words.next("what the disk holds: log, meta, records or snapshot")? {
         "log" => Ok(Kept::Log),
         "meta" => Ok(Kept::Meta),
         "records" => Ok(Kept::Records),
-        other => Err(format!("no disk holds '{other}': log, meta or records")),
+        "snapshot" => Ok(Kept::Snapshot),
+        other => Err(format!("no disk holds '{other}': log, meta, records or snapshot")),
     }
 }
 

@@ -1,7 +1,7 @@
 use super::*;
 
 /// One of each kind, as scripts write it.
-const ALL: [&str; 82] = [
+const ALL: [&str; 83] = [
     "controller 2 kill",
     "controller leader power-cut",
     "controller all power-cut",
@@ -15,6 +15,7 @@ const ALL: [&str; 82] = [
     "disk 1 flip log",
     "disk 1 flip meta",
     "disk 2 flip records",
+    "disk 2 flip snapshot",
     "member add",
     "member demote 3",
     "member promote 3",
@@ -110,7 +111,7 @@ fn what_is_no_fault_is_refused_with_the_word_that_is_wrong() {
         ("controller 1 stall nowhere 5s", "there is no stall point 'nowhere'"),
         ("controller 1 stall agent-before-start 5s", "controllers never come by agent-before-start"),
         ("host host1 stall fence-after-permit 5s", "agents never come by fence-after-permit"),
-        ("disk 1 flip coin", "no disk holds 'coin': log, meta or records"),
+        ("disk 1 flip coin", "no disk holds 'coin': log, meta, records or snapshot"),
         ("instance vm2a explode", "'explode' happens to no instance"),
         ("operator enrol host2", "a level such as bmc or bmc+pdu, or 'none', is missing"),
         (

@@ -90,6 +90,7 @@ impl fmt::Display for DiskTrouble {
             Self::Flip(Kept::Log) => f.write_str("flip log"),
             Self::Flip(Kept::Meta) => f.write_str("flip meta"),
             Self::Flip(Kept::Records) => f.write_str("flip records"),
+            Self::Flip(Kept::Snapshot) => f.write_str("flip snapshot"),
         }
     }
 }

@@ -163,6 +163,21 @@ impl Processes {
         }
     }
 
+    /// Flips one bit of a controller's newest snapshot.
+    pub(super) fn flip_snapshot(&self, id: ControllerId) -> anyhow::Result<()> {
+        let (Some(seat), Some(file)) = (self.seats.get(&id), self.newest_snapshot(id)) else { return Ok(()) };
+        let bit = Chance::new(self.seed, &file.display().to_string()).draw();
+        seat.disk.flip_bit(&file, bit).map(drop).context("a controller's snapshot")
+    }
+
+    /// Returns where on its disk a controller's newest snapshot is. One that has none may lack their folder too.
+    pub(super) fn newest_snapshot(&self, id: ControllerId) -> Option<PathBuf> {
+        let folder = Path::new("node/store/snapshots");
+        let files = fs::read_dir(platter(&self.place, id).join(folder)).ok()?.flatten();
+        let files = files.map(|file| folder.join(file.file_name()));
+        files.filter(|file| file.extension().is_some_and(|kind| kind == "snapshot")).max()
+    }
+
     /// Lets the next task of a controller that comes by a point stand there. The product's own laboratory switch: a file.
     pub(super) fn stall(&self, id: ControllerId, point: Point, time: Millis) -> anyhow::Result<()> {
         self.seats.get(&id).map_or(Ok(()), |seat| stall(seat.directory(), point, time))

@@ -9,7 +9,7 @@ use quorumfence_machine::{ControllerId, HostId};
 use super::Processes;
 use super::controllers::stall;
 use super::found::words;
-use crate::fault::{Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, Hands, HostBlow, Levels, Weather, Which};
+use crate::fault::{Blow, BmcTrouble, Deed, DiskTrouble, Fault, Gear, Hands, HostBlow, Kept, Levels, Weather, Which};
 use crate::observation::Seen;
 use crate::world::sim::{hypervisor_mode, lay_hands};
 
@@ -17,7 +17,7 @@ use crate::world::sim::{hypervisor_mode, lay_hands};
 pub fn supports(fault: &Fault) -> Result<(), &'static str> {
     match fault {
         Fault::Controller(_, Blow::Snapshot) => Err("no verb of the product asks a controller for a snapshot"),
-        Fault::Disk(_, DiskTrouble::Flip(_)) => {
+        Fault::Disk(_, DiskTrouble::Flip(Kept::Log | Kept::Meta | Kept::Records)) => {
             Err("nobody outside can tell which byte of RocksDB's files holds what; the disk's own tests flip them")
         }
         Fault::Nova(_) => Err("the instances of this world are libvirt's"),
@@ -32,7 +32,14 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
             _,
             Blow::Kill | Blow::PowerCut | Blow::Start | Blow::Pause(_) | Blow::HandOver | Blow::Stall(..) | Blow::Wipe,
         )
-        | Fault::Disk(_, DiskTrouble::Works | DiskTrouble::Slow(_) | DiskTrouble::FailSync | DiskTrouble::Full)
+        | Fault::Disk(
+            _,
+            DiskTrouble::Works
+            | DiskTrouble::Slow(_)
+            | DiskTrouble::FailSync
+            | DiskTrouble::Full
+            | DiskTrouble::Flip(Kept::Snapshot),
+        )
         | Fault::Cut { .. }
         | Fault::Join { .. }
         | Fault::Isolate(_)
@@ -78,12 +85,12 @@ pub(super) fn drives(levels: &Levels) -> Result<(), &'static str> {
 }
 
 impl Processes {
-    /// Does what a fault says.
+    /// Does what a fault says, and returns whether anything came of it.
     ///
     /// # Errors
     ///
     /// This world cannot do it, or it could not be done.
-    pub(super) fn inflict(&mut self, fault: &Fault) -> anyhow::Result<()> {
+    pub(super) fn inflict(&mut self, fault: &Fault) -> anyhow::Result<bool> {
         supports(fault).map_err(|why| anyhow::anyhow!("'{fault}' cannot be done to processes: {why}"))?;
         let word = Seen::Fault { what: fault.to_string() };
         if let Fault::Instance(name, hands @ Hands::End) = fault
@@ -91,18 +98,22 @@ impl Processes {
         {
             let end = || lay_hands(&self.laboratory, domain, hands);
             self.record.see_end(&self.laboratory, domain.instance, word, end);
-            return Ok(());
+            return Ok(true);
         }
         self.record.see(word);
+        if self.declines(fault) {
+            return Ok(false);
+        }
         match fault {
             Fault::Controller(which, blow) => {
                 self.chosen(*which).into_iter().try_for_each(|id| self.strike(id, *blow))?;
             }
+            Fault::Disk(id, DiskTrouble::Flip(_)) => self.flip_snapshot(*id)?,
             Fault::Disk(id, trouble) => self.trouble_disk(*id, *trouble),
             Fault::WallClock(id, millis) => self.jump(*id, *millis)?,
             Fault::Member(change) => self.change_members(*change),
             Fault::Instance(name, hands) => {
-                let Some(domain) = self.domains.get(name) else { return Ok(()) };
+                let Some(domain) = self.domains.get(name) else { return Ok(false) };
                 match hands {
                     Hands::Move(to) => self.move_by_hand(domain.instance, to)?,
                     Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(&self.laboratory, domain, hands),
@@ -116,9 +127,6 @@ impl Processes {
             Fault::Rejoin(place) => self.net.rejoin(place).context("a firewall")?,
             Fault::Weather(weather) => self.net.set_weather(*weather),
             Fault::Host(host, blow) => self.strike_host(host, *blow)?,
-            // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
-            // second witness, which no level has here.
-            Fault::Bmc(host, BmcTrouble::Stale) if !self.laboratory.is_on(host) => {}
             Fault::Bmc(host, trouble) => self.trouble_bmc(host, *trouble),
             Fault::Hypervisor(host, trouble) => self.laboratory.set_hypervisor(host, hypervisor_mode(*trouble)),
             Fault::Operator(deed) => self.act(deed)?,
@@ -126,7 +134,38 @@ impl Processes {
             Fault::Nova(_) => {}
             Fault::Heal => self.heal()?,
         }
-        Ok(())
+        Ok(true)
+    }
+
+    /// Returns whether nothing comes of a fault now: it lies outside of every promise, or there is nobody to strike.
+    pub(super) fn declines(&self, fault: &Fault) -> bool {
+        match fault {
+            Fault::Controller(which, Blow::Wipe) => !self.chosen(*which).into_iter().any(|id| self.may_wipe(id)),
+            Fault::Controller(which, _) => self.chosen(*which).is_empty(),
+            Fault::Disk(id, DiskTrouble::Flip(_)) => self.newest_snapshot(*id).is_none(),
+            Fault::Disk(id, _) => !self.seats.contains_key(id),
+            Fault::WallClock(id, _) => self.seats.get(id).is_none_or(|seat| seat.clock.is_none()),
+            Fault::Member(change) => !self.may_change(*change),
+            // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
+            // second witness, which no level has here.
+            Fault::Bmc(host, BmcTrouble::Stale) => !self.laboratory.is_on(host),
+            // A person who confirms a living host breaks every promise by hand; this one looks first.
+            Fault::Operator(Deed::ConfirmDead(host)) => self.laboratory.is_on(host),
+            Fault::Cut { .. }
+            | Fault::Join { .. }
+            | Fault::Isolate(_)
+            | Fault::Reject(_)
+            | Fault::Rejoin(_)
+            | Fault::Weather(_)
+            | Fault::Host(..)
+            | Fault::Bmc(..)
+            | Fault::Hypervisor(..)
+            | Fault::Instance(..)
+            | Fault::Explain(_)
+            | Fault::Operator(_)
+            | Fault::Nova(_)
+            | Fault::Heal => false,
+        }
     }
 
     fn chosen(&self, which: Which) -> Vec<ControllerId> {
@@ -179,8 +218,6 @@ impl Processes {
             }
             Deed::StartMaintenance(host) => vec!["host", "maintenance", "on", host.as_str()],
             Deed::EndMaintenance(host) => vec!["host", "maintenance", "off", host.as_str()],
-            // A person who confirms a living host breaks every promise by hand; this one looks first.
-            Deed::ConfirmDead(host) if self.laboratory.is_on(host) => return Ok(()),
             Deed::ConfirmDead(host) | Deed::InsistDead(host) => vec!["--yes", "host", "confirm-dead", host.as_str()],
             Deed::Enrol(host, levels) => {
                 let enrolment = self.enrol_words(host, levels)?;

@@ -65,15 +65,22 @@ struct Group {
 }
 
 impl Processes {
-    /// Takes a wish, unless it would take the group's majority away.
+    /// Returns whether a wish leaves the group its majority, and not more members than it can have.
+    pub(super) fn may_change(&self, change: Member) -> bool {
+        match change {
+            Member::Add => self.seats.len() + self.members.joins < GROUP_MAX,
+            Member::Promote(id) => self.may_promote(id),
+            Member::Demote(id) | Member::Remove(id) => self.may_lose(id),
+        }
+    }
+
+    /// Takes a wish that [`Self::may_change`] allows.
     pub(super) fn change_members(&mut self, change: Member) {
         match change {
-            Member::Add if self.seats.len() + self.members.joins >= GROUP_MAX => {}
             Member::Add => self.members.joins += 1,
-            Member::Promote(id) if self.may_promote(id) => drop(self.members.wishes.insert(id, Wish::Voter)),
-            Member::Demote(id) if self.may_lose(id) => drop(self.members.wishes.insert(id, Wish::Learner)),
-            Member::Remove(id) if self.may_lose(id) => drop(self.members.wishes.insert(id, Wish::Gone)),
-            Member::Promote(_) | Member::Demote(_) | Member::Remove(_) => {}
+            Member::Promote(id) => drop(self.members.wishes.insert(id, Wish::Voter)),
+            Member::Demote(id) => drop(self.members.wishes.insert(id, Wish::Learner)),
+            Member::Remove(id) => drop(self.members.wishes.insert(id, Wish::Gone)),
         }
     }
 
@@ -228,7 +235,7 @@ impl Processes {
 
     /// A majority of the voters is always whole, and nobody is wiped while members change. A change goes on when the
     /// command that began it has given up; until it ends the old voters need their majority too.
-    fn may_wipe(&self, id: ControllerId) -> bool {
+    pub(super) fn may_wipe(&self, id: ControllerId) -> bool {
         self.members_are_settled()
             && self.group().is_some_and(|group| {
                 let whole = group.voters.iter().filter(|voter| **voter != id && !self.is_broken(**voter)).count();

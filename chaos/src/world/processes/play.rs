@@ -10,7 +10,7 @@ use quorumfence_machine::{HostId, Millis};
 use tokio::time::{sleep, timeout};
 
 use super::clients::Clients;
-use super::rounds::Source;
+use super::rounds::{Source, has_in_a_round};
 use super::{Opening, Processes, supports};
 use crate::fault::{Deed, Fault, HostBlow};
 use crate::journal::Journal;
@@ -61,6 +61,9 @@ const BRAKES_PAUSE: Millis = Millis(3000);
 
 /// The words of killed controllers are in the kernel, and this long is plenty to read them.
 const LAST_WORDS: Duration = Duration::from_secs(10);
+
+/// How long a line of a script waits until the controllers are such that it can be done.
+const SCRIPT_PATIENCE: Millis = Millis(45_000);
 
 /// Hosts that a run of processes has at most: two cores carry this many with their BMCs.
 const HOSTS_MAX: u8 = 5;
@@ -122,13 +125,13 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let mut processes = Processes::open(Opening { place, program, scene: &scene, patience, lie, bends_clocks }).await?;
     processes.pass(WARM_UP).await?;
     let clients = processes.open_for_clients(run.shape.workload, Some(run.chaos))?;
-    let (script, left_out) = processes.chaos(run).await?;
+    let Done { script, declined, left_out } = processes.chaos(run).await?;
     clients.send_home();
     processes.usual = Some(scene.settings.clone());
     processes.converge(&clients, PATIENCE).await?;
     let is_suspected = processes.suspicion.is_confirmed;
     let history = clients.history().await;
-    let mut ended = processes.close(script).await?;
+    let mut ended = Ended { declined, ..processes.close(script).await? };
     let clients = match history {
         Ok(Some(history)) => linear::keep_and_judge(place, &history, BUDGET)?,
         Err(why) if ended.broken.is_none() => return Err(why.context("the last word of the clients")),
@@ -168,8 +171,17 @@ fn stalls_hit(place: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
 
 fn needs_bent_clocks(run: &Run) -> bool {
     let jumps = |script: &Script| script.actions.iter().any(|action| matches!(action.fault, Fault::WallClock(..)));
-    let is_planned = || plan(run.seed, run.chaos).kinds.contains(&Kind::Clocks);
+    let is_planned = || has_in_a_round(run.seed, &plan(run.seed, run.chaos), Kind::Clocks);
     run.shape.drift.iter().any(|drift| *drift != 0) || run.script.as_ref().map_or_else(is_planned, jumps)
+}
+
+/// What became of the faults that were wanted.
+#[derive(Debug, Default)]
+struct Done {
+    script: Script,
+    /// The places in the script of those that nothing came of.
+    declined: BTreeSet<usize>,
+    left_out: BTreeMap<String, u64>,
 }
 
 /// Whether a promise seems to be broken. What is on its way here may still explain it.
@@ -198,26 +210,41 @@ impl Processes {
         self.tend()
     }
 
-    async fn chaos(&mut self, run: &Run) -> anyhow::Result<(Script, BTreeMap<String, u64>)> {
+    async fn chaos(&mut self, run: &Run) -> anyhow::Result<Done> {
         let mut source = Source::of(run, Plan { shape: run.shape.clone(), ..plan(run.seed, run.chaos) });
-        let (mut script, mut left_out) = (Script::default(), BTreeMap::new());
+        let mut done = Done::default();
         let began = self.record.now();
         loop {
             let now = self.record.now() - began;
             let due = source.due(now, &self.sight());
             for fault in due {
                 if supports(&fault).is_err() {
-                    *left_out.entry(fault.kind()).or_default() += 1;
+                    *done.left_out.entry(fault.kind()).or_default() += 1;
                     continue;
                 }
-                self.inflict(&fault)?;
-                script.actions.push(Action { at: now, fault });
+                if run.script.is_some() {
+                    self.wait_until_possible(&fault).await?;
+                }
+                if !self.inflict(&fault)? {
+                    done.declined.insert(done.script.actions.len());
+                }
+                done.script.actions.push(Action { at: now, fault });
             }
             if now >= run.chaos || self.is_convicted()? {
-                return Ok((script, left_out));
+                return Ok(done);
             }
             self.tick().await?;
         }
+    }
+
+    /// Lets a script wait for a leader, or for the change of members before: how long they take is the machine's matter.
+    async fn wait_until_possible(&mut self, fault: &Fault) -> anyhow::Result<()> {
+        let until = self.record.now() + SCRIPT_PATIENCE;
+        let takes_time = matches!(fault, Fault::Controller(..) | Fault::Member(_));
+        while takes_time && self.declines(fault) && self.record.now() < until {
+            self.tick().await?;
+        }
+        Ok(())
     }
 
     /// Heals everything, does what operators do, and waits until all is well and quiet, or patience ends.

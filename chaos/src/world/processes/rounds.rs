@@ -87,12 +87,21 @@ pub fn rounds(seed: u64, plan: &Plan) -> Vec<Nemesis> {
     (0..count(plan)).map(|round| nemesis(seed, plan, round)).collect()
 }
 
+/// Returns whether the mix of any round has a kind of trouble.
+pub(super) fn has_in_a_round(seed: u64, plan: &Plan, kind: Kind) -> bool {
+    (0..count(plan)).any(|round| mix(plan, seed_of(seed, round), round, count(plan)).kinds.contains(&kind))
+}
+
+fn seed_of(seed: u64, round: u64) -> u64 {
+    seed.wrapping_add(round << 32)
+}
+
 fn count(plan: &Plan) -> u64 {
     (plan.chaos.0 / ROUND.0).max(1)
 }
 
 fn nemesis(seed: u64, plan: &Plan, round: u64) -> Nemesis {
-    let seed = seed.wrapping_add(round << 32);
+    let seed = seed_of(seed, round);
     Nemesis::new(seed, mix(plan, seed, round, count(plan)))
 }
 
@@ -120,6 +129,7 @@ mod tests {
         let plan = Plan { chaos: Millis(600_000), ..Plan::of(3) };
         let kinds: BTreeSet<Kind> = (0..6).flat_map(|round| mix(&plan, 3, round, 6).kinds).collect();
         assert_eq!(kinds, Kind::ALL.into());
+        assert!(!plan.kinds.contains(&Kind::Clocks) && has_in_a_round(3, &plan, Kind::Clocks), "they need bent clocks");
         let controllers: Vec<ControllerId> = (1..=3).map(ControllerId).collect();
         let sight = Sight { controllers: controllers.clone(), running: controllers, ..Sight::default() };
         let mut rounds = Rounds::new(3, plan);

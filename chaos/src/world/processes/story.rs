@@ -105,7 +105,7 @@ impl Processes {
         let mut prompter = Prompter::begin(story, began);
         loop {
             match prompter.cue(self.record.now(), || self.log_so_far(story, began))? {
-                Cue::Act(fault) => self.inflict(fault)?,
+                Cue::Act(fault) => drop(self.inflict(fault)?),
                 Cue::Wait => self.tick().await?,
                 Cue::End => return Ok(()),
             }

@@ -35,6 +35,7 @@ cut controller 1 -> controller 2
 cut controller 1 -> host host1
 cut host host1 -> controller 1
 disk 1 fail-sync
+disk 1 flip snapshot
 disk 1 full
 disk 1 slow 1s
 disk 1 works

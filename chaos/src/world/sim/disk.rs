@@ -135,6 +135,15 @@ impl SimDisk {
         Some(key.1.clone())
     }
 
+    /// Flips one bit of the file whose name is the last, where there is one; the number wraps around.
+    pub fn flip_newest_file(&self, bit: u64) {
+        if let Some(bytes) = self.lock().files.values_mut().next_back()
+            && let Some(bit) = wrapped(bit, bytes.len() * 8)
+        {
+            bytes[bit / 8] ^= 1 << (bit % 8);
+        }
+    }
+
     /// Returns the value that every power cut leaves.
     pub fn on_platter(&self, column: Column, key: &[u8]) -> Option<Vec<u8>> {
         self.lock().platter.get(&(column, key.to_vec())).cloned()

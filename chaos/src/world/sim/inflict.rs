@@ -67,7 +67,7 @@ impl Sim {
         match fault {
             Fault::Controller(which, Blow::Wipe) => !self.chosen(*which).into_iter().any(|id| self.may_damage(id)),
             Fault::Controller(which, _) => self.chosen(*which).is_empty(),
-            Fault::Disk(id, DiskTrouble::Flip(_)) => !self.may_damage(*id),
+            Fault::Disk(id, DiskTrouble::Flip(kept)) => *kept != Kept::Snapshot && !self.may_damage(*id),
             Fault::Member(change) => !self.may_change(*change),
             // A BMC that goes on telling Off of a host that is on again lies. Against a liar there is no defence but a
             // second witness, which no level has here.
@@ -131,14 +131,10 @@ impl Sim {
             DiskTrouble::Slow(time) => self.set_disk(id, Trouble::Slow(time.into())),
             DiskTrouble::FailSync => self.set_disk(id, Trouble::FailSync),
             DiskTrouble::Full => self.set_disk(id, Trouble::Full),
-            DiskTrouble::Flip(kept) => self.flip(
-                id,
-                match kept {
-                    Kept::Log => Column::Log,
-                    Kept::Meta => Column::Meta,
-                    Kept::Records => Column::Records,
-                },
-            ),
+            DiskTrouble::Flip(Kept::Log) => self.flip(id, Column::Log),
+            DiskTrouble::Flip(Kept::Meta) => self.flip(id, Column::Meta),
+            DiskTrouble::Flip(Kept::Records) => self.flip(id, Column::Records),
+            DiskTrouble::Flip(Kept::Snapshot) => self.flip_snapshot(id),
         }
     }
 

@@ -94,6 +94,14 @@ impl Sim {
         }
     }
 
+    /// Flips one bit of a controller's newest snapshot. Nobody is excused or replaced for it: the records hold the same.
+    pub(super) fn flip_snapshot(&mut self, id: ControllerId) {
+        let bit = self.chance.draw();
+        if let Some(seat) = self.seats.get(&id) {
+            seat.disk.flip_newest_file(bit);
+        }
+    }
+
     /// Has everybody who is damaged replaced, and everybody else vote.
     pub(super) fn heal_members(&mut self) {
         for id in std::mem::take(&mut self.members.damaged) {

@@ -68,7 +68,7 @@ pub struct Run {
 pub struct Ended {
     /// The faults that were wanted.
     pub script: Script,
-    /// The places in the script of those that the simulation declined.
+    /// The places in the script of those that the world declined.
     pub declined: BTreeSet<usize>,
     /// Everything that was seen.
     pub history: Vec<Observation>,

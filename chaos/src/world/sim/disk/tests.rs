@@ -154,6 +154,15 @@ async fn a_flipped_bit_spares_a_newer_value_that_is_not_on_the_platter() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_bit_of_the_newest_file_is_flipped_and_no_other() {
+    let disk = SimDisk::default();
+    disk.publish("1", vec![0, 0]).await.unwrap();
+    disk.publish("2", vec![0, 0]).await.unwrap();
+    disk.flip_newest_file(16 + 9);
+    assert_eq!((disk.read("1").unwrap(), disk.read("2").unwrap()), (vec![0, 0], vec![0, 2]));
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_published_file_survives_a_power_cut_and_an_unpublished_one_does_not() {
     let disk = SimDisk::default();
     disk.publish("first", vec![1]).await.unwrap();
