@@ -172,10 +172,8 @@ impl Processes {
 
     /// Returns where on its disk a controller's newest snapshot is. One that has none may lack their folder too.
     pub(super) fn newest_snapshot(&self, id: ControllerId) -> Option<PathBuf> {
-        let folder = Path::new("node/store/snapshots");
-        let files = fs::read_dir(platter(&self.place, id).join(folder)).ok()?.flatten();
-        let files = files.map(|file| folder.join(file.file_name()));
-        files.filter(|file| file.extension().is_some_and(|kind| kind == "snapshot")).max()
+        let files = self.seats.get(&id)?.disk.files(Path::new("node/store/snapshots")).ok()?;
+        files.into_iter().filter(|file| file.extension().is_some_and(|kind| kind == "snapshot")).max()
     }
 
     /// Lets the next task of a controller that comes by a point stand there. The product's own laboratory switch: a file.

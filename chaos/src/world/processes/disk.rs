@@ -196,6 +196,11 @@ impl Disk {
         Ok(())
     }
 
+    /// Returns what is in a folder, by its place on the disk, whatever is wrong with that.
+    pub fn files(&self, folder: &Path) -> io::Result<Vec<PathBuf>> {
+        std::fs::read_dir(self.platter.join(folder))?.map(|file| Ok(folder.join(file?.file_name()))).collect()
+    }
+
     /// Flips a bit of a file, in the cache and on the platter. The number wraps around at the file's end.
     ///
     /// Returns which byte it was, or `None` when the file is empty.
