@@ -1,8 +1,8 @@
 use super::rig::{Rig, boot, host, operator};
 use crate::{
     Change, ClusterId, ClusterTime, Command, ControllerId, Event, JoinToken, JoinTokenId, JoinTokenState, Joiner,
-    LogIndex, Millis, Rejected, Reply, RequestId, Role, Segment, SegmentId, Settings, State, SystemUuid, Version,
-    WallMillis,
+    LogIndex, Millis, Reason, Rejected, Reply, RequestId, Role, Segment, SegmentId, Settings, State, SystemUuid,
+    Version, WallMillis,
 };
 
 fn token(id: &str) -> JoinTokenId {
@@ -326,4 +326,18 @@ fn nobody_cuts_short_for_how_long_another_one_disarmed() {
                  does that";
     assert_eq!(rig.refused(disarm_for(59_999)), Rejected::Conflict(words.into()));
     rig.ok(disarm_for(60_000));
+}
+
+#[test]
+fn a_cluster_that_arms_itself_leaves_the_storm_brake_closed() {
+    let mut rig = Rig::green().upgraded();
+    rig.ok(Change::SettingsSet { settings: Settings { storm_fences_max: 1, ..Settings::default() } });
+    rig.fence(1);
+    let decide = Change::FenceDecide { host: host(2), lost_at: rig.lose(2) };
+    assert_eq!(rig.apply(decide.clone()).events, vec![Event::StormBrakeClosed { host: host(2) }]);
+    let lasts = Settings::default().storm_window;
+    rig.ok(Change::DisarmFor { reason: "new switches".into(), lasts });
+    rig.clock += lasts.0;
+    assert_eq!(rig.apply(Change::Rearm).events, vec![Event::Rearmed]);
+    assert_eq!(rig.refused(decide), Rejected::Held(Reason::StormBrake));
 }
