@@ -1,9 +1,13 @@
 //! Names of things, parsed at the edge into types that cannot be wrong.
 
+mod name;
+
 use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+
+use self::name::Name;
 
 /// Longest accepted name: what fits in one DNS label, because names stand in certificates.
 pub const NAME_BYTES_MAX: usize = 63;
@@ -59,12 +63,12 @@ macro_rules! name {
         $(#[$meta])*
         #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
         #[serde(try_from = "String", into = "String")]
-        pub struct $type(String);
+        pub struct $type(Name);
 
         impl $type {
             /// Returns the name as text.
             pub fn as_str(&self) -> &str {
-                &self.0
+                self.0.as_str()
             }
         }
 
@@ -72,7 +76,7 @@ macro_rules! name {
             type Err = ParseError;
             fn from_str(text: &str) -> Result<Self, ParseError> {
                 check_name(text)?;
-                Ok(Self(text.into()))
+                Ok(Self(Name::new(text)))
             }
         }
 
@@ -85,13 +89,13 @@ macro_rules! name {
 
         impl From<$type> for String {
             fn from(name: $type) -> String {
-                name.0
+                name.as_str().into()
             }
         }
 
         impl fmt::Display for $type {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(&self.0)
+                f.pad(self.as_str())
             }
         }
     };

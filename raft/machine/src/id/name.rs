@@ -1,0 +1,85 @@
+//! The text of a name, made for being looked up: a controller looks each host up a dozen times a second.
+
+use std::cmp::Ordering;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::sync::Arc;
+
+/// Compares, hashes and shows as its text does, and mostly without following the pointer to it.
+#[derive(Clone)]
+pub(super) struct Name {
+    /// The first sixteen bytes of the text as a big-endian number, with zeros behind a short one. No name holds a zero.
+    head: (u64, u64),
+    /// Behind a thin pointer, so that a name is no larger than a string.
+    text: Arc<Box<str>>,
+}
+
+impl Name {
+    pub(super) fn new(text: &str) -> Self {
+        let half = |from: usize| {
+            let bytes = std::array::from_fn(|place| text.as_bytes().get(from + place).copied().unwrap_or(0));
+            u64::from_be_bytes(bytes)
+        };
+        Self { head: (half(0), half(8)), text: Arc::new(text.into()) }
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        &self.text
+    }
+}
+
+impl Ord for Name {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let is_whole = self.head.1.to_be_bytes().ends_with(&[0]);
+        self.head.cmp(&other.head).then_with(|| if is_whole { Ordering::Equal } else { self.text.cmp(&other.text) })
+    }
+}
+
+impl PartialOrd for Name {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Name {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        self.cmp(other).is_eq()
+    }
+}
+
+impl Eq for Name {}
+
+impl Hash for Name {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.text.hash(state);
+    }
+}
+
+impl fmt::Debug for Name {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.text.fmt(f)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_are_in_the_order_of_their_texts_on_both_sides_of_every_border() {
+        let lengths = [0, 6, 7, 8, 14, 15, 16, 17];
+        let texts = lengths.map(|length| ["", "-", "a", "z", "az", "za"].map(|end| "m".repeat(length) + end)).concat();
+        for (one, other) in texts.iter().flat_map(|one| texts.iter().map(move |other| (one, other))) {
+            let (first, second) = (Name::new(one), Name::new(other));
+            assert_eq!(
+                (first.partial_cmp(&second), first == second),
+                (Some(one.cmp(other)), one == other),
+                "{one} {other}"
+            );
+        }
+        assert_eq!(format!("{:?}", Name::new("host1")), "\"host1\"");
+    }
+}
