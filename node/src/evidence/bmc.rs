@@ -199,13 +199,13 @@ impl Plan {
             if !self.hosts.contains_key(&host.id) {
                 self.hosts.insert(host.id.clone(), Turn { next_sweep: soon, ..Turn::default() });
             }
-            let sweeps = self.in_flight.values().filter(|why| **why == Why::Sweep).count();
             let Some(turn) = self.hosts.get_mut(&host.id) else { continue };
             if turn.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
                 // A person corrected something, and wants to see whether it helped.
                 (turn.asked, turn.next_sweep) = (None, turn.next_sweep.min(soon));
             }
-            if turn.suspect_since.is_none() && now >= turn.next_sweep && now >= turn.not_before && sweeps < SWEEPS_MAX {
+            let is_due = turn.suspect_since.is_none() && now >= turn.next_sweep && now >= turn.not_before;
+            if is_due && self.in_flight.values().filter(|why| **why == Why::Sweep).count() < SWEEPS_MAX {
                 asks.extend(self.ask(host, Why::Sweep, Millis::ZERO, now));
             }
         }

@@ -29,8 +29,9 @@ const BEATS_MISSED_MIN: u64 = 3;
 /// notes in `view.outage` what [`outage`] says.
 pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
     let settings = state.settings();
-    let mut votes: Vec<Vote> = state.hosts().filter_map(|host| judge_host(state, host, &settings, view, now)).collect();
-    let hearing = Hearing::of(state, &settings, view, now, &votes);
+    let judged = |(host, sight)| judge_host(state, host, sight, &settings, view, now);
+    let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
+    let hearing = Hearing::of(state, &settings, view, now);
     if hearing.late.len() > hearing.heard {
         for vote in votes.iter_mut().filter(|vote| vote.verdict == Verdict::Unreachable) {
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
@@ -55,10 +56,10 @@ pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
 /// them for ever.
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     let settings = state.settings();
-    let votes: Vec<Vote> = state.hosts().filter_map(|host| judge_host(state, host, &settings, view, now)).collect();
-    let Hearing { heard, late } = Hearing::of(state, &settings, view, now, &votes);
+    let Hearing { heard, late } = Hearing::of(state, &settings, view, now);
     let since = late.iter().copied().max()?;
-    let slack = state.hosts().map(|host| view.slack(&host.id, settings.heartbeat_interval)).max().unwrap_or_default();
+    let beats = view.of_hosts(state).filter_map(|(_, sight)| sight.heartbeat);
+    let slack = beats.map(|beat| beat.slack(settings.heartbeat_interval)).max().unwrap_or_default();
     let apart = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slack;
     let at_once = late.iter().filter(|last| since - **last <= apart);
     (at_once.count() > heard).then_some(Outage { since, seen: now })
@@ -85,13 +86,12 @@ struct Hearing {
 }
 
 impl Hearing {
-    fn of(state: &State, settings: &Settings, view: &View, now: Millis, votes: &[Vote]) -> Self {
+    fn of(state: &State, settings: &Settings, view: &View, now: Millis) -> Self {
         let late_after = late_after(settings.heartbeat_interval);
         // A host that is off, on purpose or already dealt with is silent for a reason of its own; one that answers
         // otherwise can be reached. Any host that is heard shows that this controller can hear.
-        let should_be_heard = |host: &Host| {
-            // Votes are in the order of their hosts.
-            let vote = votes.binary_search_by(|vote| vote.host.cmp(&host.id)).ok().map(|place| &votes[place]);
+        let should_be_heard = |host: &Host, sight| {
+            let vote = judge_host(state, host, sight, settings, view, now);
             let has_a_reason = vote.is_some_and(|vote| match vote.verdict {
                 Verdict::PoweredOff | Verdict::CannotTell(_) => true,
                 Verdict::Unreachable | Verdict::Alive { .. } => false,
@@ -99,14 +99,14 @@ impl Hearing {
             host.admitted_boot().is_some() && host.maintenance.is_none() && !has_a_reason
         };
         let mut hearing = Self { heard: 0, late: Vec::new() };
-        for host in state.hosts().filter(|host| host.enrolment.is_some()) {
-            let Some(beat) = view.hosts.get(&host.id).and_then(|sight| sight.heartbeat) else { continue };
+        for (host, sight) in view.of_hosts(state).filter(|(host, _)| host.enrolment.is_some()) {
+            let Some(beat) = sight.heartbeat else { continue };
             let last = beat.at.max(view.since);
             if now - last <= late_after {
                 hearing.heard += 1;
             } else if now - last <= late_after + beat.slack(settings.heartbeat_interval) {
                 // Its agent does not know yet that it is wanted more often: nobody can tell whether it can be heard.
-            } else if should_be_heard(host) {
+            } else if should_be_heard(host, sight) {
                 hearing.late.push(last);
             }
         }
@@ -197,10 +197,15 @@ fn condemns_alone(host: &Host, verdict: Verdict) -> bool {
 }
 
 /// Returns the verdict on one host; `None` while patience lasts and nothing can be said.
-fn judge_host(state: &State, host: &Host, settings: &Settings, view: &View, now: Millis) -> Option<Vote> {
+fn judge_host(
+    state: &State,
+    host: &Host,
+    sight: &Sight,
+    settings: &Settings,
+    view: &View,
+    now: Millis,
+) -> Option<Vote> {
     let enrolment = host.enrolment.as_ref()?;
-    let unseen = Sight::default();
-    let sight = view.hosts.get(&host.id).unwrap_or(&unseen);
     let evidence = Evidence {
         heartbeat_age: sight.heartbeat.map(|beat| now - beat.at),
         ping_age: sight.ping.map(|at| now - at),

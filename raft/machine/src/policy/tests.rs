@@ -5,6 +5,7 @@ mod evidence;
 mod moves;
 mod quorum;
 mod room;
+mod site;
 
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::{
@@ -37,6 +38,16 @@ fn silence_condemns_after_the_threshold_and_not_before() {
     assert_eq!(verdicts(&rig, &view([0, 2500, 0])), [alive(1), alive(2), alive(3)]);
     assert_eq!(verdicts(&rig, &view([0, 3000, 0])), [alive(1), alive(3)], "patience: no verdict, the vote stays");
     assert_eq!(verdicts(&rig, &view([0, 3001, 0])), [alive(1), Verdict::Unreachable, alive(3)]);
+}
+
+#[test]
+fn a_host_is_judged_by_its_own_sight_whoever_else_was_seen_or_was_not() {
+    let (rig, mut view) = (Rig::green(), view([0, 0, 0]));
+    view.hosts.remove(&host(2));
+    for stranger in [0, 10, 20, 21, 4] {
+        view.heard(&host(stranger), boot(stranger), NOW, Millis(2500));
+    }
+    assert_eq!(verdicts(&rig, &view), [alive(1), Verdict::CannotTell(Uncertainty::NeverSeen), alive(3)]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, HostId, Millis, Power};
+use crate::{BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, State};
 
 /// Everything that one controller has seen, on its own monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -98,6 +98,16 @@ impl View {
         if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
             beat.next_within = time.min(HEARTBEAT_INTERVAL_MAX);
         }
+    }
+
+    /// Returns every host of the state with what was seen of it. Both are in the order of their names, so nothing is looked up.
+    pub(crate) fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
+        const UNSEEN: Sight = Sight { heartbeat: None, ping: None, health: None, power: None };
+        let mut sights = self.hosts.iter().peekable();
+        state.hosts().map(move |host| {
+            while sights.next_if(|(id, _)| **id < host.id).is_some() {}
+            (host, sights.next_if(|(id, _)| **id == host.id).map_or(&UNSEEN, |(_, sight)| sight))
+        })
     }
 
     /// Returns how much longer than an interval the next heartbeat of a host may take.
