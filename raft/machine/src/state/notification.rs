@@ -3,7 +3,6 @@
 //! No report fences or evacuates anything. Whatever a leader needs to settle it stands in the state, so every leader
 //! settles what an earlier one took in.
 
-use std::collections::BTreeMap;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
@@ -12,8 +11,8 @@ use super::apply::Effect;
 use super::{Fence, Host, HostState, State, recovery, restart, service};
 use crate::policy::silence_that_condemns;
 use crate::{
-    ClusterTime, Event, Finding, HostId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart, Token,
-    Verdict, WallMillis,
+    ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
+    Token, Verdict, WallMillis,
 };
 
 /// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those about hosts, those
@@ -68,7 +67,8 @@ pub(super) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: 
     if !state.hosts.contains(host) {
         return Err(Rejected::UnknownHost(host.clone()));
     }
-    if state.notifications.values().any(|row| repeats(row, notice)) {
+    let crashed = restart::crashed(notice);
+    if state.notifications.values().any(|row| repeats(row, notice, crashed)) {
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
@@ -89,15 +89,17 @@ pub(super) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: 
 }
 
 /// Of what is open one report about a host or a crash is enough, however many monitors there are. A crash after a reboot is another one.
-fn repeats(row: &Notification, notice: &Notice) -> bool {
+fn repeats(row: &Notification, notice: &Notice, crashed: Option<InstanceId>) -> bool {
     let (earlier, later) = (row.notice.generated, notice.generated);
-    let restart = row.restart.as_ref().filter(|restart| Some(restart.instance) == restart::crashed(notice));
+    let restart = row.restart.as_ref().filter(|restart| Some(restart.instance) == crashed);
     if restart.and_then(|_| restart::over_at(row)).is_some_and(|over| later > over.max(earlier)) {
         return false;
     }
     let is_open = row.settled.is_none() && (notice.kind == NoticeKind::HostStopped || restart.is_some());
-    let is_same = earlier.0.abs_diff(later.0) < REPEATED_WITHIN && row.notice.details == notice.details;
-    (is_open || is_same) && row.notice.host == notice.host && row.notice.kind == notice.kind
+    let is_near = earlier.0.abs_diff(later.0) < REPEATED_WITHIN;
+    // Every report is compared with thousands: what is soon told comes first.
+    let is_alike = (is_open || is_near) && row.notice.kind == notice.kind && row.notice.host == notice.host;
+    is_alike && (is_open || row.notice.details == notice.details)
 }
 
 pub(super) fn settle(state: &mut State, wall: WallMillis, id: LogIndex) -> Effect {
@@ -125,9 +127,9 @@ pub(super) fn close(state: &mut State, id: LogIndex, wall: WallMillis, finding: 
 }
 
 fn forget_oldest(state: &mut State, clock: ClusterTime) {
-    let mut kept = BTreeMap::new();
+    let mut kept = [[0; 2]; 2];
     let goes = |row: &&Notification| {
-        let of_its_kind = kept.entry((row.notice.kind.is_about_a_host(), row.restart.is_some())).or_insert(0);
+        let of_its_kind = &mut kept[usize::from(row.notice.kind.is_about_a_host())][usize::from(row.restart.is_some())];
         *of_its_kind += 1;
         *of_its_kind > SETTLED_MAX && restart::counts_against(row, clock).is_none()
     };
