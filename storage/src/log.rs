@@ -17,10 +17,11 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::codec::{seal, unseal};
 use crate::error::{BoxError, Error};
-use crate::key::{committed, entry, vote};
+use crate::key::{committed, vote};
 use crate::kv::{Batch, Column, Kv};
 use crate::store::Store;
 use flush::Waiter;
@@ -29,6 +30,7 @@ pub(crate) use shared::decode;
 
 mod borders;
 mod flush;
+mod recent;
 mod shared;
 
 /// Writers wait when this many appends wait for one sync; openraft has far fewer in flight.
@@ -67,7 +69,7 @@ pub struct DurableLog<C: RaftTypeConfig, K, E> {
     codec: PhantomData<fn() -> E>,
 }
 
-impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> DurableLog<C, K, E> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> DurableLog<C, K, E> {
     /// Returns whether the log holds this entry, or ends with it after a purge, once that is durable; false also when the log
     /// is closed.
     pub async fn holds(&self, id: &LogIdOf<C>) -> Result<bool, Error> {
@@ -83,7 +85,7 @@ impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> DurableLog<C, K, E> {
     }
 }
 
-impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> LogStore<C, K, E> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> LogStore<C, K, E> {
     /// Opens the log in `store` and reads all of it once: every checksum, every index, no hole.
     ///
     /// MUST be called inside `C::AsyncRuntime`, where it starts the flusher. The flusher ends when this log is dropped.
@@ -105,7 +107,7 @@ impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> LogStore<C, K, E> {
     }
 }
 
-impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogReader<C, K, E> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogReader<C, K, E> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -132,7 +134,7 @@ impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogReader<
     }
 }
 
-impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogStore<C, K, E> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogStore<C, K, E> {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
@@ -145,7 +147,7 @@ impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogReader<C> for LogStore<C
     }
 }
 
-impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogStorage<C> for LogStore<C, K, E> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogStorage<C> for LogStore<C, K, E> {
     type LogReader = LogReader<C, K, E>;
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
@@ -193,19 +195,10 @@ impl<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>> RaftLogStorage<C> for LogStore<
         I: IntoIterator<Item = C::Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        let mut batch = Batch::default();
-        let mut ids = Vec::new();
-        for entry in entries {
-            let id = entry.log_id();
-            let key = entry::key(id.index());
-            batch.put(Column::Log, key, seal(Column::Log, &key, &shared::encode::<C, E>(id.index(), &entry)));
-            ids.push(id);
-        }
-        self.shared.append(batch, ids)?;
-        match self.waiters.send(Waiter::Append(callback)).await {
-            Ok(()) => Ok(()),
-            Err(_) => Err(flusher_is_gone()),
-        }
+        self.shared.append::<E>(entries.into_iter())?;
+        self.waiters.send(Waiter::Append(callback)).await.map_err(|_| flusher_is_gone())?;
+        let_others_catch_up().await;
+        Ok(())
     }
 
     /// Deletes the tail without waiting for the disk.
@@ -271,6 +264,16 @@ pub(crate) fn get_meta<K: Kv, T>(
     };
     let payload = unseal(Column::Meta, key, &sealed)?;
     decode(payload).map(Some).map_err(|source| Error::Undecodable { what, source })
+}
+
+/// Lets the proposals that are on their way reach consensus, so that they become one append and not one each.
+///
+/// Tokio's scheduler for several threads runs a task that is woken before all that wait (its "LIFO slot"), so the first of many
+/// proposals would be written alone, and so would each after it. The one for a single thread has no such slot.
+async fn let_others_catch_up() {
+    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
+        tokio::task::yield_now().await;
+    }
 }
 
 fn flusher_is_gone() -> io::Error {

@@ -22,7 +22,7 @@ mod torn;
 /// Enough for many thousands of entries; a larger log of writes only makes the next start slower.
 const WAL_BYTES_MAX: u64 = 64 << 20;
 /// Flushes are rare with a replica's small state, and a write never waits for one.
-const MEMTABLE_BYTES: usize = 16 << 20;
+const MEMTABLE_BYTES: usize = 8 << 20;
 const MEMTABLES_MAX: i32 = 4;
 /// RocksDB's own text logs are kept short: it writes one per start.
 const INFO_LOGS_MAX: usize = 4;

@@ -7,8 +7,9 @@ use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
 
 use super::borders::Borders;
+use super::recent::Recent;
 use super::{EntryCodec, put_meta};
-use crate::codec::{corrupt, unseal};
+use crate::codec::{corrupt, seal, unseal};
 use crate::error::Error;
 use crate::key::{entry, purged};
 use crate::kv::{Batch, Column, Kv, Range};
@@ -23,11 +24,13 @@ const INDEX_BYTES: usize = 8;
 pub(super) struct Shared<C: RaftTypeConfig, K> {
     pub(super) store: Store<K>,
     borders: RwLock<Borders<C>>,
+    /// Locked after the borders, and only while they are.
+    recent: RwLock<Recent<C::Entry>>,
 }
 
-impl<C: RaftTypeConfig, K: Kv> Shared<C, K> {
+impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
     pub(super) fn new(store: Store<K>, borders: Borders<C>) -> Self {
-        Shared { store, borders: RwLock::new(borders) }
+        Shared { store, borders: RwLock::new(borders), recent: RwLock::new(Recent::new()) }
     }
 
     pub(super) fn with_borders<T>(&self, look: impl FnOnce(&Borders<C>) -> T) -> T {
@@ -38,16 +41,19 @@ impl<C: RaftTypeConfig, K: Kv> Shared<C, K> {
     ///
     /// What lies before the first or behind the last entry is left out; a hole between them is an error.
     pub(super) fn read<E: EntryCodec<C>>(&self, start: u64, end: u64, limit: u64) -> Result<Vec<C::Entry>, Error> {
-        let (start, end, pairs) = self.with_borders(|borders| {
-            let (first, next) = borders.present();
-            let start = start.max(first);
-            let end = end.min(next).min(start.saturating_add(limit));
-            if start >= end {
-                return Ok((start, start, Vec::new()));
-            }
-            let range = Range { from: entry::key(start).into(), to: Some(entry::key(end).into()), limit: usize::MAX };
-            self.store.scan(Column::Log, &range).map(|pairs| (start, end, pairs))
-        })?;
+        let borders = self.borders.read().unwrap_or_else(PoisonError::into_inner);
+        let (first, next) = borders.present();
+        let start = start.max(first);
+        let end = end.min(next).min(start.saturating_add(limit));
+        if start >= end {
+            return Ok(Vec::new());
+        }
+        if let Some(entries) = self.recent.read().unwrap_or_else(PoisonError::into_inner).get(start, end) {
+            return Ok(entries);
+        }
+        let range = Range { from: entry::key(start).into(), to: Some(entry::key(end).into()), limit: usize::MAX };
+        let pairs = self.store.scan(Column::Log, &range)?;
+        drop(borders);
         let mut expected = start;
         let mut entries = Vec::with_capacity(pairs.len());
         for (key, sealed) in pairs {
@@ -65,20 +71,30 @@ impl<C: RaftTypeConfig, K: Kv> Shared<C, K> {
     }
 
     /// Writes entries behind the last one.
-    pub(super) fn append(&self, batch: Batch, ids: Vec<LogIdOf<C>>) -> Result<(), Error> {
+    pub(super) fn append<E: EntryCodec<C>>(&self, entries: impl Iterator<Item = C::Entry>) -> Result<(), Error> {
+        let mut batch = Batch::default();
+        let mut written = Vec::new();
+        for entry in entries {
+            let key = entry::key(entry.index());
+            let sealed = seal(Column::Log, &key, &encode::<C, E>(&entry));
+            written.push((entry, sealed.len()));
+            batch.put(Column::Log, key, sealed);
+        }
         let mut borders = self.borders.write().unwrap_or_else(PoisonError::into_inner);
-        let Some(first) = ids.first().map(|id| id.index()) else {
+        let Some(first) = written.first().map(|(entry, _)| entry.index()) else {
             return Ok(());
         };
         let next = borders.next().unwrap_or(first);
-        for (expected, found) in (next..).zip(ids.iter().map(|id| id.index())) {
+        for (expected, found) in (next..).zip(written.iter().map(|(entry, _)| entry.index())) {
             if found != expected {
                 return Err(Error::NotConsecutive { expected, found });
             }
         }
         self.store.write(batch)?;
         borders.first.get_or_insert(first);
-        borders.last = ids.into_iter().next_back();
+        borders.last = written.last().map(|(entry, _)| entry.log_id());
+        let mut recent = self.recent.write().unwrap_or_else(PoisonError::into_inner);
+        written.into_iter().for_each(|(entry, bytes)| recent.push(entry.index(), entry, bytes));
         Ok(())
     }
 
@@ -140,8 +156,8 @@ impl<C: RaftTypeConfig, K: Kv> Shared<C, K> {
 }
 
 /// Returns the payload of a log value.
-pub(super) fn encode<C: RaftTypeConfig, E: EntryCodec<C>>(index: u64, entry: &C::Entry) -> Vec<u8> {
-    [index.to_be_bytes().as_slice(), &E::encode_entry(entry)].concat()
+fn encode<C: RaftTypeConfig, E: EntryCodec<C>>(entry: &C::Entry) -> Vec<u8> {
+    [entry.index().to_be_bytes().as_slice(), &E::encode_entry(entry)].concat()
 }
 
 /// Returns the entry in a log value once its checksum and both its indexes agree with its place.
