@@ -152,7 +152,8 @@ impl<E: Environment> Replica<E> {
 
     async fn attempt(&self, target: &Peer, request: Request, deadline: Millis) -> Result<Response, CallError> {
         if target.id != self.inner.me {
-            let response = self.inner.transport.call(target, Lane::Log, request, deadline.into()).await;
+            // Boxed, or every proposal of a leader carries the kilobytes of a call that it does not make.
+            let response = self.inner.transport.call(target, Lane::Log, request, deadline.into()).boxed().await;
             return response.map_err(|error| self.inner.end.heed(error));
         }
         match E::Runtime::timeout(deadline.into(), self.serve(request)).await {

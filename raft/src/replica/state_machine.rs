@@ -1,5 +1,6 @@
 //! The machine's state under openraft: applied in memory, written in one synced batch, answered afterwards.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -159,7 +160,7 @@ impl<E: Environment> StateMachine<E> {
         let begins = log.last_purged_log_id.max(is_behind).map(|id| id.index);
         if applied.is_some() && (!found.skipped.is_empty() || newest < begins) {
             tracing::warn!("the newest snapshot is damaged or gone; another one is written in its place");
-            publish(&snapshots, &loaded).await?;
+            publish(&snapshots, Cow::Borrowed(&loaded)).await?;
         }
         let rows = loaded.records.iter().map(|record| row_from_value(&record.value)).collect::<Result<Vec<_>, _>>()?;
         let members = Members::of(&membership);
@@ -346,7 +347,7 @@ impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         E::pass(Point::SnapshotBeforePublish).await;
         let view = self.view.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
-        let snapshot = publish(&self.snapshots, &view).await.map_err(io::Error::other)?;
+        let snapshot = publish(&self.snapshots, Cow::Owned(view)).await.map_err(io::Error::other)?;
         self.end.fetch_max(index(snapshot.meta.last_log_id.as_ref()).0, Ordering::SeqCst);
         self.took.send_replace(Some(self.began.elapsed()));
         Ok(snapshot)
@@ -355,10 +356,12 @@ impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
 
 async fn publish<F: quorumfence_storage::SnapshotFiles>(
     snapshots: &Snapshots<F>,
-    view: &Loaded,
+    view: Cow<'_, Loaded>,
 ) -> Result<Snapshot, OpenError> {
-    let made = snapshot_of(view)?;
+    let made = snapshot_of(&view)?;
     let header = snapshot::header(&made.meta, view.records.len() as u64).encode_to_vec();
+    // It is as large as the state, and the file's bytes are another copy.
+    drop(view);
     snapshots.publish(index(made.meta.last_log_id.as_ref()).0, &header, &made.snapshot).await?;
     Ok(made)
 }
