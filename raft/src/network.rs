@@ -11,6 +11,7 @@ mod server;
 use std::future::Future;
 use std::time::Duration;
 
+use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 
 pub use client::{Credentials, CredentialsError, Grpc};
@@ -39,6 +40,20 @@ pub trait Transport: Clone + Send + Sync + 'static {
         request: Request,
         deadline: Duration,
     ) -> impl Future<Output = Result<Response, CallError>> + Send;
+
+    /// Returns how far the snapshot is that a peer is being sent, until it is answered. For people: a transport need not know.
+    fn snapshot_sent(&self, _to: ControllerId) -> Option<Sent> {
+        None
+    }
+}
+
+/// How much of a snapshot has left for a peer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Sent {
+    /// Bytes that the connection has taken.
+    pub bytes: u64,
+    /// Bytes of the whole.
+    pub of: u64,
 }
 
 /// What must not wait for each other.

@@ -8,7 +8,7 @@ use std::sync::mpsc::{RecvTimeoutError, sync_channel};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use indicatif::{BinaryBytes, ProgressBar, ProgressFinish, ProgressStyle};
 use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 
@@ -107,6 +107,8 @@ fn spinner() -> ProgressBar {
 pub(super) struct Progress {
     learner: ControllerId,
     bar: ProgressBar,
+    /// The most entries that it was seen to lack.
+    behind_most: u64,
     pause: Option<Pause>,
 }
 
@@ -115,7 +117,7 @@ impl Progress {
     pub(super) fn of(learner: ControllerId) -> Self {
         let style = ProgressStyle::with_template("{prefix} {bar:24} {msg}").expect("the template is well formed");
         let bar = ProgressBar::new(0).with_finish(ProgressFinish::AndClear).with_style(style.progress_chars("##-"));
-        Self { learner, bar: bar.with_prefix(format!("{learner} catches up")), pause: None }
+        Self { learner, bar: bar.with_prefix(format!("{learner} catches up")), behind_most: 0, pause: None }
     }
 
     /// Returns whether anybody sees it.
@@ -130,10 +132,43 @@ impl Progress {
         let Some(behind) = learner.behind else { return };
         self.pause.get_or_insert_with(Pause::begin);
         // The log grows meanwhile, and the line must not run backwards for it.
-        let whole = self.bar.length().unwrap_or(0).max(behind);
+        self.behind_most = self.behind_most.max(behind);
+        let (done, whole, words) = match learner.snapshot {
+            Some(pb::SnapshotSent { bytes, of_bytes }) if bytes < of_bytes => {
+                (bytes, of_bytes, format!("{} of a snapshot of {}", BinaryBytes(bytes), BinaryBytes(of_bytes)))
+            }
+            Some(pb::SnapshotSent { of_bytes, .. }) => {
+                (1, 1, format!("installs a snapshot of {}", BinaryBytes(of_bytes)))
+            }
+            None => (self.behind_most - behind, self.behind_most, format!("{behind} entries behind")),
+        };
         let silent = if learner.answers == Some(false) { ", silent" } else { "" };
-        self.bar.set_message(format!("{behind} entries behind{silent}"));
+        self.bar.set_message(words + silent);
         self.bar.set_length(whole);
-        self.bar.set_position(whole - behind);
+        self.bar.set_position(done);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_line_follows_a_snapshot_byte_by_byte_and_then_the_entries_behind_it() {
+        let mut progress = Progress::of(ControllerId(2));
+        let shown = [(900, None), (900, Some(1 << 20)), (950, Some(4 << 20)), (50, None)].map(|(behind, sent)| {
+            let peer = Some(pb::Peer { id: 2, address: String::new() });
+            let snapshot = sent.map(|bytes| pb::SnapshotSent { bytes, of_bytes: 4 << 20 });
+            progress.show(&[pb::Member { peer, behind: Some(behind), snapshot, ..Default::default() }]);
+            let percent = progress.bar.position() * 100 / progress.bar.length().expect("it was set");
+            format!("{percent} % {}", progress.bar.message())
+        });
+        let expect = [
+            "0 % 900 entries behind",
+            "25 % 1.00 MiB of a snapshot of 4.00 MiB",
+            "100 % installs a snapshot of 4.00 MiB",
+            "94 % 50 entries behind",
+        ];
+        assert_eq!(shown, expect);
     }
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::lab::{Lab, Ran, failed, free_address};
+use super::lab::{Lab, Ran, failed, free_address, write};
 
 fn roles(lab: &Lab) -> Vec<String> {
     let members = lab.items(&["member", "list"]);
@@ -328,6 +328,28 @@ fn a_learner_that_does_not_catch_up_in_time_has_no_vote() {
 
     lab.start_controller("c2");
     lab.must(&["member", "promote", "2", "--wait"]);
+    assert_eq!(roles(&lab), ["controller-1 voter", "controller-2 voter"]);
+}
+
+#[test]
+fn a_learner_that_needs_a_snapshot_is_shown_to_install_it() {
+    let mut lab = Lab::empty();
+    let known = lab.found();
+    let configure = |lab: &Lab, place: &str, keys: &str| {
+        std::fs::create_dir_all(lab.path(&format!("{place}/controller.d"))).expect("a folder");
+        write(&lab.path(&format!("{place}/controller.d/test.toml")), keys);
+    };
+    configure(&lab, "c1", "snapshot_after = 1\nlog_kept = 0");
+    lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    let second = enter(&mut lab, &known, "2");
+    lab.kill(second);
+    configure(&lab, "c2", "laboratory = true");
+    std::fs::create_dir_all(lab.path("c2/stalls")).expect("a folder");
+    write(&lab.path("c2/stalls/install-before-handle"), "5000");
+    lab.start_controller("c2");
+    let drawn = lab.on_a_terminal(&["member", "add", "2", "--promote", "--wait", "--timeout", "60s"]);
+    assert!(drawn.code == 0 && drawn.out.contains(" installs a snapshot of "), "{drawn:?}");
     assert_eq!(roles(&lab), ["controller-1 voter", "controller-2 voter"]);
 }
 

@@ -9,14 +9,15 @@ use std::iter::successors;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorumfence_machine::Version;
+use quorumfence_machine::{ControllerId, Version};
 use quorumfence_proto::pb::raft_client::RaftClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, pb};
+use tokio::sync::watch;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, ConnectError, Status};
 
-use super::{Lane, Request, Response, SnapshotTransfer, Transport, name};
+use super::{Lane, Request, Response, Sent, SnapshotTransfer, Transport, name};
 use crate::codec::peer_from_pb;
 use crate::error::chain;
 use crate::{CallError, Peer};
@@ -68,6 +69,8 @@ pub struct CredentialsError(#[from] tonic::transport::Error);
 #[derive(Clone)]
 pub struct Grpc {
     dialled: Arc<Mutex<Dialled>>,
+    /// The last snapshot for each peer; its sender lives as long as the call.
+    snapshots: Arc<Mutex<BTreeMap<ControllerId, watch::Receiver<Sent>>>>,
 }
 
 struct Dialled {
@@ -85,7 +88,7 @@ impl Grpc {
     /// Makes a transport; nothing is dialled yet.
     pub fn new(credentials: &Credentials) -> Result<Self, CredentialsError> {
         let dialled = Dialled { tls: credentials.tls()?, channels: BTreeMap::new() };
-        Ok(Self { dialled: Arc::new(Mutex::new(dialled)) })
+        Ok(Self { dialled: Arc::new(Mutex::new(dialled)), snapshots: Arc::default() })
     }
 
     /// Dials with other credentials from the next call on. Calls that are under way end as they began.
@@ -97,6 +100,10 @@ impl Grpc {
 
     fn dialled(&self) -> MutexGuard<'_, Dialled> {
         self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn snapshots(&self) -> MutexGuard<'_, BTreeMap<ControllerId, watch::Receiver<Sent>>> {
+        self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn client(&self, peer: &Peer, lane: Lane) -> Result<RaftClient<Channel>, CallError> {
@@ -115,6 +122,44 @@ impl Grpc {
             .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
     }
+
+    async fn send(
+        &self,
+        mut client: RaftClient<Channel>,
+        to: ControllerId,
+        request: Request,
+        deadline: Duration,
+    ) -> Result<Response, Status> {
+        Ok(match request {
+            Request::AppendEntries(message) => {
+                Response::AppendEntries(client.append_entries(timed(message, deadline)).await?.into_inner())
+            }
+            Request::Vote(message) => Response::Vote(client.vote(timed(message, deadline)).await?.into_inner()),
+            Request::PreVote(message) => {
+                Response::PreVote(client.pre_vote(timed(message, deadline)).await?.into_inner())
+            }
+            Request::InstallSnapshot(transfer) => {
+                let sent = watch::Sender::new(Sent { bytes: 0, of: transfer.data.len() as u64 });
+                self.snapshots().insert(to, sent.subscribe());
+                let chunks = tokio_stream::iter(chunks(transfer, sent.clone()));
+                Response::InstallSnapshot(client.install_snapshot(timed(chunks, deadline)).await?.into_inner())
+            }
+            Request::TransferLeader(message) => {
+                Response::TransferLeader(client.transfer_leader(timed(message, deadline)).await?.into_inner())
+            }
+            Request::Propose(message) => {
+                Response::Propose(client.propose(timed(message, deadline)).await?.into_inner())
+            }
+            Request::ReadIndex(message) => {
+                Response::ReadIndex(client.read_index(timed(message, deadline)).await?.into_inner())
+            }
+            Request::Speaks(message) => Response::Speaks(match client.speaks(timed(message, deadline)).await {
+                // A release that knows no versions.
+                Err(status) if status.code() == Code::Unimplemented => pb::SpeaksReply { version: Version::FIRST.0 },
+                answer => answer?.into_inner(),
+            }),
+        })
+    }
 }
 
 fn dial(peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, tonic::transport::Error> {
@@ -131,38 +176,16 @@ fn dial(peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, tonic::transport:
 impl Transport for Grpc {
     async fn call(&self, peer: &Peer, lane: Lane, request: Request, deadline: Duration) -> Result<Response, CallError> {
         let client = self.client(peer, lane)?;
-        match tokio::time::timeout(deadline, send(client, request, deadline)).await {
+        match tokio::time::timeout(deadline, self.send(client, peer.id, request, deadline)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => not_leader(&status).map_or_else(|| Err(call_error(&status)), Ok),
             Err(_) => Err(CallError::TimedOut),
         }
     }
-}
 
-async fn send(mut client: RaftClient<Channel>, request: Request, deadline: Duration) -> Result<Response, Status> {
-    Ok(match request {
-        Request::AppendEntries(message) => {
-            Response::AppendEntries(client.append_entries(timed(message, deadline)).await?.into_inner())
-        }
-        Request::Vote(message) => Response::Vote(client.vote(timed(message, deadline)).await?.into_inner()),
-        Request::PreVote(message) => Response::PreVote(client.pre_vote(timed(message, deadline)).await?.into_inner()),
-        Request::InstallSnapshot(transfer) => {
-            let chunks = tokio_stream::iter(chunks(transfer));
-            Response::InstallSnapshot(client.install_snapshot(timed(chunks, deadline)).await?.into_inner())
-        }
-        Request::TransferLeader(message) => {
-            Response::TransferLeader(client.transfer_leader(timed(message, deadline)).await?.into_inner())
-        }
-        Request::Propose(message) => Response::Propose(client.propose(timed(message, deadline)).await?.into_inner()),
-        Request::ReadIndex(message) => {
-            Response::ReadIndex(client.read_index(timed(message, deadline)).await?.into_inner())
-        }
-        Request::Speaks(message) => Response::Speaks(match client.speaks(timed(message, deadline)).await {
-            // A release that knows no versions.
-            Err(status) if status.code() == Code::Unimplemented => pb::SpeaksReply { version: Version::FIRST.0 },
-            answer => answer?.into_inner(),
-        }),
-    })
+    fn snapshot_sent(&self, to: ControllerId) -> Option<Sent> {
+        self.snapshots().get(&to).filter(|sent| sent.has_changed().is_ok()).map(|sent| *sent.borrow())
+    }
 }
 
 fn timed<T>(message: T, deadline: Duration) -> tonic::Request<T> {
@@ -171,7 +194,10 @@ fn timed<T>(message: T, deadline: Duration) -> tonic::Request<T> {
     request
 }
 
-fn chunks(transfer: SnapshotTransfer) -> impl Iterator<Item = pb::SnapshotChunk> + Send + 'static {
+fn chunks(
+    transfer: SnapshotTransfer,
+    sent: watch::Sender<Sent>,
+) -> impl Iterator<Item = pb::SnapshotChunk> + Send + 'static {
     use pb::snapshot_chunk::{Begin, Kind};
     let SnapshotTransfer { vote, header, data } = transfer;
     let begin = Begin { vote: Some(vote), header: Some(header), bytes: data.len() as u64 };
@@ -179,6 +205,7 @@ fn chunks(transfer: SnapshotTransfer) -> impl Iterator<Item = pb::SnapshotChunk>
     let pieces = (0..count).map(move |number| {
         let from = number * SNAPSHOT_CHUNK_BYTES;
         let to = data.len().min(from + SNAPSHOT_CHUNK_BYTES);
+        sent.send_modify(|sent| sent.bytes = to as u64);
         Kind::Data(data[from..to].to_vec())
     });
     std::iter::once(Kind::Begin(begin)).chain(pieces).map(|kind| pb::SnapshotChunk { kind: Some(kind) })

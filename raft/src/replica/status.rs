@@ -9,7 +9,7 @@ use quorumfence_machine::{ControllerId, LogIndex, Millis};
 
 use super::Replica;
 use crate::types::LogId;
-use crate::{Environment, Peer, ReadError, Term};
+use crate::{Environment, Peer, ReadError, Sent, Term, Transport};
 
 /// How a replica is doing.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,8 @@ pub struct Follower {
     pub matched: Option<LogIndex>,
     /// Entries that it lacks.
     pub lag: u64,
+    /// The snapshot that it is being sent, or installs.
+    pub snapshot: Option<Sent>,
 }
 
 impl<E: Environment> Replica<E> {
@@ -114,9 +116,13 @@ impl<E: Environment> Replica<E> {
         let last = metrics.last_log_index;
         let committed = place(&metrics.cluster_committed);
         let members_at = place(metrics.membership_config.log_id()).unwrap_or(LogIndex(0));
-        let follower = |matched: &Option<LogId>| {
+        let follower = |id: u64, matched: &Option<LogId>| {
             let has = matched.as_ref().map_or(0, |id| id.index + 1);
-            Follower { matched: place(matched), lag: last.map_or(0, |last| last + 1).saturating_sub(has) }
+            Follower {
+                matched: place(matched),
+                lag: last.map_or(0, |last| last + 1).saturating_sub(has),
+                snapshot: self.inner.transport.snapshot_sent(ControllerId(id)),
+            }
         };
         let followers = metrics.replication.iter().flatten();
         Status {
@@ -136,7 +142,7 @@ impl<E: Environment> Replica<E> {
             learners,
             followers: followers
                 .filter(|(id, _)| **id != self.inner.me.0)
-                .map(|(id, matched)| (ControllerId(*id), follower(matched)))
+                .map(|(id, matched)| (ControllerId(*id), follower(*id, matched)))
                 .collect(),
         }
     }

@@ -70,6 +70,9 @@ fn member(seen: &Seen, controller: Peer) -> pb::Member {
     pb::Member {
         matched: follower.and_then(|follower| follower.matched).map(|index| index.0),
         behind: follower.map(|follower| follower.lag),
+        snapshot: follower
+            .and_then(|follower| follower.snapshot)
+            .map(|sent| pb::SnapshotSent { bytes: sent.bytes, of_bytes: sent.of }),
         answers: Some(answering.contains(&id)),
         answered_ms: answered.get(&id).map(|age| age.0),
         ..told

@@ -92,7 +92,16 @@ mod tests {
             let known = answers.is_some();
             let (matched, behind) = (known.then_some(10 - id), known.then_some(id - 1));
             let role = if known { pb::MemberRole::Voter } else { pb::MemberRole::Outside };
-            MemberView::from(pb::Member { peer, role: role.into(), leader, matched, behind, answers, answered_ms })
+            MemberView::from(pb::Member {
+                snapshot: None,
+                peer,
+                role: role.into(),
+                leader,
+                matched,
+                behind,
+                answers,
+                answered_ms,
+            })
         };
         let members = [
             member(1, true, Some(true), Some(31)),

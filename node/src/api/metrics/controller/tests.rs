@@ -73,7 +73,7 @@ fn leader() -> Status {
         changing: false,
         voters: vec![peer(1), peer(2), peer(3)],
         learners: Vec::new(),
-        followers: [(ControllerId(2), Follower { matched: at, lag: 0 })].into(),
+        followers: [(ControllerId(2), Follower { matched: at, lag: 0, snapshot: None })].into(),
     }
 }
 
