@@ -27,7 +27,7 @@ use crate::environment::Environment;
 use crate::executor::{Post, Tasks, fence, of_deputy, start, stop};
 use crate::watch::rank;
 
-/// While it has a turn: a task that ended is looked at again this late.
+/// While it has a turn, or more reports than it may pass on: what ended is looked at again this late.
 const TICK: Millis = Millis(100);
 
 /// Between two looks at what the leader has left undone.
@@ -35,6 +35,10 @@ const LOOK: Millis = Millis(500);
 
 /// A report that was not taken by then is passed on again.
 const REPORT_DEADLINE: Millis = Millis(3000);
+
+/// Reports on their way at once. A leader that is behind with a whole site's would be sent each once more by every deputy, and
+/// fall further behind (found by `bench hosts`).
+const REPORTS_MAX: usize = 32;
 
 /// Does what is its turn until the controller stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
@@ -55,11 +59,11 @@ async fn serve<E: Environment>(shared: Arc<Shared<E>>) {
     loop {
         let now = shared.clock.now();
         if now >= next_look {
-            next_look = now + LOOK;
-            let look = look(&shared, &mut undone, now);
+            let look = look(&shared, &mut undone, REPORTS_MAX - reports.len(), now);
             orders = look.orders;
             reports
                 .extend(look.reports.into_iter().map(|(host, report)| pass_on(shared.replica.clone(), host, report)));
+            next_look = now + if reports.len() == REPORTS_MAX { TICK } else { LOOK };
         }
         let (attempts, clock) = shared.replica.read(|state| {
             let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
@@ -89,7 +93,7 @@ struct Look {
 }
 
 /// Looks for what is undone. Whoever leads does it all, and who has no vote does nothing.
-fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, now: Millis) -> Look {
+fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, room: usize, now: Millis) -> Look {
     let me = shared.replica.id();
     let leads = shared.replica.leadership().borrow().lead_term.is_some();
     shared.replica.read(|state| {
@@ -100,7 +104,7 @@ fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, now: Millis) ->
         let (board, rank) = (shared.board(), rank(state, me));
         Look {
             orders: undone.orders(state.work(), &board, rank, now),
-            reports: undone.reports(state, &board, rank, now),
+            reports: undone.reports(state, &board, rank, room, now),
         }
     })
 }

@@ -48,12 +48,13 @@ impl Undone {
         overdue
     }
 
-    /// Returns the reports that the log should hold by now.
+    /// Returns the reports that the log should hold by now: at most `room`, new boots first, then what has waited longest.
     pub(super) fn reports(
         &mut self,
         state: &State,
         board: &Board,
         rank: u64,
+        room: usize,
         now: Millis,
     ) -> Vec<(HostId, Arc<AgentReport>)> {
         let suspect_after = state.settings().suspect_after;
@@ -67,14 +68,21 @@ impl Undone {
             let is_known_boot = facts.is_some_and(|facts| facts.boot == report.boot);
             let patience = if is_known_boot { PATIENCE } else { NEW_BOOT_PATIENCE };
             let seen = known.remove(host).filter(|(seen, _)| Arc::ptr_eq(seen, report));
-            let mut due = seen.map_or(now + patience.times(1 + rank), |(_, due)| due);
+            let due = seen.map_or(now + patience.times(1 + rank), |(_, due)| due);
             if now >= due {
-                due = now + AGAIN;
-                overdue.push((host.clone(), Arc::clone(report)));
+                overdue.push(((is_known_boot, due), host, report));
             }
             self.reports.insert(host.clone(), (Arc::clone(report), due));
         }
-        overdue
+        if overdue.len() > room {
+            overdue.sort_by_key(|(turn, ..)| *turn);
+            overdue.truncate(room);
+        }
+        let pass_on = |(_, host, report): (_, &HostId, &Arc<AgentReport>)| {
+            self.reports.insert(host.clone(), (Arc::clone(report), now + AGAIN));
+            (host.clone(), Arc::clone(report))
+        };
+        overdue.into_iter().map(pass_on).collect()
     }
 }
 
@@ -116,15 +124,32 @@ mod tests {
             board.view.hosts.entry(host("a")).or_default().heartbeat = Some(beat);
         };
         let mut undone = Undone::default();
-        assert!(undone.reports(&state, &board, 0, Millis(0)).is_empty());
+        assert!(undone.reports(&state, &board, 0, 9, Millis(0)).is_empty());
         hear(&mut board, 1000);
-        assert!(undone.reports(&state, &board, 0, Millis(1000)).is_empty());
+        assert!(undone.reports(&state, &board, 0, 9, Millis(1000)).is_empty());
         hear(&mut board, 1300);
-        assert_eq!(undone.reports(&state, &board, 0, Millis(1300)), [(host("a"), Arc::clone(&report))]);
+        assert_eq!(undone.reports(&state, &board, 0, 9, Millis(1300)), [(host("a"), Arc::clone(&report))]);
         hear(&mut board, 6000);
-        assert!(undone.reports(&state, &board, 0, Millis(6000)).is_empty(), "it has been passed on");
+        assert!(undone.reports(&state, &board, 0, 9, Millis(6000)).is_empty(), "it has been passed on");
         hear(&mut board, 6300);
-        assert_eq!(undone.reports(&state, &board, 0, Millis(6300)).len(), 1, "it changed nothing");
-        assert!(undone.reports(&state, &board, 0, Millis(60_000)).is_empty(), "the host is not heard any more");
+        assert_eq!(undone.reports(&state, &board, 0, 9, Millis(6300)).len(), 1, "it changed nothing");
+        assert!(undone.reports(&state, &board, 0, 9, Millis(60_000)).is_empty(), "the host is not heard any more");
+    }
+
+    #[test]
+    fn what_there_is_no_room_for_is_passed_on_next_and_before_anything_is_repeated() {
+        let (mut board, mut undone) = (Board::default(), Undone::default());
+        let state = Log::of(&["a", "b", "c"]).state;
+        let report = Arc::new(report(7, Vec::new()));
+        let mut passed_on = |room, now| {
+            for name in ["a", "b", "c"] {
+                board.reports.insert(host(name), Arc::clone(&report));
+                board.view.heard(&host(name), report.boot, Millis(now), Millis(0));
+            }
+            undone.reports(&state, &board, 0, room, Millis(now)).into_iter().map(|(host, _)| host.to_string()).collect()
+        };
+        let looks: [String; 5] =
+            [(2, 0), (2, 300), (0, 800), (2, 9000), (2, 9500)].map(|(room, now)| passed_on(room, now));
+        assert_eq!(looks, ["", "ab", "", "ca", "b"]);
     }
 }
