@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use hyper::Method;
 use quorumfence_machine::{InstanceId, NovaInstance, Rules};
+use serde::de::IgnoredAny;
 use tokio::time::timeout;
 
 use super::messages::{Evacuate, Groups, MarkDown, Migrations, OneServer, Server, Servers, Services, Target};
+use super::service::AddHost;
 use super::session::Error;
 use super::{Nova, User, instance, tags};
 use crate::order::Leave;
@@ -36,6 +38,8 @@ pub struct Trial {
     pub what: &'static str,
     /// Why it would not be done; `None` where it would.
     pub why_not: Option<String>,
+    /// The rule of a segment without which it is never asked; `None` for what every recovery asks.
+    pub only_for: Option<&'static str>,
 }
 
 /// A host with a compute service.
@@ -116,6 +120,7 @@ impl Nova {
         judged(&mut trials, "list server groups", groups).await;
         judged(&mut trials, "take a compute service for down", self.take_nobody_down()).await;
         judged(&mut trials, "evacuate a server", self.evacuate_nobody()).await;
+        trials.extend(self.trials_of_rules().await);
 
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
         for server in servers.iter().flatten() {
@@ -132,6 +137,25 @@ impl Nova {
             name: service.host,
         });
         Examination { user: Some(user), trials, hosts: hosts.collect() }
+    }
+
+    /// Asks what a controller asks under some rules only.
+    async fn trials_of_rules(&self) -> Vec<Trial> {
+        let (mut of_aggregates, mut of_restarts) = (Vec::new(), Vec::new());
+        judged(&mut of_aggregates, "list aggregates", self.session.get::<IgnoredAny>("/os-aggregates")).await;
+        // Their numbers begin with 1.
+        let (to, order) =
+            ((&Method::POST, "/os-aggregates/0/action"), AddHost { add_host: Target { host: Some(NOBODY.into()) } });
+        let added = async { about_nobody(self.session.change(to, None, &order, &Leave::new(|| true)).await) };
+        judged(&mut of_aggregates, "add a host to an aggregate", added).await;
+        let path = format!("/servers/{NOBODY}/os-instance-actions");
+        let actions = async { about_nobody(self.session.get::<IgnoredAny>(&path).await) };
+        judged(&mut of_restarts, "read what was done to a server", actions).await;
+        let only_for =
+            |rule, trials: Vec<Trial>| trials.into_iter().map(move |trial| Trial { only_for: Some(rule), ..trial });
+        only_for("add_reserved_host_to_aggregate", of_aggregates)
+            .chain(only_for("restart_instances", of_restarts))
+            .collect()
     }
 
     async fn take_nobody_down(&self) -> Result<(), Error> {
@@ -166,6 +190,6 @@ async fn judged<T>(
         Ok(Err(error)) => (None, Some(error.in_full())),
         Err(_) => (None, Some(format!("no answer within {} s", PATIENCE.as_secs()))),
     };
-    trials.push(Trial { what, why_not });
+    trials.push(Trial { what, why_not, only_for: None });
     answer
 }

@@ -32,8 +32,8 @@ struct Aggregate {
 }
 
 #[derive(Serialize)]
-struct AddHost {
-    add_host: Target,
+pub(super) struct AddHost {
+    pub(super) add_host: Target,
 }
 
 impl ComputeServices for Nova {

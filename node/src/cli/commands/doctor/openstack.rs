@@ -44,6 +44,8 @@ struct Question {
     question: &'static str,
     /// Null where it would be done.
     why_not: Option<String>,
+    /// The rule of a segment without which it is never asked; null for what every recovery asks.
+    only_for: Option<&'static str>,
 }
 
 /// A host, and what would become of its servers.
@@ -88,7 +90,7 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
 
 impl Diagnosis {
     fn of(found: Examination, platform: Platform) -> Self {
-        let question = |Trial { what, why_not }| Question { question: what, why_not };
+        let question = |Trial { what, why_not, only_for }| Question { question: what, why_not, only_for };
         Self {
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
             user: found.user.map(|user| user.name),
@@ -99,7 +101,8 @@ impl Diagnosis {
 
     /// Returns why nothing could be recovered, if it could not.
     fn refusal(&self) -> Option<String> {
-        let refused = self.questions.iter().filter(|question| question.why_not.is_some()).count();
+        let needed = self.questions.iter().filter(|question| question.only_for.is_none());
+        let refused = needed.filter(|question| question.why_not.is_some()).count();
         if refused > 0 {
             return Some(format!(
                 "the servers of a dead host would not be recovered: {refused} of these questions must be answered first; \
@@ -118,7 +121,12 @@ impl Diagnosis {
             None => String::new(),
         };
         let row = |question: &Question| {
-            vec![question.question.to_string(), question.why_not.clone().unwrap_or_else(|| "ok".into())]
+            let answer = match (&question.why_not, question.only_for) {
+                (None, _) => "ok".into(),
+                (Some(why), None) => why.clone(),
+                (Some(why), Some(rule)) => format!("no segment can have the rule {rule}: {why}"),
+            };
+            vec![question.question.to_string(), answer]
         };
         let asked = table(&["A CONTROLLER ASKS TO", "ANSWER"], self.questions.iter().map(row).collect(), "");
         if self.hosts.is_empty() {
@@ -207,7 +215,7 @@ mod tests {
         ];
         Examination {
             user: Some(User { name: "fencer@Default".into(), is_admin }),
-            trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into) }],
+            trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into), only_for: None }],
             hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
         }
     }
@@ -233,6 +241,15 @@ mod tests {
         let refusal = |found| Diagnosis::of(found, Platform::Nova).refusal().unwrap_or_default();
         assert!(refusal(found(true, Some("403"))).contains("1 of these questions must be answered first"));
         assert!(refusal(found(false, None)).contains("no role 'admin'"));
+    }
+
+    #[test]
+    fn what_only_a_rule_needs_is_named_with_it_and_stops_no_recovery() {
+        let mut found = found(true, Some("403"));
+        found.trials[0].only_for = Some("restart_instances");
+        let diagnosis = Diagnosis::of(found, Platform::Nova);
+        assert_eq!(diagnosis.refusal(), None);
+        assert!(diagnosis.text(Format::Table).contains("  no segment can have the rule restart_instances: 403\n"));
     }
 
     #[test]
