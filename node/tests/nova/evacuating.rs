@@ -30,6 +30,8 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     let mut expected = vec![(web, 200), (batch, 200), (apart[0].clone(), 200)];
     expected.sort();
     assert_eq!(calls, expected, "each is asked for once");
+    let (requests, tokens): (u32, u32) = site.cloud.ask("asked");
+    assert_eq!(tokens, 1, "one token serves for all {requests} requests");
     assert_eq!(site.lab.must(&["instance", "list"]).matches("cmp-").count(), 0, "agents claim nothing");
 
     let payload = r#"{"event": "STOPPED", "cluster_status": "OFFLINE", "host_status": "NORMAL"}"#;
@@ -55,19 +57,6 @@ fn what_nova_finds_no_host_for_is_moved_when_there_is_one() {
     site.wait_for_event(&format!("Nova moved {} from cmp-1 to cmp-3", apart[0]));
     let guests = site.cloud.guests();
     assert_eq!(in_state(&guests, "running"), BTreeSet::from([&*apart[0], &*apart[1]]));
-}
-
-#[test]
-fn a_controller_that_dies_while_nova_moves_a_server_asks_for_it_once_in_both_lives() {
-    let mut site = Site::open("nova-shared-disks", "password");
-    let web = site.cloud.boot("cmp-1", "web");
-    site.fail_first_host();
-    site.wait_for_a_call();
-    site.restart_controller();
-    assert_eq!(site.events("Nova moved"), 0, "it died before it knew");
-    let guests = site.recovered();
-    assert_eq!(in_state(&guests, "running"), BTreeSet::from([web.as_str()]));
-    assert_eq!(site.cloud.calls(), [(web, 200)]);
 }
 
 #[test]

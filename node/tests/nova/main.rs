@@ -3,6 +3,7 @@
 #[path = "../cli/bmc.rs"]
 mod bmc;
 mod cloud;
+mod dying;
 mod entering;
 mod evacuating;
 mod examining;

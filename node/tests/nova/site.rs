@@ -77,6 +77,31 @@ impl Site {
         self.agents[..count].iter().for_each(|agent| self.lab.kill(*agent));
     }
 
+    /// The same for one more host, counted from 0.
+    pub(crate) fn fail_host(&mut self, nth: usize) {
+        self.lab.kill(self.agents[nth]);
+    }
+
+    /// Waits until so many requests went into Nova's traps.
+    pub(crate) fn wait_until_trapped(&self, count: usize) {
+        for _ in 0..PATIENCE.as_millis() / 20 {
+            if self.cloud.ask::<usize>("trapped") >= count {
+                return;
+            }
+            std::thread::park_timeout(Duration::from_millis(20));
+        }
+        panic!("nothing went into trap {count}: {}", self.lab.run(&["event", "list"]).out);
+    }
+
+    /// Returns what runs where, and checks that no guest is on two hosts.
+    pub(crate) fn each_on_one_host(&self) -> Guests {
+        let guests = self.cloud.guests();
+        let mut all: Vec<&String> = guests.values().flat_map(|guests| guests.keys()).collect();
+        all.sort();
+        assert!(all.is_sorted_by(|one, next| one < next), "a guest is on two hosts: {guests:?}");
+        guests
+    }
+
     /// Waits until Nova was asked to move something.
     pub(crate) fn wait_for_a_call(&self) {
         for _ in 0..PATIENCE.as_millis() / 20 {
@@ -97,10 +122,7 @@ impl Site {
     /// Waits until the recovery of the first host is finished, and checks at each look that no guest is on two hosts.
     pub(crate) fn recovered(&self) -> Guests {
         for _ in 0..PATIENCE.as_millis() / 500 {
-            let guests = self.cloud.guests();
-            let mut all: Vec<&String> = guests.values().flat_map(|guests| guests.keys()).collect();
-            all.sort();
-            assert!(all.is_sorted_by(|one, next| one < next), "a guest is on two hosts: {guests:?}");
+            self.each_on_one_host();
             if self.events("recovery of cmp-1 finished") > 0 {
                 return self.cloud.guests();
             }

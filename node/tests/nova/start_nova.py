@@ -6,7 +6,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     GET  /_box/guests                 what each hypervisor holds: {"host": {"uuid": "running"}}
     GET  /_box/calls                  the calls to evacuate, reboot and migrate that Nova answered: [["uuid", 200]]
     POST /_box/boot/HOST/NAME         starts a server there, and answers its uuid
-    POST /_box/boot/HOST/NAME/GROUP   the same, in an anti-affinity group of that name
+    POST /_box/boot/HOST/NAME/GROUP   the same, in an anti-affinity group of that name; a soft one if the name begins with "soft"
     POST /_box/stop/UUID              stops a server, as its owner would
     POST /_box/crash/UUID             ends a guest behind Nova's back
     POST /_box/crash/UUID/noticed     the same, and its nova-compute finds out
@@ -22,6 +22,10 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     GET  /_box/service/HOST           its compute service: ["enabled", whether it is forced down]
     POST /_box/lose/COUNT             the next of those calls are carried out, and their answers are lost
     POST /_box/ail/HOW/HOW...         each of the next looks at one server "fails" with 500 or "hangs"; answers what was left of the last
+    POST /_box/trap/HOW/WORD/WORD...  the next request with all these words in its method, path and query is never answered, and carried out
+                                      ("done") or not ("undone"); or it is not carried out and answered with 500 ("fails")
+    GET  /_box/trapped                how many requests went into a trap
+    GET  /_box/asked                  how many requests Nova was sent, and under how many tokens
 """
 
 import io
@@ -61,7 +65,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         for quota in ('instances', 'cores', 'ram', 'server_groups', 'server_group_members'):
             self.flags(group='quota', **{quota: -1})
         self.cut, self.groups, self.calls, self.to_lose = set(), {}, [], 0
-        self.ailments = []
+        self.ailments, self.traps, self.trapped, self.tokens = [], [], 0, []
 
     def test_serve(self):
         for host in hosts:
@@ -94,6 +98,24 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             # Nova tells everybody which versions it speaks.
             environ['HTTP_X_ROLES'] = 'admin'
             return self.known(environ, start)
+        self.tokens.append(environ.get('HTTP_X_AUTH_TOKEN'))
+        request = f"{environ['REQUEST_METHOD']} {path}?{environ.get('QUERY_STRING', '')}"
+        # The word "called" stands for: about a server that Nova has answered a call for.
+        request += ' called' if any(uuid in request for uuid, _ in self.calls) else ''
+        trap = next((trap for trap in self.traps if all(word in request for word in trap[1:])), None)
+        if not trap:
+            return self.carry_out(environ, start)
+        self.traps.remove(trap)
+        if trap[0] == 'done':
+            list(self.carry_out(environ, lambda *_: None))
+        self.trapped += 1
+        if trap[0] != 'fails':
+            eventlet.sleep(600)
+        start('500 Internal Server Error', [])
+        return [b'']
+
+    def carry_out(self, environ, start):
+        path = environ['PATH_INFO']
         if self.ailments and 'instance_uuid=' in environ.get('QUERY_STRING', ''):
             if self.ailments.pop(0) == 'hangs':
                 eventlet.sleep(60)
@@ -128,7 +150,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         hints = {}
         if group:
             if group not in self.groups:
-                body = {'name': group, 'policy': 'anti-affinity'}
+                body = {'name': group, 'policy': 'soft-anti-affinity' if group.startswith('soft') else 'anti-affinity'}
                 self.groups[group] = self.admin_api.post_server_groups(body)['id']
             hints = {'os:scheduler_hints': {'group': self.groups[group]}}
         uuid = self.admin_api.post_server({'server': server, **hints})['id']
@@ -189,6 +211,15 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
     def box_ail(self, *ailments):
         left, self.ailments = self.ailments, list(ailments)
         return left
+
+    def box_trap(self, *trap):
+        self.traps.append(trap)
+
+    def box_trapped(self):
+        return self.trapped
+
+    def box_asked(self):
+        return len(self.tokens), len(set(self.tokens))
 
     def box_lose(self, count):
         self.to_lose = int(count)
