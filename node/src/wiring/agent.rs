@@ -151,7 +151,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
 }
 
 fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Option<Port>) -> Option<Port> {
-    claim.map(|claim| claim.serve(present, Site::plain(health::routes(Arc::clone(node)), http::PROBE_LIFE)))
+    claim.map(|claim| claim.serve(present, Site::plain(health::routes(Arc::clone(node)), http::Callers::Probes)))
 }
 
 impl Running {

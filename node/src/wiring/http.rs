@@ -1,24 +1,28 @@
 //! Ports over HTTP: the one that monitoring reads, and that of Masakari's clients, which may have a certificate.
 //!
-//! A connection carries one request and lives briefly, and there are few at once, shared between addresses: whoever holds
+//! A connection lives briefly, and there are few at once, shared between addresses: whoever holds
 //! connections open keeps nobody else from an answer, and a probe that finds none could end this process.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::pin::pin;
 use std::time::Duration;
 
+use axum::Router;
 use axum::extract::Request;
 use axum::http::HeaderValue;
+use axum::http::header::CONNECTION;
 use axum::middleware::map_request;
-use axum::{Extension, Router};
-use hyper_util::rt::{TokioExecutor, TokioIo};
+use futures_util::{FutureExt, TryFutureExt};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto::Builder;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tower::{ServiceExt, service_fn};
 
 use super::crowd::{Crowd, Number};
 use super::https::{Certificate, Shown};
@@ -28,10 +32,16 @@ use crate::api::masakari::certificates::ClientCertificate;
 const CONNECTIONS_MAX: usize = 64;
 
 /// How long a connection may live that asks how this node is: the answer and a slow network fit in many times over.
-pub(crate) const PROBE_LIFE: Duration = Duration::from_secs(10);
+const PROBE_LIFE: Duration = Duration::from_secs(10);
 
-/// The same for one that changes something: two reads and a change may each wait for an election.
-pub(super) const CHANGE_LIFE: Duration = Duration::from_secs(35);
+/// How long a request may take that changes something: two reads and a change may each wait for an election.
+const CHANGE_LIFE: Duration = Duration::from_secs(35);
+
+/// A connection takes further requests until it is this old; the answer after that says that it ends, so no request crosses its end.
+const REUSE: Duration = Duration::from_secs(2);
+
+/// A connection is closed when the head of its next request does not come in this time.
+const HEAD_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
@@ -50,26 +60,45 @@ pub(super) async fn listen(address: &str) -> Result<TcpListener, NotTaken> {
     TcpListener::bind(address).await.map_err(|source| NotTaken { address: address.into(), source })
 }
 
+/// Who calls at a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Callers {
+    /// Monitoring, which asks one thing now and then.
+    Probes,
+    /// Clients of an API, which may ask one thing after the other over one connection.
+    Clients,
+}
+
+impl Callers {
+    /// Returns how long a connection lives at most.
+    fn life(self) -> Duration {
+        match self {
+            Self::Probes => PROBE_LIFE,
+            Self::Clients => REUSE + HEAD_PATIENCE + CHANGE_LIFE,
+        }
+    }
+}
+
 /// What a port answers with.
 #[derive(Debug)]
 pub(crate) struct Site {
     routes: Router,
-    life: Duration,
+    callers: Callers,
     tls: Option<Shown>,
     _renewal: JoinSet<()>,
 }
 
 impl Site {
     /// Answers over plain HTTP.
-    pub(crate) fn plain(routes: Router, life: Duration) -> Self {
-        Self { routes, life, tls: None, _renewal: JoinSet::new() }
+    pub(crate) fn plain(routes: Router, callers: Callers) -> Self {
+        Self { routes, callers, tls: None, _renewal: JoinSet::new() }
     }
 
     /// Answers over TLS.
-    pub(super) fn secured(routes: Router, life: Duration, certificate: Certificate) -> Self {
+    pub(super) fn secured(routes: Router, callers: Callers, certificate: Certificate) -> Self {
         let (tls, mut renewal) = (Some(certificate.shown()), JoinSet::new());
         renewal.spawn(certificate.follow());
-        Self { routes: routes.layer(map_request(said_to_be_secured)), life, tls, _renewal: renewal }
+        Self { routes: routes.layer(map_request(said_to_be_secured)), callers, tls, _renewal: renewal }
     }
 }
 
@@ -149,8 +178,7 @@ async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
                     if let Some((_, connection)) = goes.and_then(|number| inside.remove(&number)) {
                         connection.abort();
                     }
-                    let site = site.borrow();
-                    let answer = answer(stream, site.routes.clone(), site.life, site.tls.clone());
+                    let answer = answer(stream, site.clone(), inside.len());
                     inside.insert(number, (from.ip(), connections.spawn(answer)));
                 }
                 Err(error) => {
@@ -162,32 +190,67 @@ async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
     }
 }
 
-async fn answer(stream: TcpStream, routes: Router, life: Duration, tls: Option<Shown>) {
+async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usize) {
+    let (routes, callers, tls) = {
+        let site = site.borrow_and_update();
+        (site.routes.clone(), site.callers, site.tls.clone())
+    };
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "short answers over HTTP may wait");
+    }
+    // Connections that wait for a further request must not be why one with a request under way is pushed out.
+    let is_kept = callers == Callers::Clients && others <= CONNECTIONS_MAX / 2;
     let answered = async {
-        let Some(tls) = tls else { return exchange(stream, routes).await };
+        let Some(tls) = tls else { return exchange(stream, routes, is_kept, None, site).await };
         let Some(acceptor) = tls.acceptor() else { return };
         match acceptor.accept(stream).await {
             Ok(stream) => {
                 let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-                let routes = match shown {
-                    Some(certificate) => routes.layer(Extension(ClientCertificate(certificate.to_vec().into()))),
-                    None => routes,
-                };
-                exchange(stream, routes).await;
+                let shown = shown.map(|certificate| ClientCertificate(certificate.to_vec().into()));
+                exchange(stream, routes, is_kept, shown, site).await;
             }
             Err(error) => tracing::debug!(%error, "a client of HTTPS did not finish its handshake"),
         }
     };
-    if timeout(life, answered).await.is_err() {
+    if timeout(callers.life(), answered).await.is_err() {
         tracing::debug!("a request over HTTP was cut off; it took too long");
     }
 }
 
-async fn exchange(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, routes: Router) {
+/// Answers with `routes`, which know the tokens of when the connection was opened. So a change of the site ends it: at once, or after
+/// its first request or the one that is under way.
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    routes: Router,
+    is_kept: bool,
+    shown: Option<ClientCertificate>,
+    mut site: watch::Receiver<Site>,
+) {
+    let (opened, (asks, mut asked)) = (Instant::now(), watch::channel(()));
+    let routes = service_fn(move |mut request: Request<_>| {
+        asks.send_replace(());
+        if let Some(shown) = &shown {
+            request.extensions_mut().insert(shown.clone());
+        }
+        routes.clone().oneshot(request).map_ok(move |mut answer| {
+            if opened.elapsed() > REUSE {
+                answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            answer
+        })
+    });
     let mut server = Builder::new(TokioExecutor::new()).http1_only();
-    server.http1().keep_alive(false);
-    let connection = server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes));
-    if let Err(error) = connection.await {
+    server.http1().keep_alive(is_kept).timer(TokioTimer::new()).header_read_timeout(HEAD_PATIENCE);
+    let mut connection = pin!(server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
+    let ended = tokio::select! {
+        biased;
+        _ = asked.changed().then(|_| site.changed()) => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+        ended = connection.as_mut() => ended,
+    };
+    if let Err(error) = ended {
         tracing::debug!(%error, "a request over HTTP was not answered");
     }
 }

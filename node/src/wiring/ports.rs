@@ -91,7 +91,7 @@ impl<E: Wired> Serving<E> {
 
     fn change(&mut self, ports: HttpPorts, first_moment: u64) {
         let (monitoring, masakari) = (self.monitoring.take(), self.masakari.take());
-        let health = || Site::plain(health::routes(Arc::clone(&self.node)), http::PROBE_LIFE);
+        let health = || Site::plain(health::routes(Arc::clone(&self.node)), http::Callers::Probes);
         self.monitoring = ports.monitoring.map(|claim| claim.serve(monitoring, health()));
         self.masakari = ports.masakari.map(|port| {
             let MasakariPort { claim, platform, asks_keystone, takes_certificates, tokens, files } = port;
@@ -99,8 +99,8 @@ impl<E: Wired> Serving<E> {
             let doors = Doors { tokens, takes_certificates, keystone };
             let routes = masakari::routes(Desk::new(Arc::clone(&self.node), doors, platform));
             let site = match files {
-                Some(files) => Site::secured(routes, http::CHANGE_LIFE, Certificate::open(files)),
-                None => Site::plain(routes, http::CHANGE_LIFE),
+                Some(files) => Site::secured(routes, http::Callers::Clients, Certificate::open(files)),
+                None => Site::plain(routes, http::Callers::Clients),
             };
             claim.serve(masakari, site)
         });

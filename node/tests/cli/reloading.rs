@@ -1,7 +1,8 @@
 //! SIGHUP: what a node that runs takes of its configuration, and what it keeps.
 
+use std::cell::Cell;
 use std::fs::{self, Permissions};
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::net::UnixDatagram;
@@ -72,7 +73,8 @@ fn write_private(lab: &Lab, name: &str, text: &str) {
 fn begin(address: &str, token: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a time");
-    let head = format!("GET /v1/segments HTTP/1.1\r\nHost: {address}\r\nX-Auth-Token: {token}\r\n");
+    let head =
+        format!("GET /v1/segments HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nX-Auth-Token: {token}\r\n");
     stream.write_all(head.as_bytes()).expect("it reads");
     stream
 }
@@ -125,6 +127,36 @@ fn masakaris_files_are_read_again_and_a_request_under_way_is_answered() {
     let said = controller.reload(&mut lab, &(keys + "masakari_certificate = 'api.pem'\nmasakari_key = 'api.key'"));
     assert!(said.contains("HTTPS shows this certificate"), "{said}");
     assert_eq!(answers(), [None; 2], "nobody is answered in clear");
+}
+
+#[test]
+fn a_connection_is_used_again_and_not_with_a_token_that_was_taken_out() {
+    let (mut lab, controller) = founded();
+    let (address, [old, new]) = (free_address(), ["a", "b"].map(|letter| letter.repeat(32)));
+    let keys = format!("masakari_listen = '{address}'\nmasakari_tokens = 'tokens'\n");
+    write_private(&lab, "tokens", &format!("ada {old}"));
+    controller.reload(&mut lab, &keys);
+    // Returns the head of the answer, which is all of it; nothing when the connection has ended.
+    let ask = |mut stream: &TcpStream| -> Vec<String> {
+        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        let request = format!("HEAD /v1/extensions HTTP/1.1\r\nHost: {address}\r\nX-Auth-Token: {old}\r\n\r\n");
+        let lines = stream.write_all(request.as_bytes()).map(|()| BufReader::new(stream).lines());
+        lines.into_iter().flatten().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()
+    };
+    let (stream, answered) = (TcpStream::connect(&address).expect("it listens"), Cell::new(0));
+    eventually("an answer says that it is the last", || {
+        let head = ask(&stream);
+        assert_eq!(head.first().map(String::as_str), Some("HTTP/1.1 200 OK"), "after {answered:?}");
+        answered.set(answered.get() + 1);
+        head.contains(&"connection: close".into()).then_some(())
+    });
+    assert!(answered.get() > 1 && ask(&stream).is_empty(), "{answered:?}");
+
+    let stream = TcpStream::connect(&address).expect("it listens");
+    assert_eq!(ask(&stream)[0], "HTTP/1.1 200 OK");
+    write_private(&lab, "tokens", &format!("ada {new}"));
+    controller.reload(&mut lab, &keys);
+    assert_eq!(ask(&stream), Vec::<String>::new());
 }
 
 #[test]

@@ -57,7 +57,7 @@ impl Api {
         let others = self.headers.iter().filter(|(name, _)| name != "Host");
         let headers: String = others.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
         let length = body.len();
-        write!(stream, "{method} {path} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {length}\r\n{headers}\r\n{body}")
+        write!(stream, "{method} {path} HTTP/1.1\r\nHost: {host}\r\nConnection: close\r\nContent-Length: {length}\r\n{headers}\r\n{body}")
             .expect("it reads");
         let mut text = String::new();
         stream.read_to_string(&mut text).expect("an answer");

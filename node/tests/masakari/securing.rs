@@ -76,7 +76,7 @@ fn ask(api: &Api, client: &Arc<ClientConfig>, path: &str) -> std::io::Result<(St
     let name = ServerName::try_from("localhost").expect("a name");
     let connection = ClientConnection::new(Arc::clone(client), name).expect("a client");
     let mut stream = StreamOwned::new(connection, TcpStream::connect(&api.address)?);
-    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n")?;
+    write!(stream, "GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     stream.read_to_string(&mut answer)?;
     Ok((answer.lines().next().unwrap_or_default().into(), answer))

@@ -178,14 +178,14 @@ impl Wanted {
 }
 
 fn compare<T: Row>(left: &T, right: &T, order: &[(&str, Direction)]) -> Ordering {
-    let compared = order.iter().map(|(key, direction)| {
+    let mut compared = order.iter().map(|(key, direction)| {
         let ordering = cell(left, key).cmp(&cell(right, key));
         match direction {
             Direction::Ascending => ordering,
             Direction::Descending => ordering.reverse(),
         }
     });
-    compared.fold(Ordering::Equal, Ordering::then)
+    compared.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 #[cfg(test)]

@@ -263,10 +263,15 @@ pub(super) async fn create<E: Environment>(
         error.into()
     })?;
     // The entry that was answered first is the notification, however often it was proposed.
-    let report = desk.look(|state| {
+    let taken_in = |state: &quorumfence_machine::State| {
         let row = state.answered(&taken).and_then(|answered| state.notification(&answered.at));
         row.map(|row| Report::of(state, row))
-    });
-    let report = report.await?.ok_or_else(|| Fault::missing("the notification is settled, and forgotten already"))?;
+    };
+    // A state that has it is fresh enough to tell of it, and a leader's has.
+    let report = match desk.node.controller.replica().read(taken_in) {
+        Some(report) => Some(report),
+        None => desk.look(taken_in).await?,
+    };
+    let report = report.ok_or_else(|| Fault::missing("the notification is settled, and forgotten already"))?;
     Ok((StatusCode::ACCEPTED, Json([("notification", Shown::of(desk.cluster(), report))])).into_response())
 }

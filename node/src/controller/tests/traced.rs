@@ -14,7 +14,7 @@ use super::VM;
 use super::bench::World;
 use crate::sample::{ME, host};
 use crate::trace::otlp::{ExportRequest, Span};
-use crate::wiring::http::{Claim, PROBE_LIFE, Site};
+use crate::wiring::http::{Callers, Claim, Site};
 use crate::wiring::traces::Collector;
 
 /// Takes what is sent to it, but not the first time.
@@ -50,7 +50,8 @@ async fn a_collector_hears_of_a_fence_as_one_trace_although_it_was_busy() {
         .route("/v1/traces", post(move |headers: HeaderMap, body: Bytes| async move { taker.take(&headers, body) }));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/", listener.local_addr().unwrap());
-    let _serving = Claim::Taken { address: endpoint.clone(), listener }.serve(None, Site::plain(routes, PROBE_LIFE));
+    let _serving =
+        Claim::Taken { address: endpoint.clone(), listener }.serve(None, Site::plain(routes, Callers::Probes));
 
     let mut world = World::with(&["a", "b", "c"], &[VM]).await;
     let cluster = world.controller.replica().read(|state| state.cluster().unwrap().id);
