@@ -2,6 +2,7 @@
 
 pub mod grpc;
 pub mod health;
+pub(crate) mod line;
 pub mod masakari;
 mod metrics;
 

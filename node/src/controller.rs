@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use futures_util::{FutureExt, Stream};
+use futures_util::FutureExt;
 use quorumfence_machine::{
     BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report, Token,
     WallMillis,
@@ -30,15 +30,15 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
 
+pub use self::attendance::Attendance;
 pub(crate) use self::board::{Board, Errand, Question};
 pub use self::foresight::Foresight;
-pub(crate) use self::inventory::{differs, listed_in};
+pub(crate) use self::inventory::{differs, listed_in, share_definitions};
 use self::moment::Moments;
 pub use self::moment::{Kind, Moment};
 pub(crate) use self::moment::{Mark, subject};
 pub use self::phases::Phases;
 pub use self::tally::{DURATIONS, Durations, Noticed, Tally};
-use crate::agent::{AgentMessage, ControllerMessage};
 use crate::environment::{Environment, Stop};
 
 /// What a controller is made of.
@@ -140,7 +140,7 @@ impl<E: Environment> Controller<E> {
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
 
-    /// Ends the loops and every agent's stream, and waits for the loops. The replica stays its owner's.
+    /// Ends the loops and every agent's attendance, and waits for the loops. The replica stays its owner's.
     pub async fn shutdown(&self) {
         self.shared.stop.stop();
         self.shared.board_to_leave().close();
@@ -162,15 +162,9 @@ impl<E: Environment> Controller<E> {
         &self.shared.replica
     }
 
-    /// Attends one agent: takes what it says, and gives what to send back.
-    ///
-    /// `host` MUST come from the agent's certificate. The stream ends when `inbound` ends, when the same host attends
-    /// anew, and at shutdown. Heartbeats count when the stream is polled.
-    pub fn attend<S>(&self, host: HostId, inbound: S) -> impl Stream<Item = ControllerMessage> + Send + use<E, S>
-    where
-        S: Stream<Item = AgentMessage> + Send + 'static,
-    {
-        attendance::attend(Arc::clone(&self.shared), host, inbound)
+    /// Gives a host's agent its place, which an earlier line of the host loses. `host` MUST come from the agent's certificate.
+    pub fn attend(&self, host: HostId) -> Attendance<E> {
+        Attendance::begin(Arc::clone(&self.shared), host)
     }
 
     /// Returns who may run an instance and which of its copies are to be stopped, confirmed by a quorum.
@@ -345,10 +339,10 @@ impl<E: Environment> Shared<E> {
         self.moments.note(Mark { at, wall, host: host.clone(), token, kind });
     }
 
-    /// Hands an order to the agent's stream. Returns false when the agent does not attend or its stream is full.
+    /// Hands an order to the agent's line. Returns false when the agent does not attend or its line is full.
     pub(crate) fn order(&self, host: &HostId, order: Order) -> bool {
         let errands = self.board().attending.get(host).map(|presence| presence.errands.clone());
-        errands.is_some_and(|errands| errands.try_send(Errand::Order(order)).is_ok())
+        errands.is_some_and(|errands| errands.try_send(Errand::Order(Box::new(order))).is_ok())
     }
 }
 

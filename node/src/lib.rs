@@ -12,6 +12,7 @@ mod deputy;
 pub mod environment;
 mod evidence;
 mod executor;
+pub mod frames;
 mod leader;
 mod rate;
 #[cfg(test)]

@@ -23,7 +23,7 @@ use tokio::sync::watch::Receiver;
 
 use self::ballot::Ballot;
 use crate::agent::Controllers;
-use crate::controller::{Kind, Mark, Shared, differs, listed_in};
+use crate::controller::{Kind, Mark, Shared, differs, listed_in, share_definitions};
 use crate::environment::Environment;
 use crate::evidence::{bmc, reach};
 
@@ -197,6 +197,7 @@ impl<E: Environment> Watch<E> {
             board.sort_reports(
                 |host, report| differs(state, host, report),
                 |host, report| listed_in(state, host, report.boot),
+                |report| share_definitions(state, report),
             );
             let verdicts = judge(state, &board.view, now);
             board.judged = now;

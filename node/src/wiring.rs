@@ -11,6 +11,7 @@ pub(crate) mod http;
 mod https;
 mod hypervisor;
 mod link;
+mod members;
 mod ports;
 mod probes;
 pub mod process;
@@ -28,7 +29,7 @@ use quorumfence_raft::{Folder, Grpc, Point, Rocks, SystemClock, TokioRuntime};
 pub use self::devices::SealedDevices;
 pub(crate) use self::door::STRANGER_TURNS;
 pub use self::hypervisor::HostHypervisor;
-pub use self::link::GrpcLink;
+pub use self::link::TlsLink;
 pub use self::probes::NetworkProbes;
 use crate::environment::{AgentEnvironment, Environment};
 
@@ -62,7 +63,7 @@ impl AgentEnvironment for Production {
     type Runtime = TokioRuntime;
     type Clock = SystemClock;
     type Hypervisor = HostHypervisor;
-    type Link = GrpcLink;
+    type Link = TlsLink;
 
     fn random() -> u64 {
         chance()

@@ -7,8 +7,8 @@ use prost::Message;
 use tonic::codec::BufferSettings;
 use tonic_prost::ProstCodec;
 
-/// What a stream holds for each direction while it is open. An agent's always is, and says some forty bytes at a time; tonic
-/// would hold 8 KiB. A longer message makes its buffer grow.
+/// What a call holds for each direction. Most messages have less than a hundred bytes, and tonic would take 8 KiB for each. A
+/// longer message makes its buffer grow.
 const BUFFER_BYTES: usize = 512;
 
 /// Messages that wait are sent together up to this length.

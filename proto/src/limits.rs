@@ -1,6 +1,6 @@
 //! Limits of messages. Both ends set them, so that neither can exhaust the other.
 
-/// Largest message of the Cluster, Join and Agent services: room for a report of a full host.
+/// Largest message of the Cluster service, and largest frame on an agent's line: room for a report of a full host.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Largest answer of the Cluster service: the list of a site's hosts comes in one message, and 10,000 of them take 5 MiB.

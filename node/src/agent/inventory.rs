@@ -108,6 +108,6 @@ fn row(domain: Domain) -> InstanceReport {
         ha_enabled: domain.ha_enabled,
         priority: domain.priority,
         memory_mib: domain.memory_mib,
-        definition: domain.definition,
+        definition: domain.definition.into(),
     }
 }

@@ -2,30 +2,29 @@
 //!
 //! ```text
 //! Fleet ──▶ admission: each host joins and is enrolled      history: what the log says of them
-//!   └─────▶ line: one to each controller, heartbeats out and answers in
+//!   └─────▶ crew: a process of agents ──▶ line: one to each controller, heartbeats out and answers in
 //! ```
 //!
 //! Each agent has a certificate and connections of its own, and says what a real one says. There is no hypervisor behind
-//! it and it carries no order out, so that one process bears ten thousand.
+//! it and it carries no order out, so that one machine bears ten thousand.
 
 mod admission;
+pub mod crew;
 mod history;
 mod line;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use indicatif::ProgressBar;
 use quorumfence_machine::{ControllerId, HostId, Millis};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
+use self::crew::{Crew, Took};
 use self::history::History;
-use self::line::{Answers, Host};
 use super::load::at_most;
 use super::process::{Usage, usage};
 use crate::cli::{Exit, Failure};
@@ -39,11 +38,8 @@ const PROFILE: Profile = Profile::Default;
 /// How long a host of the segment may be silent, with the settings of the profile.
 const SILENCE_MAX: Millis = Millis(3000);
 
-/// Connections that are opened at once: a TLS handshake costs more than a thousand heartbeats.
-const DIALS_MAX: usize = 32;
-
 /// Files that a process has open besides its connections to agents.
-const OTHER_FILES: u64 = 500;
+const OTHER_FILES: usize = 500;
 
 /// How many hosts and instances there are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,18 +54,11 @@ pub struct Size {
 #[derive(Debug)]
 pub struct Fleet {
     // In the order in which things end.
-    attending: Vec<Attending>,
+    crews: Vec<Crew>,
     history: History,
-    answers: BTreeMap<ControllerId, Arc<Answers>>,
     controllers: Controllers,
+    speaking: Vec<HostId>,
     silent: BTreeSet<HostId>,
-}
-
-#[derive(Debug)]
-struct Attending {
-    host: Arc<Host>,
-    /// Dropping them silences the host.
-    lines: JoinSet<()>,
 }
 
 /// What one controller bore.
@@ -81,6 +70,8 @@ pub struct Borne {
     pub cores: f64,
     /// Memory that it holds.
     pub memory_mib: u64,
+    /// The most that it has held since its start.
+    pub peak_mib: u64,
     /// Heartbeats that it answered in a second.
     pub per_second: u64,
     /// Half of the answers took no longer.
@@ -103,88 +94,71 @@ pub struct Missed {
 }
 
 impl Fleet {
-    /// Starts three controllers of this `quorumfence` program, and lets all hosts join them.
-    pub async fn join(program: &Path, size: Size, bar: &ProgressBar) -> Result<Self, Failure> {
-        allow_open_files(u64::from(size.hosts) * 3 + OTHER_FILES)?;
+    /// Starts three controllers of this `quorumfence` program, lets all hosts join and attend, and waits until they are admitted.
+    /// `bar` makes a bar for each of these steps.
+    pub async fn raise(program: &Path, size: Size, bar: impl Fn(&'static str) -> ProgressBar) -> Result<Self, Failure> {
+        let count = size.hosts as usize;
+        allow_open_files((count.max(3 * count.min(crew::HOSTS_MAX)) + OTHER_FILES) as u64)?;
         let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (address, channel) = admission::reach(&context).await?;
-        let history = History::follow(channel.clone()).await?;
-        let hosts = admission::join_all(&controllers, size, &address, channel, bar).await?;
-        let answers = controllers.ids().into_iter().map(|id| (id, Arc::default())).collect();
-        let attending = hosts.into_iter().map(|host| Attending { host: Arc::new(host), lines: JoinSet::new() });
-        Ok(Self { attending: attending.collect(), history, answers, controllers, silent: BTreeSet::new() })
-    }
-
-    /// Lets every agent call every controller, and waits until all hosts are admitted.
-    pub async fn attend(&mut self, bar: &ProgressBar) -> Result<(), Failure> {
-        let context = Context::load(&self.controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
-        let dials = Arc::new(Semaphore::new(DIALS_MAX));
-        let count = u32::try_from(self.attending.len()).expect("the hosts were counted in 32 bits");
-        let interval: Duration = PROFILE.settings().heartbeat_interval.into();
-        for (number, Attending { host, lines }) in (0..).zip(&mut self.attending) {
-            for (id, address) in &context.controllers {
-                let line = line::Line {
-                    host: Arc::clone(host),
-                    controller: *id,
-                    address: address.clone(),
-                    answers: Arc::clone(&self.answers[id]),
-                    interval,
-                    // Spread over the interval, as the heartbeats of real hosts are.
-                    offset: interval * number / count,
-                };
-                lines.spawn(line.keep(Arc::clone(&dials)));
-            }
+        let mut history = History::follow(channel.clone()).await?;
+        let mut hosts = admission::join_all(&controllers, size, &address, channel, &bar("hosts join")).await?;
+        let speaking = hosts.iter().map(|host| host.id.clone()).collect();
+        let mut crews = Vec::new();
+        while !hosts.is_empty() {
+            let some = hosts.split_off(hosts.len().saturating_sub(crew::HOSTS_MAX));
+            crews.push(Crew::start(program, context.controllers.clone(), some).await?);
         }
-        self.history.all_are_admitted(u64::from(count), bar).await
+        history.all_are_admitted(size.hosts.into(), &bar("hosts are admitted")).await?;
+        Ok(Self { crews, history, controllers, speaking, silent: BTreeSet::new() })
     }
 
-    /// Returns what each controller bears in this time.
-    pub async fn bear(&self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
-        let before = self.usages()?;
-        self.answers.values().for_each(|answers| drop(answers.take()));
+    /// Returns what each controller bears in about this time.
+    pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
+        // What piled up while hosts were admitted takes long to hand over, and the crews go on meanwhile.
+        self.take_answers().await?;
+        let (began, before) = (Instant::now(), self.usages()?);
+        self.take_answers().await?;
         sleep(lasts).await;
-        let after = self.usages()?;
-        let borne = |(controller, answers): (&ControllerId, &Arc<Answers>)| {
-            let mut took = answers.take();
+        let (lasts, after) = (began.elapsed(), self.usages()?);
+        let borne = |(controller, mut took): (ControllerId, Vec<Duration>)| {
             took.sort_unstable();
             let nobody =
                 || Failure::new(Exit::Failed, format!("{controller} answered no heartbeat; the machine is too busy"));
             let (Some(p50), Some(p99)) = (at_most(&took, 50), at_most(&took, 99)) else { return Err(nobody()) };
-            let (before, after) = (before[controller], after[controller]);
+            let (before, after) = (before[&controller], after[&controller]);
             let answered = u32::try_from(took.len()).unwrap_or(u32::MAX);
             Ok(Borne {
-                controller: *controller,
+                controller,
                 cores: (after.cpu - before.cpu).as_secs_f64() / lasts.as_secs_f64(),
                 memory_mib: after.memory_mib,
+                peak_mib: after.peak_mib,
                 per_second: u64::from(answered) * 1000 / u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX).max(1),
                 p50,
                 p99,
             })
         };
-        self.answers.iter().map(borne).collect()
+        self.take_answers().await?.into_iter().map(borne).collect()
     }
 
     /// Silences as many hosts at once, and returns how late the quorum missed them.
     pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
-        let first = self.attending.len().saturating_sub(hosts);
-        let mut group: Vec<Attending> = self.attending.drain(first..).collect();
-        group.iter_mut().for_each(|attending| attending.lines.abort_all());
-        let majority = self.answers.len() / 2 + 1;
+        let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
+        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
+        let majority = self.controllers.ids().len() / 2 + 1;
         let mut due = BTreeMap::new();
-        for Attending { host, mut lines } in group {
-            lines.shutdown().await;
-            let mut heard: Vec<Instant> = host.heard().into_values().collect();
+        for (host, mut heard) in silenced.into_iter().flatten() {
             heard.sort_unstable();
             // A majority has not heard the host since then.
             let Some(last) = heard.get(majority - 1) else {
                 return Err(Failure::new(
                     Exit::Failed,
-                    format!("no majority ever heard {}; the machine is too busy", host.id),
+                    format!("no majority ever heard {host}; the machine is too busy"),
                 ));
             };
-            self.silent.insert(host.id.clone());
-            due.insert(host.id.clone(), *last + SILENCE_MAX.into());
+            self.silent.insert(host.clone());
+            due.insert(host, *last + SILENCE_MAX.into());
         }
         let lost = self.history.all_are_lost(due.keys(), bar).await?;
         let mut late: Vec<Duration> =
@@ -197,6 +171,16 @@ impl Fleet {
     /// Returns how many hosts were ever called lost while they spoke.
     pub fn wrongly_lost(&self) -> usize {
         self.history.ever_lost().difference(&self.silent).count()
+    }
+
+    async fn take_answers(&mut self) -> Result<Took, Failure> {
+        let mut all = Took::new();
+        for (controller, took) in
+            try_join_all(self.crews.iter_mut().map(Crew::take_answers)).await?.into_iter().flatten()
+        {
+            all.entry(controller).or_default().extend(took);
+        }
+        Ok(all)
     }
 
     fn usages(&self) -> Result<BTreeMap<ControllerId, Usage>, Failure> {

@@ -13,6 +13,8 @@ pub struct Usage {
     pub cpu: Duration,
     /// Memory that it holds at this moment.
     pub memory_mib: u64,
+    /// The most that it has held.
+    pub peak_mib: u64,
 }
 
 /// Returns what a process has taken; `None` when it is gone.
@@ -27,9 +29,11 @@ fn read(stat: &str, status: &str) -> Option<Usage> {
     let (_, fields) = stat.rsplit_once(") ")?;
     let mut times = fields.split(' ').skip(11).map(str::parse::<u32>);
     let ticks = times.next()?.ok()?.checked_add(times.next()?.ok()?)?;
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
-    let kib: u64 = resident.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(Usage { cpu: TICK * ticks, memory_mib: kib / 1024 })
+    let mib = |name: &str| {
+        let kib = status.lines().find_map(|line| line.strip_prefix(name))?;
+        kib.trim().strip_suffix(" kB")?.parse().ok().map(|kib: u64| kib / 1024)
+    };
+    Some(Usage { cpu: TICK * ticks, memory_mib: mib("VmRSS:")?, peak_mib: mib("VmHWM:")? })
 }
 
 #[cfg(test)]
@@ -39,8 +43,8 @@ mod tests {
     #[test]
     fn the_kernels_figures_are_read() {
         let stat = "7 (a) b) S 1 7 7 0 -1 4194560 3155 0 0 0 120 30 0 0 20 0 4 0 5115 1 2 3";
-        let status = "Name:\ta) b\nVmPeak:\t 9 kB\nVmRSS:\t   20480 kB\n";
-        assert_eq!(read(stat, status), Some(Usage { cpu: Duration::from_millis(1500), memory_mib: 20 }));
+        let status = "Name:\ta) b\nVmPeak:\t 9 kB\nVmHWM:\t30720 kB\nVmRSS:\t   20480 kB\n";
+        assert_eq!(read(stat, status), Some(Usage { cpu: Duration::from_millis(1500), memory_mib: 20, peak_mib: 30 }));
         assert!(usage(std::process::id()).is_some_and(|usage| usage.memory_mib > 0));
         assert_eq!(usage(u32::MAX), None);
     }

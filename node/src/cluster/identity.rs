@@ -9,12 +9,13 @@ use std::time::{Duration, SystemTime};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Actor, ControllerId, HostId, LogIndex, PersonId};
 use rcgen::{CertificateParams, KeyPair, PKCS_ECDSA_P256_SHA256};
+use rustls::client::Resumption;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
-use rustls::{RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tonic::transport::{Certificate, ClientTlsConfig};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
@@ -24,6 +25,7 @@ use super::bearer::Bearer;
 use super::file::{self, Readers};
 use super::install_crypto;
 use super::validity::Validity;
+use crate::frames;
 
 /// A peer that does not finish its TLS handshake in this time is cut off: it holds a connection for nothing.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -135,15 +137,6 @@ impl Peer {
 
     pub(super) fn of_certificate(certificate: &X509Certificate<'_>) -> Result<Self, Error> {
         single_name(certificate)?.parse()
-    }
-
-    /// Returns the caller of a request, or nothing when it showed no certificate (somebody who joins).
-    ///
-    /// TLS has checked the certificate's signature and dates before the request came here.
-    pub fn of_request<T>(request: &tonic::Request<T>) -> Result<Option<Self>, Error> {
-        let Some(chain) = request.peer_certs() else { return Ok(None) };
-        let Some(certificate) = chain.first() else { return Ok(None) };
-        Self::from_certificate(certificate).map(Some)
     }
 }
 
@@ -349,7 +342,7 @@ impl Identity {
     /// Returns the server side of mutual TLS.
     ///
     /// A peer without a certificate gets through the handshake, because somebody who joins has none yet. Handlers
-    /// MUST ask [`Peer::of_request`] who calls. The authority is sent with the certificate, for [`super::pin`].
+    /// MUST ask [`super::presented`] who calls. The authority is sent with the certificate, for [`super::pin`].
     pub fn server_tls(&self) -> Result<Arc<ServerConfig>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let verifier = verifier(&self.authority)?;
@@ -362,7 +355,7 @@ impl Identity {
             .with_client_cert_verifier(verifier)
             .with_single_cert(chain, key)
             .map_err(|source| self.not_valid(source))?;
-        config.alpn_protocols = vec![b"h2".to_vec()];
+        config.alpn_protocols = vec![b"h2".to_vec(), frames::PROTOCOL.to_vec()];
         // A session that is resumed shows no certificate again, also when that one has ended.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(Arc::new(config))
@@ -377,6 +370,21 @@ impl Identity {
             .ca_certificate(Certificate::from_pem(&self.authority))
             .domain_name(addressed.dns_name())
             .timeout(HANDSHAKE_TIMEOUT)
+    }
+
+    /// Returns the client side of mutual TLS for an agent's line. Who dials names the controller that must answer.
+    pub(crate) fn line_tls(&self) -> Result<Arc<ClientConfig>, Error> {
+        let chain = all_der(&self.certificate, "the member's certificate")?;
+        let key = PrivateKeyDer::from_pem_slice(self.key.expose()).map_err(|_| Error::NotAKey)?;
+        let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has cipher suites for both versions of TLS")
+            .with_root_certificates(roots(&self.authority)?)
+            .with_client_auth_cert(chain, key)
+            .map_err(|source| self.not_valid(source))?;
+        config.alpn_protocols = vec![frames::PROTOCOL.to_vec()];
+        config.resumption = Resumption::disabled();
+        Ok(Arc::new(config))
     }
 
     fn not_valid(&self, source: rustls::Error) -> Error {
@@ -394,14 +402,18 @@ pub fn is_vouched_for(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
 
 /// Believes the members of these authorities, and lets through who shows nothing.
 fn verifier(trusted: &str) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(trusted)?), provider);
+    verifier.allow_unauthenticated().build().map_err(|_| Error::NotACertificate { what: "the authority" })
+}
+
+fn roots(trusted: &str) -> Result<RootCertStore, Error> {
     let what = "the authority";
     let mut roots = RootCertStore::empty();
     for authority in all_der(trusted, what)? {
         roots.add(authority).map_err(|_| Error::NotACertificate { what })?;
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
-    verifier.allow_unauthenticated().build().map_err(|_| Error::NotACertificate { what })
+    Ok(roots)
 }
 
 fn all_der(pem: &str, what: &'static str) -> Result<Vec<CertificateDer<'static>>, Error> {

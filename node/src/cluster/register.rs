@@ -26,6 +26,16 @@ pub struct Shown {
     pub at: SystemTime,
 }
 
+/// A certificate that is good for nothing any more.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "the certificate of {peer} was revoked (log {at}), so nothing was done; join again with a token that an operator makes for you"
+)]
+pub struct Revoked {
+    peer: Peer,
+    at: LogIndex,
+}
+
 /// What one controller knows about certificates.
 #[derive(Debug, Default)]
 pub struct Register {
@@ -56,14 +66,10 @@ impl Register {
         self.said.subscribe()
     }
 
-    /// Returns the entry by which the certificates of a bearer are refused, if the one that is shown is among them.
-    pub fn refused(&self, certificate: &[u8]) -> Option<(Peer, LogIndex)> {
-        let said = Arc::clone(&self.said.borrow());
-        if said.is_empty() {
-            return None;
-        }
-        let bearer = Bearer::of_der(certificate).ok()?;
-        refusal(&said, &bearer).map(|at| (bearer.peer, at))
+    /// Refuses a bearer whose certificate was revoked.
+    pub fn admit(&self, bearer: &Bearer) -> Result<(), Revoked> {
+        let refused = refusal(&self.said.borrow(), bearer);
+        refused.map_or(Ok(()), |at| Err(Revoked { peer: bearer.peer.clone(), at }))
     }
 
     /// Notes who came, and returns a future that ends when the connection is to be cut; nothing for whoever is refused at

@@ -2,10 +2,9 @@
 //!
 //! The path of a heartbeat is short on purpose: one look at the state, one at the board, no log entry, no task.
 
-use std::pin::Pin;
+use std::fmt;
 use std::sync::Arc;
 
-use futures_util::{Stream, StreamExt, stream};
 use quorumfence_machine::{AgentReport, Answer, BootId, HostId, LogIndex, Millis, State, late_after, outage};
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
@@ -19,67 +18,26 @@ use crate::environment::Environment;
 /// Errands that wait for one agent's connection; the leader sends what did not fit again.
 const ERRANDS_MAX: usize = 256;
 
-pub(super) fn attend<E, S>(
-    shared: Arc<Shared<E>>,
-    host: HostId,
-    inbound: S,
-) -> impl Stream<Item = ControllerMessage> + Send + use<E, S>
-where
-    E: Environment,
-    S: Stream<Item = AgentMessage> + Send + 'static,
-{
-    let (sender, errands) = mpsc::channel(ERRANDS_MAX);
-    let number = shared.board().sit(&host, sender);
-    let seat = Seat { shared, host, number, told: None, last: None };
-    let session = Session { seat, errands, inbound: Box::pin(inbound) };
-    stream::unfold(session, |mut session| async move {
-        let message = session.next().await?;
-        Some((message, session))
-    })
-}
-
-struct Session<E: Environment, S> {
-    seat: Seat<E>,
-    errands: mpsc::Receiver<Errand>,
-    inbound: Pin<Box<S>>,
-}
-
-impl<E: Environment, S: Stream<Item = AgentMessage>> Session<E, S> {
-    async fn next(&mut self) -> Option<ControllerMessage> {
-        loop {
-            tokio::select! {
-                biased;
-                errand = self.errands.recv() => match errand? {
-                    Errand::Order(order) => return Some(ControllerMessage::Order(order)),
-                    Errand::List => {
-                        if let Some(ack) = self.seat.say_again() {
-                            return Some(ControllerMessage::Ack(ack));
-                        }
-                    }
-                },
-                message = self.inbound.next() => {
-                    if let Some(ack) = self.seat.hear(message?) {
-                        return Some(ControllerMessage::Ack(ack));
-                    }
-                }
-            }
-        }
-    }
-}
-
-/// One agent's place. It ends with the stream.
-struct Seat<E: Environment> {
+/// One agent's place at this controller, until it is dropped.
+pub struct Attendance<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
     number: u64,
+    errands: mpsc::Receiver<Errand>,
     told: Option<Arc<Controllers>>,
     /// Its last heartbeat.
     last: Option<Beat>,
 }
 
-impl<E: Environment> Drop for Seat<E> {
+impl<E: Environment> Drop for Attendance<E> {
     fn drop(&mut self) {
         self.shared.board_to_leave().leave(&self.host, self.number);
+    }
+}
+
+impl<E: Environment> fmt::Debug for Attendance<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attendance").field("host", &self.host).finish_non_exhaustive()
     }
 }
 
@@ -94,10 +52,33 @@ struct Facts {
     renew: Option<LogIndex>,
 }
 
-impl<E: Environment> Seat<E> {
-    fn hear(&mut self, message: AgentMessage) -> Option<Ack> {
+impl<E: Environment> Attendance<E> {
+    pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId) -> Self {
+        let (sender, errands) = mpsc::channel(ERRANDS_MAX);
+        let number = shared.board().sit(&host, sender);
+        Self { shared, host, number, errands, told: None, last: None }
+    }
+
+    /// Waits for what the agent is told without having said anything. Nothing is lost when the future is dropped.
+    ///
+    /// `None` when the same host attends anew, and at shutdown: the line MUST end then.
+    pub async fn errand(&mut self) -> Option<ControllerMessage> {
+        loop {
+            match self.errands.recv().await? {
+                Errand::Order(order) => return Some(ControllerMessage::Order(*order)),
+                Errand::List => {
+                    if let Some(ack) = self.say_again() {
+                        return Some(ControllerMessage::Ack(ack));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes what the agent says at this moment, and returns what to send back.
+    pub fn hear(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
         match message {
-            AgentMessage::Beat(beat) => return Some(self.beat(beat)),
+            AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
             AgentMessage::Report(report) => self.report(report),
             AgentMessage::Answer(answer) => self.answer(answer),
         }
@@ -177,13 +158,14 @@ impl<E: Environment> Seat<E> {
         }
     }
 
-    fn report(&self, report: Arc<AgentReport>) {
+    fn report(&self, mut report: Arc<AgentReport>) {
         if !self.shared.board().is_seated(&self.host, self.number) {
             // The agent has called again since, and reports there.
             return;
         }
         let (is_news, machine, listed) = self.shared.replica.read(|state| {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
+            inventory::share_definitions(state, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)
         });

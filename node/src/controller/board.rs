@@ -56,8 +56,8 @@ pub(crate) struct Presence {
 /// What an agent is told without having said anything.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Errand {
-    /// To carry an order out.
-    Order(Order),
+    /// To carry an order out. Boxed, because every line holds room for many errands.
+    Order(Box<Order>),
     /// To list what is there, as `Board::unlisted` says, and not only with its next heartbeat.
     List,
 }
@@ -151,13 +151,16 @@ impl Board {
     /// committed late, and the agent says nothing twice. What anything else changed is not the agent's word, unless it is asked
     /// and has answered before.
     ///
-    /// `listed` says when the state's list of a host was made, if in the boot of this report.
+    /// `listed` says when the state's list of a host was made, if in the boot of this report. `settles` sees each report that
+    /// is put aside.
     pub(crate) fn sort_reports(
         &mut self,
         differs: impl Fn(&HostId, &AgentReport) -> bool,
         listed: impl Fn(&HostId, &AgentReport) -> Option<Millis>,
+        settles: impl Fn(&mut Arc<AgentReport>),
     ) {
-        for (host, report) in self.reports.extract_if(.., |host, report| !differs(host, report)) {
+        for (host, mut report) in self.reports.extract_if(.., |host, report| !differs(host, report)) {
+            settles(&mut report);
             let listed = listed(&host, &report);
             self.settled.insert(host, Settled { report, listed });
         }
@@ -208,7 +211,7 @@ mod tests {
 
     /// Sorts the reports of a board whose state has a list of this time.
     fn sort(board: &mut Board, differs: bool, listed: u64) -> Option<u64> {
-        board.sort_reports(|_, _| differs, |_, _| Some(Millis(listed)));
+        board.sort_reports(|_, _| differs, |_, _| Some(Millis(listed)), |_| {});
         newest(board)
     }
 
@@ -232,7 +235,7 @@ mod tests {
         assert_eq!(sort(&mut board, false, 6), None, "an older one says the same");
         assert_eq!(sort(&mut board, true, 6), None, "and something else changed the state");
         assert_eq!(sort(&mut board, true, 7), Some(9));
-        board.sort_reports(|_, _| false, |_, _| None);
+        board.sort_reports(|_, _| false, |_, _| None, |_| {});
         assert_eq!(sort(&mut board, true, 8), Some(9));
     }
 

@@ -34,7 +34,7 @@ use crate::cluster::directory::AgentDirectory;
 use crate::config;
 use crate::environment::{Devices, Environment};
 use crate::wiring::controller::{Wired, start_with};
-use crate::wiring::{GrpcLink, NetworkProbes, Production, SealedDevices};
+use crate::wiring::{NetworkProbes, Production, SealedDevices, TlsLink};
 
 const HOSTS: u8 = 8;
 
@@ -297,7 +297,7 @@ impl Stage for Embedded {
                 lease: LEASE,
                 controllers: Controllers { at: LogIndex(0), peers: peers.clone() },
                 hypervisor,
-                link: Cable::new(GrpcLink::new(CurrentIdentity::new(identity)), host.plugged.subscribe()),
+                link: Cable::new(TlsLink::new(CurrentIdentity::new(identity)), host.plugged.subscribe()),
                 clock: SystemClock,
                 found: Box::new(|_| {}),
                 refusals: Vec::new(),

@@ -14,7 +14,7 @@ use crate::leader;
 /// An order without an answer is sent again after this long.
 const RESEND: Duration = Duration::from_millis(1000);
 
-/// While the agent does not attend, its stream is looked for this often.
+/// While the agent does not attend, its line is looked for this often.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Carries out one assignment.

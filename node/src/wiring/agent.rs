@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::http::{Claim, NotTaken, Port, Site};
 use super::service::{Line, Told};
-use super::{GrpcLink, HostHypervisor, Production, http, renewal, service, stalls};
+use super::{HostHypervisor, Production, TlsLink, http, renewal, service, stalls};
 use crate::agent::{Agent, Controllers, LEASE, Setup};
 use crate::api::AgentNode;
 use crate::api::health::{self, Watched};
@@ -124,7 +124,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let (place, refusals) = directory.refusals(boot)?;
     let place = Mutex::new(place);
     tracing::info!(host = %config.host, %boot, "agent starts");
-    let (link, remembered) = (GrpcLink::new(identity.clone()), directory.clone());
+    let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
     let agent = Agent::start(Setup {
         host: config.host.clone(),
         boot,

@@ -15,23 +15,19 @@ use quorumfence_raft::{
     CredentialsError, Expect, Fatal, Folder, Grpc, InitializeError, OpenError, Options, ProposeError, Replica, Rocks,
     Setup, SystemClock, TokioRuntime, TooOld, Witness,
 };
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tonic::transport::Server;
 
-use super::door::Door;
-use super::handshakes::Handshakes;
 use super::http::{NotTaken, listen};
 use super::https::with_causes;
 use super::ports::{HttpPorts, Serving};
 use super::service::{Line, Told};
 use super::testimony::Testimony;
-use super::{NetworkProbes, Production, SealedDevices, agent, renewal, service, stalls};
+use super::{NetworkProbes, Production, SealedDevices, agent, members, renewal, service, stalls};
+use crate::api::Node;
 use crate::api::health::Watched;
 use crate::api::masakari::tokens;
-use crate::api::{Node, grpc};
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::{self, ControllerDescription, ControllerDirectory};
 use crate::cluster::identity;
@@ -52,15 +48,6 @@ const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 
 /// Handing leadership over before a stop may take this long; without it the others need an election.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
-
-/// A connection that is silent for this long is asked whether it lives.
-const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
-
-/// A connection that does not answer in this time is cut.
-const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Requests over one connection at once; the caller keeps what is more until one is answered.
-const STREAMS_MAX: u32 = 256;
 
 /// How often founding the cluster is proposed before the start fails; each try waits for the leader by itself.
 const FOUNDING_TRIES: u32 = 5;
@@ -230,7 +217,7 @@ pub(crate) async fn start_with<E: Wired>(
     });
     let (closing, closed) = watch::channel(false);
     let certificates = keep_certificates(&node, &directory, transport);
-    let server = serve(&node, listener, closed)?;
+    let server = members::serve(&node, listener, closed)?;
     let http = http_ports.serve(&node, nova);
     let tales = tell(&node, testimony);
     let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tales: tales };
@@ -358,27 +345,6 @@ fn mark(path: &Path) -> std::io::Result<()> {
     OpenOptions::new().write(true).create(true).truncate(false).open(path)?.sync_all()?;
     let parent = path.parent().expect("the marker lies in the data directory");
     std::fs::File::open(parent)?.sync_all()
-}
-
-fn serve<E: Wired>(
-    node: &Arc<Node<E>>,
-    listener: TcpListener,
-    mut closed: watch::Receiver<bool>,
-) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
-    let door = Door::new(Arc::clone(&node.register));
-    let incoming = Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?;
-    let router = Server::builder()
-        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
-        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
-        .max_concurrent_streams(STREAMS_MAX)
-        .add_routes(door.guard(grpc::routes(node)));
-    let mut server = JoinSet::new();
-    server.spawn(router.serve_with_incoming_shutdown(incoming, async move {
-        if closed.wait_for(|closed| *closed).await.is_err() {
-            tracing::debug!("the controller was dropped");
-        }
-    }));
-    Ok(server)
 }
 
 impl<E: Wired> Running<E> {

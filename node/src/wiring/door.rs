@@ -1,9 +1,9 @@
 //! The door of the port that everybody reaches: controllers, agents, operators, those who join, and strangers.
 //!
 //! ```text
-//!  accept ──▶ stranger ──a request under a member's certificate──▶ member
-//!             few places, shared between addresses,               its own connections and requests, which count
-//!             a short stay, and nothing but to join               against nobody else
+//!  accept ──▶ stranger ──a request or a line under a good certificate──▶ member
+//!             few places, shared between addresses,                      its own connections and requests, which count
+//!             a short stay, and nothing but to join                      against nobody else
 //! ```
 //!
 //! Everybody is a stranger at first, because the certificate comes late in the handshake. What strangers can hold at once is
@@ -18,9 +18,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use axum::extract::{Request, State};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::Response;
 use futures_util::task::AtomicWaker;
 use futures_util::{Stream, stream};
 use rustix::io::Errno;
@@ -29,12 +26,15 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval, sleep};
 use tonic::Status;
-use tonic::service::Routes;
-use tonic::transport::server::{Connected, TcpConnectInfo, TlsConnectInfo};
+use tonic::body::Body;
+use tonic::codegen::http::{Request, Response};
+use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::crowd::{Crowd, Number};
 use super::rate::Rates;
+use crate::api::grpc::Faces;
 use crate::cluster::identity::Peer;
+use crate::cluster::presented::Presented;
 use crate::cluster::register::Register;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
@@ -83,8 +83,8 @@ impl Limits {
         match peer {
             // Three lanes, and those of earlier connections that have not ended; the cluster decides with these requests.
             Peer::Controller(_) => Self { connections: 64, turns: 8192 },
-            // One line, and sixteen questions at once.
-            Peer::Agent(_) => Self { connections: 16, turns: 32 },
+            // One line, or one for each of sixteen questions while it has none.
+            Peer::Agent(_) => Self { connections: 24, turns: 32 },
             // Many people and scripts may share one name.
             Peer::Operator(_) | Peer::Reader(_) => Self { connections: 512, turns: 512 },
         }
@@ -115,9 +115,6 @@ struct Visitor {
     since: Instant,
     exit: Arc<Exit>,
     member: Option<Peer>,
-    /// Whether it came with a revoked certificate. All that it asks is refused behind the door, and spends nothing of the rate
-    /// of whoever has the name since.
-    is_revoked: bool,
     turns: Arc<Semaphore>,
 }
 
@@ -149,9 +146,28 @@ impl Door {
         stream::unfold(porter, |mut porter| async move { Some((Ok(porter.next().await), porter)) })
     }
 
-    /// Gives each request its turn before anything of its body is read.
-    pub(super) fn guard(&self, routes: Routes) -> Routes {
-        routes.into_axum_router().layer(from_fn_with_state(self.clone(), admit)).into()
+    /// Gives a request its turn before anything of its body is read, and has it answered.
+    pub(super) async fn admit(&self, faces: &Faces, request: Request<Body>) -> Response<Body> {
+        let Some(presented) = request.extensions().get::<Presented>() else {
+            return Status::unauthenticated("this port speaks TLS only").into_http();
+        };
+        let (turn, wait) = match self.turn(presented, request.uri().path()) {
+            Ok(turn) => turn,
+            Err(status) => return status.into_http(),
+        };
+        if !wait.is_zero() {
+            sleep(wait).await;
+        }
+        let answer = faces.answer(request).await;
+        drop(turn);
+        answer
+    }
+
+    /// Counts a line among the connections of its member. Whoever is none stays a stranger, and hears why on the line.
+    pub(super) fn note_line(&self, presented: &Presented) {
+        if let Err(status) = self.inside().identify(presented) {
+            tracing::debug!(reason = status.message(), "somebody who is no member asks for a line");
+        }
     }
 
     fn inside(&self) -> MutexGuard<'_, Inside> {
@@ -168,23 +184,9 @@ impl Door {
     }
 
     /// Returns the turn of a request and how long it waits for it, or why it has none.
-    fn turn(
-        &self,
-        connection: &TlsConnectInfo<TcpConnectInfo>,
-        path: &str,
-    ) -> Result<(OwnedSemaphorePermit, Duration), Status> {
-        let closed = || Status::unavailable("this connection is closed already");
+    fn turn(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
         let mut inside = self.inside();
-        let from = connection.get_ref().remote_addr().ok_or_else(closed)?;
-        let number = *inside.numbers.get(&from).ok_or_else(closed)?;
-        let is_stranger = inside.visitors.get(&number).ok_or_else(closed)?.member.is_none();
-        let chain = if is_stranger { connection.peer_certs() } else { None };
-        if let Some(certificate) = chain.as_ref().and_then(|chain| chain.first()) {
-            let peer = Peer::from_certificate(certificate);
-            inside.recognise(number, peer.map_err(|error| Status::unauthenticated(error.to_string()))?);
-            let is_revoked = inside.register.refused(certificate).is_some();
-            inside.visitors.get_mut(&number).ok_or_else(closed)?.is_revoked = is_revoked;
-        }
+        let number = inside.identify(presented)?;
         let Inside { visitors, rates, .. } = &mut *inside;
         let visitor = visitors.get(&number).ok_or_else(closed)?;
         if visitor.member.is_none() && !path.starts_with(JOINING) {
@@ -199,36 +201,35 @@ impl Door {
                 "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
             ))
         })?;
-        let charged = visitor.member.as_ref().filter(|_| !visitor.is_revoked);
-        let wait = charged.map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
+        let wait = visitor.member.as_ref().map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
         Ok((turn, wait))
     }
 }
 
-async fn admit(State(door): State<Door>, request: Request, next: Next) -> Response {
-    let Some(connection) = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>() else {
-        return Status::unauthenticated("this port speaks TLS only").into_http();
-    };
-    let turn = door.turn(connection, request.uri().path());
-    match turn {
-        Ok((turn, wait)) => {
-            if !wait.is_zero() {
-                sleep(wait).await;
-            }
-            let answer = next.run(request).await;
-            drop(turn);
-            answer
-        }
-        Err(status) => status.into_http(),
-    }
+fn closed() -> Status {
+    Status::unavailable("this connection is closed already")
 }
 
 impl Inside {
+    /// Returns the number of a connection, which is a member's from here on if its certificate is good.
+    ///
+    /// One that was revoked is refused, and takes neither the rate nor the connections of whoever has the name since.
+    fn identify(&mut self, presented: &Presented) -> Result<Number, Status> {
+        let from = presented.tls().get_ref().remote_addr().ok_or_else(closed)?;
+        let number = *self.numbers.get(&from).ok_or_else(closed)?;
+        if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
+            self.register.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
+            if self.visitors.get(&number).ok_or_else(closed)?.member.is_none() {
+                self.recognise(number, bearer.peer.clone());
+            }
+        }
+        Ok(number)
+    }
+
     fn enter(&mut self, from: SocketAddr, exit: Arc<Exit>) -> Number {
         let (number, goes) = self.strangers.enter(from.ip());
         let turns = Arc::new(Semaphore::new(STRANGER_TURNS));
-        self.visitors
-            .insert(number, Visitor { from, since: Instant::now(), exit, member: None, is_revoked: false, turns });
+        self.visitors.insert(number, Visitor { from, since: Instant::now(), exit, member: None, turns });
         self.numbers.insert(from, number);
         self.show_out(goes);
         number

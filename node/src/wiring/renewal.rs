@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
 use super::dial::{connect, is_foreign};
-use super::{GrpcLink, Production};
+use super::{Production, TlsLink};
 use crate::api::{AgentNode, Node};
 use crate::cluster::authority::{Authority, Fingerprint, certificates};
 use crate::cluster::current::CurrentIdentity;
@@ -117,7 +117,7 @@ pub(super) fn credentials(identity: &Identity) -> Credentials {
 }
 
 /// Renews an agent's certificate whenever it is time.
-pub(super) async fn of_agent(node: Arc<AgentNode<Production>>, link: GrpcLink, directory: AgentDirectory) {
+pub(super) async fn of_agent(node: Arc<AgentNode<Production>>, link: TlsLink, directory: AgentDirectory) {
     let next = || {
         let directory = directory.clone();
         let signed = signed(&node, &link);
@@ -136,7 +136,7 @@ pub(super) async fn of_agent(node: Arc<AgentNode<Production>>, link: GrpcLink, d
 }
 
 /// Asks one controller after the other.
-async fn signed(node: &AgentNode<Production>, link: &GrpcLink) -> Result<Identity, Trouble> {
+async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity, Trouble> {
     let present = node.identity.get();
     let mut last = None;
     for controller in node.agent.status().controllers {

@@ -11,11 +11,13 @@ use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
-use tonic::transport::server::{Connected, TlsConnectInfo};
+use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use crate::cluster::bearer::Bearer;
 use crate::cluster::identity::{Identity, Peer, is_vouched_for};
+use crate::cluster::presented::Presented;
 use crate::cluster::register::Register;
+use crate::frames;
 
 /// One connection, with its handshake behind it.
 pub(crate) struct Secured<C> {
@@ -35,6 +37,11 @@ impl<C> Secured<C> {
         });
         Self { stream, cut, is_cut: false }
     }
+
+    /// Returns whether the other end asked for an agent's line, and not for gRPC.
+    pub(super) fn is_line(&self) -> bool {
+        self.stream.get_ref().1.alpn_protocol() == Some(frames::PROTOCOL)
+    }
 }
 
 /// Ends when this node trusts the signer of a chain no more.
@@ -53,11 +60,11 @@ async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<A
     std::future::pending::<()>().await;
 }
 
-impl<C: Connected> Connected for Secured<C> {
-    type ConnectInfo = TlsConnectInfo<C::ConnectInfo>;
+impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for Secured<C> {
+    type ConnectInfo = Presented;
 
-    fn connect_info(&self) -> Self::ConnectInfo {
-        self.stream.connect_info()
+    fn connect_info(&self) -> Presented {
+        Presented::of(self.stream.connect_info())
     }
 }
 

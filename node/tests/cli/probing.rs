@@ -47,7 +47,6 @@ async fn members_are_told_health_and_services_and_others_nothing() {
     let mut told = services(&member).await.expect("an answer");
     told.sort();
     let expected = [
-        "fencing.v1.Agent",
         "fencing.v1.Cluster",
         "fencing.v1.Join",
         "fencing.v1.Raft",

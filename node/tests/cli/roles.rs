@@ -25,7 +25,7 @@ use super::lab::{Lab, failed};
 const LIMIT: Duration = Duration::from_secs(20);
 
 /// Who may call what. A method that stands nowhere fails the test.
-const MAY: [(&[&str], &[&str]); 7] = [
+const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["stranger", "controller", "agent", "operator", "reader"],
         &["fencing.v1.Join/Authority", "fencing.v1.Join/Join"],
@@ -51,7 +51,6 @@ const MAY: [(&[&str], &[&str]); 7] = [
             "fencing.v1.Raft/Vote",
         ],
     ),
-    (&["agent"], &["fencing.v1.Agent/Attend", "fencing.v1.Agent/Holder"]),
     (&["agent", "operator", "reader"], &["fencing.v1.Renewal/Renew"]),
     (
         &["operator", "reader"],

@@ -11,7 +11,8 @@ use quorumfence_machine::ControllerId;
 use quorumfence_node::cluster::authority::Fingerprint;
 use quorumfence_node::cluster::identity::{Identity, Peer};
 use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node::frames::Frames;
+use quorumfence_node::wiring::dial::{connect, open_line};
 use quorumfence_proto::pb;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
@@ -231,25 +232,33 @@ impl Attacker {
         let tls = match door {
             Door::Strangers => fetch_authority(&self.address, self.target.authority, LIMIT).await.ok()?.client_tls(),
             Door::Operators => self.target.operator.client_tls(&controller),
-            Door::Agents => self.target.agent.client_tls(&controller),
         };
         connect(&self.address, tls, LIMIT).await.ok()
     }
 
     async fn talk(&self) {
+        let controller = quorumfence_raft::Peer { id: self.id, address: self.address.clone() };
         loop {
-            let Some(channel) = self.channel(Door::Agents).await else { continue };
-            let blows = Arc::clone(&self.blows);
-            let words = std::iter::repeat_with(move || {
-                let sequence = blows.fetch_add(1, Ordering::Relaxed);
-                let beat = pb::Heartbeat { sequence, boot: vec![7; 16], laboratory: Some(true), ..Default::default() };
-                pb::AgentMessage { kind: Some(pb::agent_message::Kind::Heartbeat(beat)) }
-            });
-            let mut client = pb::agent_client::AgentClient::new(channel);
-            let Ok(answers) = client.attend(tokio_stream::iter(words)).await else { continue };
-            let mut answers = answers.into_inner();
-            while let Ok(Some(_)) = answers.message().await {}
+            let Ok(line) = open_line(&self.target.agent, &controller, LIMIT).await else { continue };
+            let (answers, words) = tokio::io::split(line);
+            let (mut answers, mut words) = (Frames::new(answers), Frames::new(words));
+            tokio::select! {
+                () = async { while words.send(self.next_word()).await.is_ok() {} } => {}
+                () = async { while answers.receive::<pb::ControllerFrame>().await.is_ok() {} } => {}
+            }
         }
+    }
+
+    /// A heartbeat, or one time in four a question for the quorum.
+    fn next_word(&self) -> pb::AgentFrame {
+        let sequence = self.strikes();
+        let kind = if sequence % 4 == 3 {
+            pb::agent_frame::Kind::Question(pb::HolderQuestion { instance: vec![7; 16], number: sequence })
+        } else {
+            let beat = pb::Heartbeat { sequence, boot: vec![7; 16], laboratory: Some(true), ..Default::default() };
+            pb::agent_frame::Kind::Message(pb::AgentMessage { kind: Some(pb::agent_message::Kind::Heartbeat(beat)) })
+        };
+        pb::AgentFrame { kind: Some(kind) }
     }
 
     /// One in four says nothing.
@@ -284,7 +293,6 @@ impl Attacker {
 enum Door {
     Strangers,
     Operators,
-    Agents,
 }
 
 const STATUS: &str = "/fencing.v1.Cluster/Status";
@@ -300,7 +308,7 @@ const METHODS: [&str; 8] = [
     "/fencing.v1.Cluster/SegmentCreate",
     "/fencing.v1.Raft/AppendEntries",
     "/fencing.v1.Raft/Vote",
-    "/fencing.v1.Agent/Holder",
+    "/fencing.v1.Renewal/Renew",
 ];
 
 /// A join that is well made, with a token that nobody created.

@@ -66,7 +66,7 @@ impl From<InstanceReport> for pb::InstanceReport {
             ha_enabled,
             priority: priority.into(),
             memory_mib,
-            definition,
+            definition: definition.to_string(),
         }
     }
 }
@@ -81,7 +81,7 @@ impl TryFrom<pb::InstanceReport> for InstanceReport {
             ha_enabled: message.ha_enabled,
             priority: priority(message.priority)?,
             memory_mib: message.memory_mib,
-            definition: message.definition,
+            definition: message.definition.into(),
         })
     }
 }

@@ -4,6 +4,8 @@ mod authority;
 mod vote;
 mod words;
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 
 pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
@@ -458,7 +460,7 @@ pub struct InstanceReport {
     /// Memory that it needs, in MiB.
     pub memory_mib: u64,
     /// Its inactive definition (libvirt XML).
-    pub definition: String,
+    pub definition: Arc<str>,
 }
 
 /// One instance's way to its new host.

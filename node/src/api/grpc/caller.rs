@@ -1,9 +1,11 @@
 //! Who calls, from the certificate and never from the message.
 
-use quorumfence_machine::{Actor, HostId};
+use quorumfence_machine::Actor;
 use tonic::{Request, Status};
 
+use crate::cluster::bearer::Bearer;
 use crate::cluster::identity::Peer;
+use crate::cluster::presented::Presented;
 
 /// Returns the operator who calls; refuses everybody else.
 pub(super) fn operator<T>(request: &Request<T>) -> Result<Actor, Status> {
@@ -25,20 +27,16 @@ pub(super) fn person<T>(request: &Request<T>) -> Result<(), Status> {
     }
 }
 
-/// Returns the host whose agent calls; refuses everybody else.
-pub(super) fn agent<T>(request: &Request<T>) -> Result<HostId, Status> {
-    match member(request)? {
-        Peer::Agent(host) => Ok(host),
-        other @ (Peer::Controller(_) | Peer::Operator(_) | Peer::Reader(_)) => {
-            Err(Status::permission_denied(format!("this is for agents, and the certificate is {other}'s")))
-        }
-    }
-}
-
 /// Returns the member who calls; refuses whoever shows no certificate.
 pub(super) fn member<T>(request: &Request<T>) -> Result<Peer, Status> {
-    let peer = Peer::of_request(request).map_err(|error| Status::unauthenticated(error.to_string()))?;
-    peer.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
+    bearer(request).map(|bearer| bearer.peer.clone())
+}
+
+/// The same, with all that the certificate says.
+pub(super) fn bearer<T>(request: &Request<T>) -> Result<&Bearer, Status> {
+    let bearer = request.extensions().get::<Presented>().map_or(Ok(None), Presented::bearer);
+    let bearer = bearer.map_err(|error| Status::unauthenticated(error.to_string()))?;
+    bearer.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
 }
 
 fn not_a_person(other: &Peer) -> Status {
@@ -53,7 +51,7 @@ mod tests {
     fn somebody_without_a_certificate_is_nobody() {
         let request = Request::new(());
         let refused =
-            [operator(&request).map(drop), person(&request), agent(&request).map(drop), member(&request).map(drop)];
+            [operator(&request).map(drop), person(&request), bearer(&request).map(drop), member(&request).map(drop)];
         for refused in refused {
             assert_eq!(refused.expect_err("nobody may").code(), tonic::Code::Unauthenticated);
         }

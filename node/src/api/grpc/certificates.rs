@@ -4,37 +4,13 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use axum::extract::{Request, State};
-use axum::middleware::Next;
-use axum::response::Response;
 use quorumfence_machine::Actor;
 use quorumfence_proto::pb;
-use tonic::Status;
-use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use super::super::Node;
 use crate::cluster::identity::Peer;
-use crate::cluster::register::{Register, Shown};
+use crate::cluster::register::Shown;
 use crate::environment::Environment;
-
-/// Refuses whoever shows a certificate that was revoked, whatever it asks for.
-pub(super) async fn admit(State(register): State<Arc<Register>>, request: Request, next: Next) -> Response {
-    let connection = request.extensions().get::<TlsConnectInfo<TcpConnectInfo>>();
-    let chain = connection.and_then(TlsConnectInfo::peer_certs);
-    let refused = chain.and_then(|chain| register.refused(chain.first()?));
-    match refused {
-        None => {
-let mut answer = next.run(request).await;
-if let Some(changed) = register.authority_changed() { answer.headers_mut().insert(super::RENEW_HEADER, changed.0.into()); }
-answer
-}
-        Some((peer, at)) => Status::permission_denied(format!(
-            "the certificate of {peer} was revoked (log {at}), so nothing was done; join again with a token that an operator \
-             makes for you"
-        ))
-        .into_http(),
-    }
-}
 
 /// Returns every member that the log knows, and every other one that came to this controller.
 pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::CertificateReport> {

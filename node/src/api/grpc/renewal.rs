@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 use super::super::Node;
 use super::{caller, refusal};
 use crate::cluster::identity::{Peer, is_vouched_for};
+use crate::cluster::presented::Presented;
 use crate::environment::Environment;
 
 /// Answers those who have a certificate that is still good.
@@ -34,14 +35,13 @@ impl<E: Environment> pb::renewal_server::Renewal for Face<E> {
         let as_of = replica.linearizable().await.map_err(refusal::of_read)?;
         // Whoever was refused by then is told so by the door; here the log may be a moment ahead of it.
         replica.read(|state| self.node.register.read(state));
-        if let Some(chain) = request.peer_certs()
-            && chain.first().is_some_and(|certificate| self.node.register.refused(certificate).is_some())
-        {
+        if self.node.register.admit(caller::bearer(&request)?).is_err() {
             return Err(Status::permission_denied("the certificate was revoked a moment ago"));
         }
         let authority = self.node.authority()?;
         // An agent's connection outlives the authority that it was opened under.
-        if !request.peer_certs().is_some_and(|chain| is_vouched_for(&chain, authority.certificate_pem())) {
+        let chain = request.extensions().get::<Presented>().and_then(Presented::chain);
+        if !chain.is_some_and(|chain| is_vouched_for(&chain, authority.certificate_pem())) {
             return Err(Status::permission_denied("the certificate's authority was retired; join again with a token"));
         }
         let signed = authority.sign(&request.get_ref().csr_pem, &peer, SystemTime::now(), as_of);

@@ -5,18 +5,15 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use quorumfence_machine::{
-    AgentReport, BootId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Segment,
-};
+use quorumfence_machine::{HostId, Segment};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;
-use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use super::Size;
-use super::line::Host;
-use crate::cli::client::{mutation, request_id};
+use super::crew::Recruit;
+use crate::cli::client::mutation;
 use crate::cli::{Exit, Failure, join};
 use crate::cluster::identity::{Identity, Peer, PendingIdentity};
 use crate::cluster::operator::Context;
@@ -35,12 +32,6 @@ const ENROLMENTS_MAX: usize = 64;
 /// Uses of one join token, as many as the command line gives.
 const TOKEN_USES: u32 = 1000;
 
-/// What libvirt tells of a guest with one disk and one network card has about this length.
-const DEFINITION_BYTES: usize = 4096;
-
-const MEMORY_MIB: u64 = 256 * 1024;
-const INSTANCE_MEMORY_MIB: u64 = 2048;
-
 /// Connects to a controller as an operator does, and returns its address too.
 pub(super) async fn reach(context: &Context) -> Result<(String, Channel), Failure> {
     let first = context.controllers.iter().next();
@@ -57,7 +48,7 @@ pub(super) async fn join_all(
     address: &str,
     operator: Channel,
     bar: &ProgressBar,
-) -> Result<Vec<Host>, Failure> {
+) -> Result<Vec<Recruit>, Failure> {
     let segment = Segment::default();
     let create = pb::SegmentCreateRequest { mutation: Some(mutation("")), segment: Some(segment.clone().into()) };
     let operator = ClusterClient::new(operator);
@@ -76,7 +67,7 @@ pub(super) async fn join_all(
             async move {
                 let id = name(number);
                 let identity = join_one(joining, &token, &id).await?;
-                Ok::<Host, Failure>(host(id, identity, instances_of(number, size)))
+                Ok::<Recruit, Failure>(Recruit::new(id, &identity, instances_of(number, size)))
             }
         });
         let enrolled = joined.buffered(STRANGER_TURNS).map(|joined| {
@@ -85,10 +76,10 @@ pub(super) async fn join_all(
                 let host = joined?;
                 enrol(operator, &host.id, segment).await?;
                 bar.inc(1);
-                Ok::<Host, Failure>(host)
+                Ok::<Recruit, Failure>(host)
             }
         });
-        hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<Host>>().await?);
+        hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<Recruit>>().await?);
     }
     Ok(hosts)
 }
@@ -120,35 +111,6 @@ async fn enrol(mut operator: ClusterClient<Channel>, host: &HostId, segment: Str
 /// Returns how many instances a host has, so that all hosts have as many as there are.
 fn instances_of(number: u32, size: Size) -> u32 {
     size.instances / size.hosts + u32::from(number < size.instances % size.hosts)
-}
-
-fn host(id: HostId, identity: Identity, instances: u32) -> Host {
-    let mut instances: Vec<InstanceReport> = (1..=instances).map(|number| instance(&id, number)).collect();
-    instances.sort_by_key(|instance| instance.id);
-    let list = AgentReport {
-        boot: BootId(request_id().0),
-        system_uuid: None,
-        memory_mib: MEMORY_MIB,
-        instances,
-        cannot_refuse: false,
-        listed: Millis::ZERO,
-        as_of: Some(LogIndex::default()),
-    };
-    Host::new(id, identity, watch::Sender::new(Arc::new(list)))
-}
-
-fn instance(host: &HostId, number: u32) -> InstanceReport {
-    let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
-    let beginning = format!("<domain type='kvm'><name>{name}</name><uuid>{id}</uuid><description>");
-    InstanceReport {
-        id,
-        name,
-        state: InstanceState::Running,
-        ha_enabled: true,
-        priority: 500,
-        memory_mib: INSTANCE_MEMORY_MIB,
-        definition: format!("{beginning:.<DEFINITION_BYTES$}</description></domain>"),
-    }
 }
 
 #[cfg(test)]

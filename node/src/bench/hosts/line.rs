@@ -2,30 +2,37 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
+use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::StreamExt;
-use quorumfence_machine::{AgentReport, BootId, ControllerId, HostId, LogIndex, Millis};
-use quorumfence_proto::pb::agent_client::AgentClient;
-use tokio::sync::{Semaphore, mpsc, watch};
+use quorumfence_machine::{
+    AgentReport, BootId, ControllerId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis,
+};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::{agent_frame, controller_frame};
+use quorumfence_raft::Peer;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::Status;
 
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, LEASE};
-use crate::api::grpc::message::{agent_to_wire, controller_from_wire};
-use crate::cluster::identity::{Identity, Peer};
-use crate::wiring::dial::connect;
+use crate::api::line::message::{agent_to_wire, controller_from_wire};
+use crate::cli::client::request_id;
+use crate::cluster::identity::Identity;
+use crate::frames::Frames;
+use crate::wiring::dial::open_line;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Before a controller is called again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// Messages that wait on one line. A controller that is further behind is called anew.
-const MESSAGES_MAX: usize = 16;
+/// What libvirt tells of a guest with one disk and one network card has about this length.
+const DEFINITION_BYTES: usize = 4096;
+
+const MEMORY_MIB: u64 = 256 * 1024;
+const INSTANCE_MEMORY_MIB: u64 = 2048;
 
 /// A simulated host.
 #[derive(Debug)]
@@ -50,8 +57,7 @@ pub(super) struct Answers(Mutex<Vec<Duration>>);
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) host: Arc<Host>,
-    pub(super) controller: ControllerId,
-    pub(super) address: String,
+    pub(super) controller: Peer,
     pub(super) answers: Arc<Answers>,
     /// Between two heartbeats.
     pub(super) interval: Duration,
@@ -60,8 +66,20 @@ pub(super) struct Line {
 }
 
 impl Host {
-    pub(super) fn new(id: HostId, identity: Identity, list: watch::Sender<Arc<AgentReport>>) -> Self {
-        let boot = list.borrow().boot;
+    /// Returns a host that runs so many instances.
+    pub(super) fn new(id: HostId, identity: Identity, instances: u32) -> Self {
+        let mut instances: Vec<InstanceReport> = (1..=instances).map(|number| instance(&id, number)).collect();
+        instances.sort_by_key(|instance| instance.id);
+        let boot = BootId(request_id().0);
+        let list = watch::Sender::new(Arc::new(AgentReport {
+            boot,
+            system_uuid: None,
+            memory_mib: MEMORY_MIB,
+            instances,
+            cannot_refuse: false,
+            listed: Millis::ZERO,
+            as_of: Some(LogIndex::default()),
+        }));
         let (told, heard) = (AtomicU64::new(0), Mutex::default());
         Self { id, boot, identity, list, told, heard, began: Instant::now() }
     }
@@ -93,6 +111,20 @@ impl Host {
     }
 }
 
+fn instance(host: &HostId, number: u32) -> InstanceReport {
+    let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
+    let beginning = format!("<domain type='kvm'><name>{name}</name><uuid>{id}</uuid><description>");
+    InstanceReport {
+        id,
+        name,
+        state: InstanceState::Running,
+        ha_enabled: true,
+        priority: 500,
+        memory_mib: INSTANCE_MEMORY_MIB,
+        definition: format!("{beginning:.<DEFINITION_BYTES$}</description></domain>").into(),
+    }
+}
+
 impl Answers {
     /// Returns what was noted since the last call.
     pub(super) fn take(&self) -> Vec<Duration> {
@@ -108,45 +140,44 @@ impl Line {
     /// Keeps the line until it is dropped. `dials` limits how many connect at once.
     pub(super) async fn keep(self, dials: Arc<Semaphore>) {
         loop {
-            let Err(status) = self.attend(&dials).await;
-            tracing::debug!(host = %self.host.id, controller = %self.controller, reason = status.message(), "a line ended");
+            let Err(error) = self.attend(&dials).await;
+            tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a line ended");
             sleep(AGAIN).await;
         }
     }
 
-    async fn attend(&self, dials: &Semaphore) -> Result<Infallible, Status> {
-        let permit = dials.acquire().await.map_err(|_| Status::aborted("nobody connects any more"))?;
-        let tls = self.host.identity.client_tls(&Peer::Controller(self.controller));
-        let channel = connect(&self.address, tls, CONNECT_LIMIT).await?;
-        let (messages, outbound) = mpsc::channel(MESSAGES_MAX);
-        let outbound = ReceiverStream::new(outbound).map(agent_to_wire);
-        let mut inbound = AgentClient::new(channel).attend(outbound).await?.into_inner();
+    async fn attend(&self, dials: &Semaphore) -> io::Result<Infallible> {
+        let permit = dials.acquire().await.map_err(io::Error::other)?;
+        let stream = Box::pin(open_line(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
+        let mut frames = Frames::new(stream.map_err(io::Error::other)?);
         drop(permit);
-        let say = |message| messages.try_send(message).map_err(|_| Status::unavailable("the controller is far behind"));
         let mut list = self.host.list.subscribe();
         list.mark_changed();
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
         beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut sequence, mut unanswered) = (0, VecDeque::new());
         loop {
-            tokio::select! {
-                message = inbound.message() => {
-                    let message = message?.ok_or_else(|| Status::unavailable("the controller closed the line"))?;
-                    if let Ok(Some(ControllerMessage::Ack(ack))) = controller_from_wire(message) {
+            let message = tokio::select! {
+                biased;
+                frame = frames.receive::<pb::ControllerFrame>() => {
+                    if let Some(controller_frame::Kind::Message(message)) = frame?.kind
+                        && let Ok(Some(ControllerMessage::Ack(ack))) = controller_from_wire(message)
+                    {
                         self.answered(&ack, &mut unanswered);
                     }
+                    continue;
                 }
                 _ = beats.tick() => {
                     sequence += 1;
                     unanswered.push_back((sequence, Instant::now()));
-                    say(AgentMessage::Beat(self.beat(sequence)))?;
+                    AgentMessage::Beat(self.beat(sequence))
                 }
                 changed = list.changed() => {
                     assert!(changed.is_ok(), "the host holds the sender");
-                    let newest = Arc::clone(&list.borrow_and_update());
-                    say(AgentMessage::Report(newest))?;
+                    AgentMessage::Report(Arc::clone(&list.borrow_and_update()))
                 }
-            }
+            };
+            frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await?;
         }
     }
 
@@ -168,7 +199,7 @@ impl Line {
     fn answered(&self, ack: &Ack, unanswered: &mut VecDeque<(u64, Instant)>) {
         while let Some((_, sent)) = unanswered.pop_front_if(|(sequence, _)| *sequence <= ack.sequence) {
             self.answers.noted().push(sent.elapsed());
-            self.host.by_controller().insert(self.controller, sent);
+            self.host.by_controller().insert(self.controller.id, sent);
         }
         self.host.hear(ack);
     }

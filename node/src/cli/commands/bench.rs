@@ -6,6 +6,7 @@ mod hosts;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 use super::super::{Failure, Globals};
+use crate::bench::hosts::crew;
 
 /// What to measure.
 #[derive(Debug, clap::Subcommand)]
@@ -21,6 +22,9 @@ pub enum Verb {
     /// is enrolled without a BMC, and sends one heartbeat a second to each controller over connections of its own. Nothing is
     /// fenced. The simulated agents share the machine: what is measured holds while cores are left idle.
     Hosts(hosts::Args),
+    /// Play the agents that `bench hosts` hands over.
+    #[command(hide = true)]
+    Agents,
 }
 
 impl Verb {
@@ -28,6 +32,7 @@ impl Verb {
         match self {
             Self::Commit(args) => commit::run(args, globals).await,
             Self::Hosts(args) => hosts::run(args, globals).await,
+            Self::Agents => crew::obey().await,
         }
     }
 }

@@ -23,6 +23,7 @@ use super::super::authority::Authority;
 use super::super::current::CurrentIdentity;
 use super::super::identity::{Identity, Peer};
 use super::super::pin::{self, fetch_authority};
+use super::super::presented::Presented;
 use super::{authority, controller, expired, member, peer, successor};
 use crate::wiring::handshakes::Handshakes;
 
@@ -47,8 +48,9 @@ impl Service<http::Request<Body>> for WhoAmI {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let caller = match Peer::of_request(&tonic::Request::from_http(request)) {
-            Ok(Some(peer)) => peer.to_string(),
+        let presented = request.extensions().get::<Presented>().expect("every connection tells it");
+        let caller = match presented.bearer() {
+            Ok(Some(bearer)) => bearer.peer.to_string(),
             Ok(None) => "nobody".into(),
             Err(error) => format!("refused: {error}"),
         };

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::order::{Domain, FenceDevice, FenceSession, Hypervisor, StartOrder};
 use quorumfence_machine::{
@@ -16,7 +15,6 @@ use quorumfence_raft::{
     TokioRuntime, Transport,
 };
 use tokio::sync::{Notify, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
 
 use crate::agent::{self, Agent, AgentMessage, ControllerMessage, Controllers, LEASE};
 use crate::controller::{Controller, Setup};
@@ -255,14 +253,22 @@ impl Link for Direct {
     async fn attend(
         &self,
         _: &Peer,
-        outbound: mpsc::Receiver<AgentMessage>,
+        mut outbound: mpsc::Receiver<AgentMessage>,
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
-        let mut answers = Box::pin(self.controller.attend(self.host.clone(), ReceiverStream::new(outbound)));
-        while let Some(message) = answers.next().await {
-            inbound.send(message).await.map_err(|_| LinkError("the agent left".into()))?;
+        let mut attendance = self.controller.attend(self.host.clone());
+        loop {
+            let said = tokio::select! {
+                biased;
+                errand = attendance.errand() => errand.map(Some),
+                message = outbound.recv() => message.map(|message| attendance.hear(message)),
+            };
+            match said {
+                Some(Some(message)) => inbound.send(message).await.map_err(|_| LinkError("the agent left".into()))?,
+                Some(None) => {}
+                None => return Ok(()),
+            }
         }
-        Ok(())
     }
 
     async fn holder(&self, _: &Peer, instance: InstanceId, _: Duration) -> Outcome<Holding> {

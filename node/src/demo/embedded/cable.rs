@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, watch};
 
 use crate::agent::{AgentMessage, ControllerMessage};
 use crate::environment::{AgentEnvironment, Link, LinkError};
-use crate::wiring::GrpcLink;
+use crate::wiring::TlsLink;
 
 /// What a simulated host's agent runs on: everything is real but the hypervisor and the cable.
 #[derive(Debug)]
@@ -26,15 +26,15 @@ impl AgentEnvironment for SimulatedHost {
     }
 }
 
-/// A link over gRPC that can be pulled.
+/// A link that can be pulled.
 #[derive(Debug, Clone)]
 pub(super) struct Cable {
-    link: GrpcLink,
+    link: TlsLink,
     plugged: watch::Receiver<bool>,
 }
 
 impl Cable {
-    pub(super) fn new(link: GrpcLink, plugged: watch::Receiver<bool>) -> Self {
+    pub(super) fn new(link: TlsLink, plugged: watch::Receiver<bool>) -> Self {
         Self { link, plugged }
     }
 

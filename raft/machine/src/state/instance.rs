@@ -396,7 +396,7 @@ fn register(state: &mut State, at: LogIndex, host: &HostId, row: &InstanceReport
         ha_enabled: row.ha_enabled,
         priority: row.priority,
         memory_mib: row.memory_mib,
-        definition: row.definition.as_str().into(),
+        definition: Arc::clone(&row.definition),
         owner: host.clone(),
         token: Token(at),
         state: row.state.of_owner(),
@@ -417,7 +417,7 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
     instance.priority = row.priority;
     instance.memory_mib = row.memory_mib;
     if *instance.definition != *row.definition {
-        instance.definition = row.definition.as_str().into();
+        instance.definition = Arc::clone(&row.definition);
     }
     instance.state = instance.state_after(row.state, as_of);
 }

@@ -13,14 +13,12 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use quorumfence_machine::{BootId, Doubt, Holding, HostId, InstanceId, Outcome};
 use quorumfence_node::agent::{AgentMessage, ControllerMessage};
 use quorumfence_node::environment::{Link, LinkError};
 use quorumfence_raft::Peer;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
-use tokio_stream::wrappers::ReceiverStream;
 
 use super::super::runtime::{Node, in_the_world};
 use super::{Arrives, Errand, Ether, Place, Station};
@@ -60,13 +58,19 @@ impl Link for SimLink {
         let Some(Station { node, controller: Some(attended), .. }) = station else {
             return Err(LinkError("connection refused".into()));
         };
-        let (to_controller, heard) = mpsc::channel(LINE_MAX);
+        let (to_controller, mut heard) = mpsc::channel(LINE_MAX);
         let (to_agent, said) = mpsc::channel(LINE_MAX);
         let host = self.host.clone();
         node.spawn(async move {
-            let mut answers = Box::pin(attended.attend(host, ReceiverStream::new(heard)));
-            while let Some(message) = answers.next().await {
-                if to_agent.send(message).await.is_err() {
+            let mut attendance = attended.attend(host);
+            while let Some(answer) = tokio::select! {
+                biased;
+                errand = attendance.errand() => errand.map(Some),
+                message = heard.recv() => message.map(|message| attendance.hear(message)),
+            } {
+                if let Some(message) = answer
+                    && to_agent.send(message).await.is_err()
+                {
                     return;
                 }
             }

@@ -76,6 +76,7 @@ struct Controller {
     controller: String,
     cores: f64,
     memory_mib: u64,
+    peak_mib: u64,
     heartbeats_per_second: u64,
     p50_us: u128,
     p99_us: u128,
@@ -107,8 +108,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let size = Size { hosts: args.hosts, instances: args.instances.unwrap_or(2 * args.hosts) };
     let program = std::env::current_exe().map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let mut fleet = Fleet::join(&program, size, &progress("hosts join", size.hosts.into())).await?;
-    fleet.attend(&progress("hosts are admitted", size.hosts.into())).await?;
+    let mut fleet = Fleet::raise(&program, size, |step| progress(step, size.hosts.into())).await?;
     let borne = fleet.bear(args.lasts).await?;
     let mut missed = Vec::new();
     for group in groups {
@@ -130,6 +130,7 @@ impl From<&Borne> for Controller {
             controller: borne.controller.to_string(),
             cores: borne.cores,
             memory_mib: borne.memory_mib,
+            peak_mib: borne.peak_mib,
             heartbeats_per_second: borne.per_second,
             p50_us: borne.p50.as_micros(),
             p99_us: borne.p99.as_micros(),
@@ -154,12 +155,13 @@ fn text(measured: &Measured) -> String {
             row.controller.clone(),
             format!("{:.2}", row.cores),
             format!("{} MiB", row.memory_mib),
+            format!("{} MiB", row.peak_mib),
             row.heartbeats_per_second.to_string(),
             millis(row.p50_us),
             millis(row.p99_us),
         ]
     });
-    let columns = ["CONTROLLER", "CORES", "MEMORY", "HEARTBEATS/S", "ANSWER P50", "P99"];
+    let columns = ["CONTROLLER", "CORES", "MEMORY", "PEAK", "HEARTBEATS/S", "ANSWER P50", "P99"];
     let controllers = output::table(&columns, controllers.collect(), "no controller was measured");
     let silenced = measured.silenced.iter().map(|row| {
         vec![row.hosts.to_string(), millis(row.late_p50_us), millis(row.late_p99_us), millis(row.late_max_us)]

@@ -234,7 +234,7 @@ fn one_entry_carries_so_many_moves_and_the_next_the_rest() {
         ha_enabled: true,
         priority: 500,
         memory_mib: 10_000,
-        definition: String::new(),
+        definition: String::new().into(),
     };
     let instances = (1000..1257).map(row).collect();
     let report = AgentReport {

@@ -162,7 +162,7 @@ fn report(boot: crate::BootId, running: &[u8]) -> AgentReport {
         ha_enabled: *id != 5,
         priority: u16::from(*id),
         memory_mib: 64,
-        definition: String::new(),
+        definition: String::new().into(),
     };
     AgentReport {
         boot,

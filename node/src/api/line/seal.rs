@@ -39,7 +39,7 @@ impl Seal {
 fn sealed(key: &ClusterKey, report: Arc<AgentReport>) -> AgentMessage {
     let mut report = Arc::unwrap_or_clone(report);
     for row in &mut report.instances {
-        row.definition = key.seal_definition(row.id, &row.definition);
+        row.definition = key.seal_definition(row.id, &row.definition).into();
     }
     AgentMessage::Report(Arc::new(report))
 }

@@ -10,6 +10,7 @@ use quorumfence_proto::pb::controller_message::Kind as FromController;
 use quorumfence_raft::Peer;
 
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
+use crate::api::grpc::refusal::peer;
 
 pub(crate) fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
     let kind = match message {
@@ -52,7 +53,7 @@ pub(crate) fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMe
             sequence: ack.sequence,
             sent_ms: ack.sent.0,
             admitted: ack.admitted.map(|boot| boot.0.to_vec()),
-            controllers: ack.controllers.peers.iter().map(super::refusal::peer).collect(),
+            controllers: ack.controllers.peers.iter().map(peer).collect(),
             heartbeat_interval_ms: ack.heartbeat_interval.0,
             controllers_at: ack.controllers.at.0,
             list_as_of: ack.list_as_of.map(|at| at.0),

@@ -25,8 +25,8 @@ pub(super) struct Pace {
 
 impl Pace {
     /// Returns how long a message has to wait that arrives at `now`.
-    pub(super) fn wait(&mut self, message: Option<&AgentMessage>, now: Millis) -> Millis {
-        let attention = match message.and_then(|message| message.kind.as_ref()) {
+    pub(super) fn wait(&mut self, message: &AgentMessage, now: Millis) -> Millis {
+        let attention = match message.kind {
             Some(Kind::Report(_)) => REPORT,
             Some(Kind::Heartbeat(_) | Kind::Answer(_)) | None => WORD,
         };
@@ -48,7 +48,7 @@ mod tests {
     /// Returns how long the last of so many messages waits that come at equal distances.
     fn last_wait(message: &AgentMessage, count: u64, every: Millis) -> Millis {
         let mut pace = Pace::default();
-        (0..count).fold(Millis::ZERO, |_, number| pace.wait(Some(message), every.times(number)))
+        (0..count).fold(Millis::ZERO, |_, number| pace.wait(message, every.times(number)))
     }
 
     #[test]

@@ -1,0 +1,189 @@
+//! A process that plays the agents of some of the simulated hosts: one process may not open the lines of all.
+//!
+//! It is this program, and takes orders as lines of JSON until its input ends.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_drivers::secret::Secret;
+use quorumfence_machine::{ControllerId, HostId};
+use quorumfence_raft::Peer;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
+use tokio::net::unix::pipe;
+use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::sync::Semaphore;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::PROFILE;
+use super::line::{Answers, Host, Line};
+use crate::cli::{Exit, Failure};
+use crate::cluster::identity::Identity;
+
+/// Hosts of one crew: their lines to three controllers fit below a limit of 16,384 open files.
+pub(super) const HOSTS_MAX: usize = 5000;
+
+/// Connections that are opened at once: a TLS handshake costs more than a hundred heartbeats.
+const DIALS_MAX: usize = 16;
+
+/// A host that has joined. Its key opens nothing but the controllers of this measurement.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Recruit {
+    pub(super) id: HostId,
+    certificate: String,
+    key: String,
+    authority: String,
+    instances: u32,
+}
+
+impl Recruit {
+    pub(super) fn new(id: HostId, identity: &Identity, instances: u32) -> Self {
+        let key = String::from_utf8_lossy(identity.key_pem().expose()).into_owned();
+        let (certificate, authority) = (identity.certificate_pem().into(), identity.authority_pem().into());
+        Self { id, certificate, key, authority, instances }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+enum Order {
+    Attend { controllers: BTreeMap<ControllerId, String>, hosts: Vec<Recruit> },
+    TakeAnswers,
+    Silence(Vec<HostId>),
+}
+
+/// How long each controller's answers took.
+pub(super) type Took = BTreeMap<ControllerId, Vec<Duration>>;
+
+/// For each host, how long before the order it sent the last heartbeat that each controller answered.
+type Ages = BTreeMap<HostId, Vec<Duration>>;
+
+/// The process of a crew. It ends with this, or with this program.
+#[derive(Debug)]
+pub(super) struct Crew {
+    orders: ChildStdin,
+    replies: BufReader<ChildStdout>,
+    _process: Child,
+}
+
+impl Crew {
+    /// Starts a crew, whose agents call every controller.
+    pub(super) async fn start(
+        program: &Path,
+        controllers: BTreeMap<ControllerId, String>,
+        hosts: Vec<Recruit>,
+    ) -> Result<Self, Failure> {
+        let mut command = Command::new(program);
+        command.args(["bench", "agents"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        // A second thread would spend more on waking the first than it takes off it.
+        command.env("TOKIO_WORKER_THREADS", "1");
+        let mut process = command.spawn().map_err(failed)?;
+        let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
+        let mut crew = Self { orders, replies: BufReader::new(replies), _process: process };
+        crew.order::<()>(&Order::Attend { controllers, hosts }).await?;
+        Ok(crew)
+    }
+
+    /// Returns how long the answers took since the last call.
+    pub(super) async fn take_answers(&mut self) -> Result<Took, Failure> {
+        self.order(&Order::TakeAnswers).await
+    }
+
+    /// Silences those of these hosts that are its own, and returns when each controller heard them last, or a little earlier.
+    pub(super) async fn silence(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
+        let ordered = Instant::now();
+        let ages: Ages = self.order(&Order::Silence(hosts.to_vec())).await?;
+        Ok(ages.into_iter().map(|(host, ages)| (host, ages.into_iter().map(|age| ordered - age).collect())).collect())
+    }
+
+    async fn order<T: DeserializeOwned>(&mut self, order: &Order) -> Result<T, Failure> {
+        write(&mut self.orders, order).await?;
+        let reply = read(&mut self.replies).await?;
+        reply.ok_or_else(|| Failure::new(Exit::Failed, "a process that played agents has ended"))
+    }
+}
+
+/// Is a crew: obeys what comes on standard input.
+pub async fn obey() -> Result<(), Failure> {
+    let alone = |error: std::io::Error| {
+        Failure::new(Exit::Usage, "this is a part of 'quorumfence bench hosts'; run that").because(Some(&error))
+    };
+    let mut orders = BufReader::new(pipe::OpenOptions::new().open_receiver("/dev/stdin").map_err(alone)?);
+    let mut replies = pipe::OpenOptions::new().open_sender("/dev/stdout").map_err(alone)?;
+    let mut agents = Agents::default();
+    while let Some(order) = read(&mut orders).await? {
+        match order {
+            Order::Attend { controllers, hosts } => write(&mut replies, &agents.attend(&controllers, hosts)?).await?,
+            Order::TakeAnswers => {
+                let took: Took = agents.answers.iter().map(|(id, answers)| (*id, answers.take())).collect();
+                write(&mut replies, &took).await?;
+            }
+            Order::Silence(hosts) => write(&mut replies, &agents.silence(&hosts).await).await?,
+        }
+    }
+    Ok(())
+}
+
+#[derive(Debug, Default)]
+struct Agents {
+    /// Dropping its lines silences a host.
+    attending: BTreeMap<HostId, (Arc<Host>, JoinSet<()>)>,
+    answers: BTreeMap<ControllerId, Arc<Answers>>,
+}
+
+impl Agents {
+    fn attend(&mut self, controllers: &BTreeMap<ControllerId, String>, hosts: Vec<Recruit>) -> Result<(), Failure> {
+        let dials = Arc::new(Semaphore::new(DIALS_MAX));
+        let count = u32::try_from(hosts.len()).expect("the hosts were counted in 32 bits");
+        let interval: Duration = PROFILE.settings().heartbeat_interval.into();
+        for (number, Recruit { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
+            let identity = Identity::from_pem(&certificate, Secret::new(key), &authority).map_err(failed)?;
+            let (host, mut lines) = (Arc::new(Host::new(id.clone(), identity, instances)), JoinSet::new());
+            for (controller, address) in controllers {
+                let line = Line {
+                    host: Arc::clone(&host),
+                    controller: Peer { id: *controller, address: address.clone() },
+                    answers: Arc::clone(self.answers.entry(*controller).or_default()),
+                    interval,
+                    // Spread over the interval, as the heartbeats of real hosts are.
+                    offset: interval * number / count,
+                };
+                lines.spawn(line.keep(Arc::clone(&dials)));
+            }
+            self.attending.insert(id, (host, lines));
+        }
+        Ok(())
+    }
+
+    async fn silence(&mut self, hosts: &[HostId]) -> Ages {
+        let ordered = Instant::now();
+        let mut group: Vec<_> = hosts.iter().filter_map(|host| self.attending.remove(host)).collect();
+        group.iter_mut().for_each(|(_, lines)| lines.abort_all());
+        let mut ages = Ages::new();
+        for (host, mut lines) in group {
+            lines.shutdown().await;
+            let heard = host.heard().into_values().map(|sent| ordered.saturating_duration_since(sent));
+            ages.insert(host.id.clone(), heard.collect());
+        }
+        ages
+    }
+}
+
+async fn write(pipe: &mut (impl AsyncWrite + Unpin), said: &impl Serialize) -> Result<(), Failure> {
+    let mut line = serde_json::to_vec(said).map_err(failed)?;
+    line.push(b'\n');
+    pipe.write_all(&line).await.map_err(failed)
+}
+
+async fn read<T: DeserializeOwned>(pipe: &mut (impl AsyncBufRead + Unpin)) -> Result<Option<T>, Failure> {
+    let line = pipe.lines().next_line().await.map_err(failed)?;
+    line.map(|line| serde_json::from_str(&line)).transpose().map_err(failed)
+}
+
+fn failed(error: impl std::error::Error + 'static) -> Failure {
+    Failure::new(Exit::Failed, "the simulated agents cannot be played").because(Some(&error))
+}
