@@ -5,7 +5,7 @@
 #   ./deploy/bench-etcd.sh --rounds 9 --clients 64
 #
 # Prints medians for commits and linearizable reads, for the pause when the leader is killed, and for memory. Commits are
-# synced by both. Ours travel over mutual TLS, those of etcd in clear.
+# synced by both. Ours travel over mutual TLS, those of etcd in clear unless --etcd-wire tls is given.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)

@@ -12,13 +12,16 @@ use quorumfence_node::bench::load::{Asked, Subject};
 use quorumfence_node::cli::{Exit, Failure};
 use tempfile::TempDir;
 use tonic::codegen::http::uri::PathAndQuery;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 use crate::Group;
 
 const MEMBERS: usize = 3;
+
+const CERTIFICATE: &str = "certificate.pem";
+const KEY: &str = "key.pem";
 
 /// As many bytes as our command has.
 const VALUE: [u8; 64] = [7; 64];
@@ -57,12 +60,22 @@ struct Told {
     leader: u64,
 }
 
+/// How clients and members talk to each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Wire {
+    /// In clear, as etcd does by default.
+    Clear,
+    /// Over mutual TLS, as ours always do.
+    Tls,
+}
+
 /// The members. Dropping it ends them and removes their files.
 pub(crate) struct Etcd {
     program: PathBuf,
     members: Vec<Option<Child>>,
     /// For clients and for peers, by member.
     ports: Vec<[u16; 2]>,
+    tls: Option<ClientTlsConfig>,
     place: TempDir,
 }
 
@@ -71,12 +84,13 @@ pub(crate) struct Etcd {
 pub(crate) struct Keys {
     /// The leader's first.
     ports: Arc<[u16]>,
+    tls: Option<ClientTlsConfig>,
     next: Arc<AtomicU64>,
 }
 
 impl Etcd {
     /// Starts three members with their files beside those of our controllers, and waits until they have a leader.
-    pub(crate) async fn start(program: &Path) -> Result<Self, Failure> {
+    pub(crate) async fn start(program: &Path, wire: Wire) -> Result<Self, Failure> {
         let unusable = |error: std::io::Error| Failure::of(Exit::Failed, &error);
         let place = tempfile::tempdir().map_err(unusable)?;
         let held: Vec<TcpListener> =
@@ -88,7 +102,8 @@ impl Etcd {
             .map_err(unusable)?;
         drop(held);
         let ports = ports.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
-        let mut etcd = Self { program: program.into(), members: Vec::new(), ports, place };
+        let tls = (wire == Wire::Tls).then(|| certify(place.path())).transpose().map_err(unusable)?;
+        let mut etcd = Self { program: program.into(), members: Vec::new(), ports, tls, place };
         for member in 0..MEMBERS {
             let process = etcd.launch(member)?;
             etcd.members.push(Some(process));
@@ -98,7 +113,12 @@ impl Etcd {
     }
 
     fn launch(&self, member: usize) -> Result<Child, Failure> {
-        let url = |port: u16| format!("http://127.0.0.1:{port}");
+        let url = |port: u16| url(port, self.tls.as_ref());
+        let files = ["--", "--peer-"].map(|side| {
+            let files =
+                format!("{side}cert-file={CERTIFICATE} {side}trusted-ca-file={CERTIFICATE} {side}key-file={KEY}");
+            format!("{files} {side}client-cert-auth")
+        });
         let [client, peer] = self.ports[member].map(url);
         let cluster: Vec<String> =
             self.ports.iter().enumerate().map(|(member, ports)| format!("m{member}={}", url(ports[1]))).collect();
@@ -111,6 +131,8 @@ impl Etcd {
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &cluster.join(",")])
+            .args(files.iter().filter(|_| self.tls.is_some()).flat_map(|words| words.split(' ')))
+            .current_dir(self.place.path())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -122,7 +144,7 @@ impl Etcd {
     async fn leader(&self) -> Option<usize> {
         let mut told = Vec::new();
         for [port, _] in &self.ports {
-            let channel = dial(*port).await.ok()?;
+            let channel = dial(*port, self.tls.as_ref()).await.ok()?;
             let status: Told = call(&channel, "/etcdserverpb.Maintenance/Status", Nothing {}).await.ok()?;
             told.push((status.header?.member, status.leader));
         }
@@ -139,7 +161,7 @@ impl Group for Etcd {
         for _ in 0..300 {
             if let Some(leader) = self.leader().await {
                 let members = (0..MEMBERS).map(|number| self.ports[(leader + number) % MEMBERS][0]);
-                let keys = Keys { ports: members.collect(), next: Arc::new(AtomicU64::new(0)) };
+                let keys = Keys { ports: members.collect(), tls: self.tls.clone(), next: Arc::new(AtomicU64::new(0)) };
                 return Ok((keys, leader));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -173,7 +195,7 @@ impl Subject for Keys {
     type Line = Channel;
 
     async fn connect(&self, member: usize) -> Result<Channel, Status> {
-        dial(self.ports[member % MEMBERS]).await
+        dial(self.ports[member % MEMBERS], self.tls.as_ref()).await
     }
 
     async fn ask(&self, line: &mut Channel, asked: Asked) -> Result<(), Status> {
@@ -187,8 +209,25 @@ impl Subject for Keys {
     }
 }
 
-async fn dial(port: u16) -> Result<Channel, Status> {
-    let endpoint = Endpoint::from_shared(format!("http://127.0.0.1:{port}"));
+/// Writes one certificate that everybody shows and trusts, and returns what a client needs.
+fn certify(place: &Path) -> std::io::Result<ClientTlsConfig> {
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).map_err(std::io::Error::other)?;
+    let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
+    std::fs::write(place.join(CERTIFICATE), &certificate)?;
+    std::fs::write(place.join(KEY), &key)?;
+    let trusted = Certificate::from_pem(&certificate);
+    Ok(ClientTlsConfig::new().ca_certificate(trusted).identity(Identity::from_pem(certificate, key)))
+}
+
+fn url(port: u16, tls: Option<&ClientTlsConfig>) -> String {
+    format!("{}://127.0.0.1:{port}", if tls.is_some() { "https" } else { "http" })
+}
+
+async fn dial(port: u16, tls: Option<&ClientTlsConfig>) -> Result<Channel, Status> {
+    let mut endpoint = Endpoint::from_shared(url(port, tls));
+    if let Some(tls) = tls {
+        endpoint = endpoint.and_then(|endpoint| endpoint.tls_config(tls.clone()));
+    }
     let endpoint = endpoint.map_err(|error| Status::internal(error.to_string()))?;
     endpoint.connect().await.map_err(|error| Status::unavailable(error.to_string()))
 }

@@ -17,7 +17,7 @@ use quorumfence_node::bench::load::{Asked, Figures, Load, Subject};
 use quorumfence_node::bench::process::usage;
 use quorumfence_node::cli::{Exit, Failure};
 
-use self::etcd::Etcd;
+use self::etcd::{Etcd, Wire};
 use self::ours::Ours;
 use self::report::{Report, Side};
 
@@ -37,6 +37,9 @@ struct Args {
     /// The etcd program.
     #[arg(long, env = "QUORUMFENCE_BENCH_ETCD", default_value = "etcd")]
     etcd: PathBuf,
+    /// How etcd is talked to.
+    #[arg(long, value_enum, default_value_t = Wire::Clear)]
+    etcd_wire: Wire,
     /// Another build of ours, to be measured instead of etcd.
     #[arg(long, value_name = "PROGRAM")]
     build: Option<PathBuf>,
@@ -78,7 +81,7 @@ fn main() -> ExitCode {
         let ours = Ours::start(Path::new(env!("CARGO_BIN_EXE_quorumfence"))).await?;
         let report = match &args.build {
             Some(program) => measure(&args, ours, Ours::start(program).await?, "other build").await?,
-            None => measure(&args, ours, Etcd::start(&args.etcd).await?, "etcd").await?,
+            None => measure(&args, ours, Etcd::start(&args.etcd, args.etcd_wire).await?, "etcd").await?,
         };
         print!("{report}");
         Ok::<(), Failure>(())
