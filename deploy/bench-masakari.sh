@@ -1,5 +1,5 @@
 #!/bin/sh
-# Benchmark: the Masakari API of three controllers beside Masakari's own, on this machine, in one run.
+# Benchmark: three controllers beside Masakari, on this machine, in one run: first their APIs, then the recovery of a host.
 #
 #   ./deploy/bench-masakari.sh
 #   ./deploy/bench-masakari.sh 20      # seconds of each measurement, instead of 5
@@ -17,4 +17,6 @@ if [ ! -e "$venv/bin/masakari-api" ]; then
     "$venv/bin/pip" install --quiet "masakari==22.0.0"
 fi
 cargo build --quiet --release --locked --manifest-path "$root/Cargo.toml" -p quorumfence-node --bin quorumfence
-exec python3 "$root/node/benches/beside_masakari/compare.py" "$CARGO_TARGET_DIR/release/quorumfence" "$venv/bin" "$@"
+bench="$root/node/benches/beside_masakari"
+python3 -B "$bench/compare.py" "$CARGO_TARGET_DIR/release/quorumfence" "$venv/bin" "$@"
+exec python3 -B "$bench/recover.py" "$CARGO_TARGET_DIR/release/quorumfence" "$venv/bin"

@@ -111,7 +111,7 @@ etcd)
     take_program etcd etcd-server
     ;;
 masakari)
-    install_packages $build_packages python3 python3-venv
+    install_packages $build_packages openipmi python3 python3-venv wrk
     ;;
 *)
     usage

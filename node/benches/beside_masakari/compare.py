@@ -2,16 +2,17 @@
 
 Both answer the same requests of the same clients, in turns, so that whatever else the machine does hits both. Ours are three
 controllers that sync each write to their disks; Masakari is one API with SQLite, as many workers as there are processors, and no
-engine. A client opens a connection for each request, as the command line and the monitors do.
+engine. The clients are wrk's, because Python's would take most of the machine. They keep their connection, as openstacksdk does, or
+open one for each request, as a command line does.
 
 Masakari pauses at random before it takes a notification, and compares it with all of the last minutes. Neither is measured: the pause
-is off, and an hour goes by in the notifications with each second.
+is off, and four minutes go by from one notification to the next.
 """
 
-import datetime
+import contextlib
 import http.client
+import itertools
 import json
-import multiprocessing
 import os
 import pathlib
 import sqlite3
@@ -22,11 +23,14 @@ import tempfile
 import time
 import uuid
 
-CLIENTS = 8
+# What is asked, over which connections, by how many clients.
+LOADS = [(what, *how) for what in ('list', 'report') for how in (('new', 8), ('kept', 8), ('kept', 32))]
+PORTS = {'masakari': 25868, 'quorumfence': 25869}
 ROUNDS = 3
 HOST = 'compute01'
 PATIENCE = 60
-BEGUN = time.monotonic()
+# Where the notifications of each measurement begin, in seconds of Unix time: room for 400,000.
+MOMENTS = itertools.count(1_800_000_000, 100_000_000)
 
 CONF = """
 [DEFAULT]
@@ -38,7 +42,7 @@ notification_delay_max = 0
 os_privileged_user_name = masakari
 os_privileged_user_password = x
 os_privileged_user_tenant = service
-os_privileged_user_auth_url = http://127.0.0.1:9/v3
+os_privileged_user_auth_url = {keystone}/v3
 [keystone_authtoken]
 auth_type = password
 [wsgi]
@@ -81,12 +85,14 @@ def wait_for(port):
     sys.exit(f'nobody answers on port {port}')
 
 
-def start_masakari(place, programs, port):
+def start_masakari(place, programs, ending):
+    port = PORTS['masakari']
     conf = place / 'masakari.conf'
-    conf.write_text(CONF.format(port=port, etc=programs.parent / 'etc/masakari', place=place))
+    conf.write_text(CONF.format(port=port, etc=programs.parent / 'etc/masakari', place=place, keystone='http://127.0.0.1:9'))
     with open(place / 'masakari.log', 'wb') as log:
         subprocess.run([programs / 'masakari-manage', '--config-file', conf, 'db', 'sync'], check=True, stdout=log, stderr=log)
         process = subprocess.Popen([programs / 'masakari-api', '--config-file', conf], stdout=log, stderr=log)
+    ending.callback(end, process)
     wait_for(port)
     make_segments(port)
     segment = must(port, 'GET', '/v1/segments')['segments'][0]['uuid']
@@ -98,40 +104,63 @@ def start_masakari(place, programs, port):
     return [process]
 
 
-def start_ours(place, program, ports):
-    """Three controllers; the first one speaks Masakari's API."""
-    def run(*arguments):
-        return subprocess.run(
-            [program, *arguments], cwd=place, env=environment, check=True, capture_output=True, text=True).stdout.strip()
+class Ours:
+    """Three controllers; the first one speaks Masakari's API. `tables` go behind each configuration."""
 
-    environment = {**os.environ, 'QUORUMFENCE_CONTEXT': str(place / 'operator.toml')}
-    processes = []
+    FIRST = '127.0.0.1:25870'
 
-    def start(number):
-        with open(place / f'c{number}.log', 'wb') as log:
-            command = [program, 'controller', 'run', '--config', f'c{number}/controller.toml']
-            processes.append(subprocess.Popen(command, cwd=place, env=environment, stdout=log, stderr=log))
+    def __init__(self, place, program, ending, profile='default', tables=''):
+        self.place, self.program, self.ending, self.controllers = place, program, ending, []
+        self.environment = {**os.environ, 'QUORUMFENCE_CONTEXT': str(place / 'operator.toml')}
+        for number in (1, 2, 3):
+            address = f'127.0.0.1:{25869 + number}'
+            where = ['--data-dir', f'c{number}', '--listen', address, '--advertise', address, '--profile', profile]
+            if number == 1:
+                self.run('cluster', 'init', '--name', 'bench', *where)
+            else:
+                self.run('controller', 'join', *self.way_in('controller'), *where)
+            keys = f'masakari_listen = "127.0.0.1:{PORTS["quorumfence"]}"\n' if number == 1 else ''
+            config = place / f'c{number}/controller.toml'
+            config.write_text(keys + config.read_text() + tables)
+            self.controllers.append(self.start('controller', f'c{number}'))
+            if number == 1:
+                wait_for(PORTS['quorumfence'])
+            else:
+                self.run('member', 'add', f'controller-{number}', '--promote', '--wait')
 
-    first = f'127.0.0.1:{ports[1]}'
-    run('cluster', 'init', '--name', 'bench', '--data-dir', 'c1', '--listen', first, '--advertise', first)
-    config = place / 'c1/controller.toml'
-    config.write_text(f'masakari_listen = "127.0.0.1:{ports[0]}"\n' + config.read_text())
-    start(1)
-    wait_for(ports[0])
-    for number in (2, 3):
-        address = f'127.0.0.1:{ports[number]}'
-        token = run('token', 'create', '--role', 'controller')
-        run('controller', 'join', '--token', token, '--controller', first, '--data-dir', f'c{number}',
-            '--listen', address, '--advertise', address)
-        start(number)
-        run('member', 'add', f'controller-{number}', '--promote', '--wait')
-    token = run('token', 'create', '--role', 'agent')
-    run('agent', 'join', '--token', token, '--controller', first, '--host', HOST, '--data-dir', 'a1')
-    make_segments(ports[0])
-    segment = must(ports[0], 'GET', '/v1/segments')['segments'][0]['uuid']
+    def run(self, *arguments):
+        ran = subprocess.run([self.program, *arguments], cwd=self.place, env=self.environment, capture_output=True, text=True)
+        if ran.returncode != 0:
+            sys.exit(f"quorumfence {' '.join(arguments[:2])}: {ran.stderr}")
+        return ran.stdout.strip()
+
+    def start(self, kind, directory):
+        with open(self.place / f'{directory}.log', 'wb') as log:
+            command = [self.program, kind, 'run', '--config', f'{directory}/{kind}.toml']
+            process = subprocess.Popen(command, cwd=self.place, env=self.environment, stdout=log, stderr=log)
+        self.ending.callback(end, process)
+        return process
+
+    def way_in(self, role):
+        return '--token', self.run('token', 'create', '--role', role), '--controller', self.FIRST
+
+    def join_agent(self, host, *more):
+        self.run('agent', 'join', *self.way_in('agent'), '--host', host, '--data-dir', host, *more)
+
+
+def start_ours(place, program, ending):
+    ours, port = Ours(place, program, ending), PORTS['quorumfence']
+    ours.join_agent(HOST)
+    make_segments(port)
+    segment = must(port, 'GET', '/v1/segments')['segments'][0]['uuid']
     host = {'name': HOST, 'type': 'COMPUTE', 'control_attributes': 'SSH'}
-    must(ports[0], 'POST', f'/v1/segments/{segment}/hosts', {'host': host})
-    return processes
+    must(port, 'POST', f'/v1/segments/{segment}/hosts', {'host': host})
+    return ours.controllers
+
+
+def end(process):
+    process.terminate()
+    process.wait()
 
 
 def make_segments(port):
@@ -140,26 +169,29 @@ def make_segments(port):
         must(port, 'POST', '/v1/segments', {'segment': segment})
 
 
-def list_segments(port):
-    return ask(port, 'GET', '/v1/segments')[0] == 200
+def measure(port, load, seconds):
+    """Returns wrk's figures: answers a second without those that failed, p50 and p99 in milliseconds, and how many failed."""
+    what, connections, clients = load
+    script = pathlib.Path(__file__).with_name('ask.lua')
+    command = ['wrk', '-t1', f'-c{clients}', f'-d{seconds}s', f'--timeout={PATIENCE}s', '-s', script, f'http://127.0.0.1:{port}']
+    printed = subprocess.run([*command, '--', what, connections, str(next(MOMENTS))], check=True, capture_output=True, text=True)
+    told = json.loads(printed.stdout.splitlines()[-1])
+    # What was under way at the end is done before the other one's turn.
+    wait_for(port)
+    return (told['answers'] - told['failed']) / told['seconds'], told['p50'], told['p99'], told['failed']
 
 
-def report(port):
-    """Sends a monitor's notification that no other one equals."""
-    generated = datetime.datetime(2026, 1, 1) + datetime.timedelta(hours=time.monotonic() - BEGUN)
-    payload = {'event': 'LIFECYCLE', 'instance_uuid': str(uuid.uuid4()), 'vir_domain_event': 'STOPPED_FAILED'}
-    notification = {'type': 'VM', 'hostname': HOST, 'generated_time': generated.isoformat(timespec='seconds'), 'payload': payload}
-    return ask(port, 'POST', '/v1/notifications', {'notification': notification})[0] == 202
-
-
-def client(job):
-    request, port, seconds = job
-    end, times = time.monotonic() + seconds, []
-    while (begun := time.monotonic()) < end:
-        if not request(port):
-            sys.exit(f'{request.__name__} on port {port} was refused')
-        times.append(time.monotonic() - begun)
-    return times
+def compare(load, seconds):
+    figures = {name: [] for name in PORTS}
+    for _ in range(ROUNDS):
+        for name, port in PORTS.items():
+            figures[name].append(measure(port, load, seconds))
+    rates, asked = {}, '{:8} {:11} {:7}'.format(*load)
+    for name, rounds in figures.items():
+        *timed, failed = zip(*rounds)
+        rates[name], p50, p99 = map(statistics.median, timed)
+        print(f'{asked}  {name:12} {rates[name]:9.1f} {p50:7.1f}ms {p99:7.1f}ms {sum(failed):7}')
+    print(f"{asked}  {'ratio':12} {rates['quorumfence'] / rates['masakari']:9.1f}", flush=True)
 
 
 def memory(processes):
@@ -178,38 +210,18 @@ def memory(processes):
 
 def main():
     program, programs = pathlib.Path(sys.argv[1]).absolute(), pathlib.Path(sys.argv[2]).absolute()
-    seconds = float(sys.argv[3]) if len(sys.argv) > 3 else 5
-    processes = []
-    with tempfile.TemporaryDirectory() as place, multiprocessing.Pool(CLIENTS) as pool:
-        try:
-            places = {name: pathlib.Path(place) / name for name in ('masakari', 'quorumfence')}
-            for path in places.values():
-                path.mkdir()
-            masakari = start_masakari(places['masakari'], programs, 25868)
-            processes += masakari
-            ours = start_ours(places['quorumfence'], program, (25869, 25870, 25871, 25872))
-            processes += ours
-            print(f'{CLIENTS} clients, {ROUNDS} rounds of {seconds:.0f} s each, in turns')
-            print('REQUEST              WHO           A SECOND     P50      P99')
-            for request in (list_segments, report):
-                rates = {}
-                figures = {name: [] for name in places}
-                for _ in range(ROUNDS):
-                    for name, port in (('masakari', 25868), ('quorumfence', 25869)):
-                        all_times = pool.map(client, [(request, port, seconds)] * CLIENTS, chunksize=1)
-                        times = sorted(time for times in all_times for time in times)
-                        figures[name].append((len(times) / seconds, times[len(times) // 2], times[len(times) * 99 // 100]))
-                for name, rounds in figures.items():
-                    rate, p50, p99 = (statistics.median(column) for column in zip(*rounds))
-                    rates[name] = rate
-                    print(f'{request.__name__:20} {name:12} {rate:9.1f} {p50 * 1000:7.1f}ms {p99 * 1000:7.1f}ms')
-                print(f"{'':20} {'ratio':12} {rates['quorumfence'] / rates['masakari']:9.1f}")
-            print(f'memory: masakari {memory(masakari):.0f} MiB, quorumfence {memory(ours):.0f} MiB in three controllers')
-        finally:
-            for process in processes:
-                process.terminate()
-            for process in processes:
-                process.wait()
+    seconds = int(sys.argv[3]) if len(sys.argv) > 3 else 5
+    with tempfile.TemporaryDirectory() as place, contextlib.ExitStack() as ending:
+        places = {name: pathlib.Path(place) / name for name in PORTS}
+        for path in places.values():
+            path.mkdir()
+        masakari = start_masakari(places['masakari'], programs, ending)
+        ours = start_ours(places['quorumfence'], program, ending)
+        print(f'medians of {ROUNDS} rounds of {seconds} s each, in turns')
+        print('REQUEST  CONNECTIONS CLIENTS  WHO           A SECOND       P50       P99  FAILED')
+        for load in LOADS:
+            compare(load, seconds)
+        print(f'memory: masakari {memory(masakari):.0f} MiB, quorumfence {memory(ours):.0f} MiB in three controllers')
 
 
 if __name__ == '__main__':

@@ -1,0 +1,32 @@
+-- What wrk asks, and how it tells its figures: wrk -s ask.lua URL -- list|report kept|new FIRST_MOMENT
+local what, moment, headers
+local made = 0
+
+function init(arguments)
+  what, moment = arguments[1], tonumber(arguments[3])
+  headers = { ['Content-Type'] = 'application/json', Connection = arguments[2] == 'new' and 'close' or nil }
+end
+
+-- A monitor's notification that no other one equals, and that is four minutes away from each.
+local function report()
+  made = made + 1
+  local seconds = moment + made * 240
+  local instance = string.format('%08x-%04x-4000-8000-000000000000', made, moment % 65521)
+  return '{"notification": {"type": "VM", "hostname": "compute01", "generated_time": "' .. os.date('!%Y-%m-%dT%H:%M:%S', seconds)
+    .. '", "payload": {"event": "LIFECYCLE", "instance_uuid": "' .. instance .. '", "vir_domain_event": "STOPPED_FAILED"}}}'
+end
+
+function request()
+  if what == 'list' then
+    return wrk.format('GET', '/v1/segments', headers)
+  end
+  return wrk.format('POST', '/v1/notifications', headers, report())
+end
+
+function done(summary, latency)
+  local errors = summary.errors
+  io.write(string.format(
+    '{"answers": %d, "seconds": %f, "p50": %f, "p99": %f, "failed": %d}\n', summary.requests, summary.duration / 1e6,
+    latency:percentile(50) / 1e3, latency:percentile(99) / 1e3,
+    errors.connect + errors.read + errors.write + errors.status + errors.timeout))
+end
