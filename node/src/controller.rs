@@ -31,9 +31,9 @@ use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
 
 pub use self::attendance::Attendance;
-pub(crate) use self::board::{Board, Errand, Question};
+pub(crate) use self::board::{Board, Errand, Question, share_definitions};
 pub use self::foresight::Foresight;
-pub(crate) use self::inventory::{differs, listed_in, share_definitions};
+pub(crate) use self::inventory::{differs, listed_in};
 use self::moment::Moments;
 pub use self::moment::{Kind, Moment};
 pub(crate) use self::moment::{Mark, subject};

@@ -10,7 +10,7 @@ use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
 use super::Shared;
-use super::board::{Errand, Question};
+use super::board::{Errand, Question, share_definitions};
 use super::inventory;
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 use crate::environment::Environment;
@@ -165,7 +165,7 @@ impl<E: Environment> Attendance<E> {
         }
         let (is_news, machine, listed) = self.shared.replica.read(|state| {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
-            inventory::share_definitions(state, &mut report);
+            share_definitions(state, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, HostId, InstanceId, InstanceState, LogIndex, Millis, Order, Outcome, Token, View,
+    AgentReport, HostId, InstanceId, InstanceState, LogIndex, Millis, Order, Outcome, State, Token, View,
 };
 use tokio::sync::mpsc;
 
@@ -191,6 +191,15 @@ impl Board {
     pub(crate) fn close(&mut self) {
         self.closed = true;
         self.attending.clear();
+    }
+}
+
+/// Lets a report hold the state's copy of each definition that is the same in both: they are much of what a controller keeps.
+pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
+    for row in &mut Arc::make_mut(report).instances {
+        if let Some(known) = state.instance(&row.id).filter(|known| known.definition == row.definition) {
+            row.definition = Arc::clone(&known.definition);
+        }
     }
 }
 

@@ -1,7 +1,6 @@
 //! Which agents' reports say something that the state does not hold.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use quorumfence_machine::{
     AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState, LogIndex,
@@ -52,15 +51,6 @@ pub(crate) fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool 
 pub(crate) fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
     let facts = state.host(host).and_then(|host| host.agent.as_ref()).filter(|facts| facts.boot == boot);
     facts.map(|facts| facts.listed)
-}
-
-/// Lets a report hold the state's copy of each definition that is the same in both: they are most of what a controller keeps.
-pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
-    for row in &mut Arc::make_mut(report).instances {
-        if let Some(known) = state.instance(&row.id).filter(|known| known.definition == row.definition) {
-            row.definition = Arc::clone(&known.definition);
-        }
-    }
 }
 
 fn listed(report: &AgentReport, is_in: impl Fn(InstanceState) -> bool) -> impl Iterator<Item = InstanceId> {
