@@ -29,8 +29,8 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// A disk's sync and a busy network fit many times into an election. Snapshots are so far apart because nothing is applied
-    /// while one reads the state: 64 clients that ask at once do not feel it in one answer of a hundred.
+    /// A disk's sync and a busy network fit many times into an election. Snapshots are so far apart because each writes the
+    /// whole state.
     fn default() -> Self {
         Self {
             heartbeat: Millis(200),

@@ -2,6 +2,7 @@
 
 mod ask;
 mod backup;
+mod builder;
 mod end;
 mod handle;
 mod jobs;

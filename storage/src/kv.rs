@@ -28,6 +28,14 @@ pub trait Kv: Clone + Send + Sync + 'static {
     /// `range.limit` pairs or the end of the range.
     fn scan(&self, column: Column, range: &Range) -> Result<Vec<Pair>, Error>;
 
+    /// Returns all pairs of a column in ascending key order, as they are at this call.
+    ///
+    /// MUST NOT show what is written afterwards, however late they are taken. A store that may be large SHOULD NOT hold them all at
+    /// once, as this one does.
+    fn stream(&self, column: Column) -> Result<Pairs, Error> {
+        Ok(Box::new(self.scan(column, &Range::all())?.into_iter().map(Ok)))
+    }
+
     /// Writes all operations in order, or none.
     ///
     /// MUST be visible to every handle on return. MUST NOT wait for the disk: durability comes from [`Kv::sync`].
@@ -73,6 +81,9 @@ impl fmt::Display for Column {
 
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
+
+/// Pairs that are read when they are taken, which may wait for the disk. They keep the database open.
+pub type Pairs = Box<dyn Iterator<Item = Result<Pair, Error>> + Send>;
 
 /// One change to one column.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,9 +1,11 @@
 //! State machine records, durable before anybody hears of their effects.
 
+use std::fmt;
+
 use crate::codec::{corrupt, seal, unseal};
 use crate::error::Error;
 use crate::key::{applied, installing, membership, record};
-use crate::kv::{Batch, Column, Kv, Range};
+use crate::kv::{Batch, Column, Kv, Pairs, Range};
 use crate::store::Store;
 
 /// Large enough that a replica of usual size is installed in one go, small enough that a batch never holds up the disk.
@@ -39,6 +41,34 @@ pub struct Loaded {
     pub records: Vec<Record>,
 }
 
+/// All records as of one point in time, each read when it is taken. They keep the database open.
+pub struct Streamed {
+    pub applied: Option<Vec<u8>>,
+    pub membership: Option<Vec<u8>>,
+    first: Option<Record>,
+    rest: Pairs,
+}
+
+impl Iterator for Streamed {
+    type Item = Result<Record, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        let record = |(key, sealed): (Vec<u8>, Vec<u8>)| match decode(&key, &sealed)? {
+            Stored::Record(record) => Ok(record),
+            Stored::Applied(_) | Stored::Membership(_) | Stored::Installing => {
+                Err(corrupt(Column::Records, &key, "it stands behind a record".to_owned()))
+            }
+        };
+        self.first.take().map(Ok).or_else(|| Some(self.rest.next()?.and_then(record)))
+    }
+}
+
+impl fmt::Debug for Streamed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Streamed").field("applied", &self.applied).finish_non_exhaustive()
+    }
+}
+
 /// One value of the records column.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Stored {
@@ -69,24 +99,27 @@ impl<K: Kv> Records<K> {
     /// [`Error::InstallInterrupted`] means that the caller has to call [`Records::install`] again, with the snapshot
     /// that it published before.
     pub fn load(&self) -> Result<Loaded, Error> {
-        let mut loaded = Loaded::default();
-        for (key, sealed) in self.store.scan(Column::Records, &Range::all())? {
-            match decode(&key, &sealed)? {
-                Stored::Installing => return Err(Error::InstallInterrupted),
-                Stored::Applied(bytes) => loaded.applied = Some(bytes),
-                Stored::Membership(bytes) => loaded.membership = Some(bytes),
-                Stored::Record(record) => loaded.records.push(record),
-            }
-        }
-        Ok(loaded)
+        let mut streamed = self.stream()?;
+        let (applied, membership) = (streamed.applied.take(), streamed.membership.take());
+        Ok(Loaded { applied, membership, records: streamed.collect::<Result<_, _>>()? })
     }
 
-    /// Returns what a snapshot holds: records, position and membership from the same point in time.
-    ///
-    /// MUST be called where no entry can be applied in between, so inside `get_snapshot_builder`; encoding the result
-    /// can happen later.
-    pub fn snapshot_view(&self) -> Result<Loaded, Error> {
-        self.load()
+    /// Returns the same without holding it all at once. What is committed after the call is not in it.
+    pub fn stream(&self) -> Result<Streamed, Error> {
+        let rest = self.store.stream(Column::Records)?;
+        let mut streamed = Streamed { applied: None, membership: None, first: None, rest };
+        // Their keys sort before those of all records.
+        while streamed.first.is_none()
+            && let Some((key, sealed)) = streamed.rest.next().transpose()?
+        {
+            match decode(&key, &sealed)? {
+                Stored::Installing => return Err(Error::InstallInterrupted),
+                Stored::Applied(bytes) => streamed.applied = Some(bytes),
+                Stored::Membership(bytes) => streamed.membership = Some(bytes),
+                Stored::Record(record) => streamed.first = Some(record),
+            }
+        }
+        Ok(streamed)
     }
 
     /// Makes a change durable, all of it or nothing.

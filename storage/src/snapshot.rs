@@ -8,7 +8,7 @@
 //! so a damaged file is skipped with a reason and never stops a replica.
 
 use std::future::Future;
-use std::io;
+use std::io::{self, Write};
 
 use crate::error::Error;
 
@@ -31,11 +31,33 @@ pub trait SnapshotFiles: Clone + Send + Sync + 'static {
     /// Publishes a file under `name`, replacing one of that name.
     ///
     /// MUST write it aside, make it durable, and only then give it its name, durably: after a crash `name` holds the
-    /// old bytes or the given ones.
-    fn publish(&self, name: &str, bytes: Vec<u8>) -> impl Future<Output = io::Result<()>> + Send;
+    /// old bytes or the given ones. MUST NOT publish anything when the content fails.
+    fn publish(&self, name: &str, content: impl Content) -> impl Future<Output = io::Result<()>> + Send;
 
     /// Removes a published file. MUST succeed when it is already gone.
     fn remove(&self, name: &str) -> io::Result<()>;
+}
+
+/// What a file is made of.
+pub trait Content: Send + 'static {
+    /// Writes all of it. May take long, and wait for the disk.
+    fn write_to(self, file: &mut impl Write) -> io::Result<()>;
+}
+
+impl Content for Vec<u8> {
+    fn write_to(self, file: &mut impl Write) -> io::Result<()> {
+        file.write_all(&self)
+    }
+}
+
+/// A snapshot whose data is read while it is written.
+#[derive(Debug)]
+pub struct Parts<D> {
+    pub meta: Vec<u8>,
+    /// The bytes of all pieces together.
+    pub length: u64,
+    /// The data, in pieces.
+    pub data: D,
 }
 
 /// A snapshot that was read back whole.
@@ -81,9 +103,20 @@ impl<F: SnapshotFiles> Snapshots<F> {
 
     /// Publishes a snapshot, durably, and removes those that are too old to be kept.
     pub async fn publish(&self, index: u64, meta: &[u8], data: &[u8]) -> Result<(), Error> {
+        let parts = whole(meta, data);
+        self.publish_parts(index, || Ok(parts)).await
+    }
+
+    /// The same without holding the data. `parts` is called where waiting for the disk holds nobody up.
+    pub async fn publish_parts<D: Iterator<Item = Result<Vec<u8>, Error>>>(
+        &self,
+        index: u64,
+        parts: impl FnOnce() -> Result<Parts<D>, Error> + Send + 'static,
+    ) -> Result<(), Error> {
         let name = format!("{index:020}{SUFFIX}");
-        let published = self.files.publish(&name, encode(index, meta, data)).await;
-        published.map_err(|source| failed("publish", &name, source))?;
+        let published = self.files.publish(&name, Encoded { index, parts }).await;
+        // What is wrong with the data is not the folder's fault.
+        published.map_err(|error| error.downcast().unwrap_or_else(|source| failed("publish", &name, source)))?;
         for old in self.newest_first()?.into_iter().skip(self.kept) {
             self.files.remove(&old).map_err(|source| failed("remove", &old, source))?;
         }
@@ -107,7 +140,7 @@ impl<F: SnapshotFiles> Snapshots<F> {
 
     /// Returns the snapshot in a file, or why it is no good one.
     pub fn read(&self, name: &str) -> Result<Snapshot, String> {
-        decode(&self.files.read(name).map_err(|error| format!("it does not read: {error}"))?)
+        decode(self.files.read(name).map_err(|error| format!("it does not read: {error}"))?)
     }
 
     /// Returns the names of the snapshots' files.
@@ -119,21 +152,42 @@ impl<F: SnapshotFiles> Snapshots<F> {
     }
 }
 
-fn encode(index: u64, meta: &[u8], data: &[u8]) -> Vec<u8> {
-    let meta_length = u32::try_from(meta.len()).expect("meta is a log id and a membership");
-    let mut bytes = Vec::with_capacity(MAGIC.len() + 28 + meta.len() + data.len());
-    bytes.extend_from_slice(MAGIC);
-    bytes.extend_from_slice(&VERSION.to_be_bytes());
-    bytes.extend_from_slice(&index.to_be_bytes());
-    bytes.extend_from_slice(&meta_length.to_be_bytes());
-    bytes.extend_from_slice(&(data.len() as u64).to_be_bytes());
-    bytes.extend_from_slice(meta);
-    bytes.extend_from_slice(data);
-    bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_be_bytes());
-    bytes
+fn whole(meta: &[u8], data: &[u8]) -> Parts<std::iter::Once<Result<Vec<u8>, Error>>> {
+    Parts { meta: meta.to_vec(), length: data.len() as u64, data: std::iter::once(Ok(data.to_vec())) }
 }
 
-fn decode(bytes: &[u8]) -> Result<Snapshot, String> {
+struct Encoded<P> {
+    index: u64,
+    parts: P,
+}
+
+impl<P, D> Content for Encoded<P>
+where
+    P: FnOnce() -> Result<Parts<D>, Error> + Send + 'static,
+    D: Iterator<Item = Result<Vec<u8>, Error>>,
+{
+    fn write_to(self, file: &mut impl Write) -> io::Result<()> {
+        let Parts { meta, length, data } = (self.parts)().map_err(io::Error::other)?;
+        let meta_length = u32::try_from(meta.len()).expect("meta is a log id and a membership");
+        let numbers = [&VERSION.to_be_bytes()[..], &self.index.to_be_bytes(), &meta_length.to_be_bytes()].concat();
+        let head = [&MAGIC[..], &numbers, &length.to_be_bytes(), &meta].concat();
+        file.write_all(&head)?;
+        let (mut sum, mut written) = (crc32c::crc32c(&head), 0);
+        for piece in data {
+            let piece = piece.map_err(io::Error::other)?;
+            file.write_all(&piece)?;
+            sum = crc32c::crc32c_append(sum, &piece);
+            written += piece.len() as u64;
+        }
+        // The log is purged behind it, so one that would not read back must not get its name.
+        if written != length {
+            return Err(io::Error::other(format!("its data has {written} bytes, and {length} were announced")));
+        }
+        file.write_all(&sum.to_be_bytes())
+    }
+}
+
+fn decode(mut bytes: Vec<u8>) -> Result<Snapshot, String> {
     let short = || format!("{} bytes are too few, it is torn", bytes.len());
     let (covered, sum) = bytes.split_last_chunk::<4>().ok_or_else(short)?;
     let rest = covered.strip_prefix(MAGIC).ok_or("it does not start like a snapshot")?;
@@ -153,7 +207,12 @@ fn decode(bytes: &[u8]) -> Result<Snapshot, String> {
     if data.len() as u64 != u64::from_be_bytes(*data_length) {
         return Err(short());
     }
-    Ok(Snapshot { index: u64::from_be_bytes(*index), meta: meta.to_vec(), data: data.to_vec() })
+    let (index, meta, end) = (u64::from_be_bytes(*index), meta.to_vec(), covered.len());
+    let begin = end - data.len();
+    // In place: it is as large as the state.
+    bytes.truncate(end);
+    bytes.drain(..begin);
+    Ok(Snapshot { index, meta, data: bytes })
 }
 
 fn failed(doing: &'static str, name: &str, source: io::Error) -> Error {
@@ -164,6 +223,12 @@ fn failed(doing: &'static str, name: &str, source: io::Error) -> Error {
 mod tests {
     use super::*;
     use crate::codec::hex;
+
+    fn encode(index: u64, meta: &[u8], data: &[u8]) -> Vec<u8> {
+        let (parts, mut file) = (whole(meta, data), Vec::new());
+        Encoded { index, parts: || Ok(parts) }.write_to(&mut file).unwrap();
+        file
+    }
 
     #[test]
     fn snapshot_bytes_are_frozen() {
@@ -177,9 +242,9 @@ mod tests {
     fn every_prefix_of_a_snapshot_is_refused() {
         let whole = encode(258, b"meta", b"data");
         for length in 0..whole.len() {
-            assert!(decode(&whole[..length]).is_err(), "{length} bytes");
+            assert!(decode(whole[..length].to_vec()).is_err(), "{length} bytes");
         }
-        assert_eq!(decode(&whole), Ok(Snapshot { index: 258, meta: b"meta".to_vec(), data: b"data".to_vec() }));
+        assert_eq!(decode(whole), Ok(Snapshot { index: 258, meta: b"meta".to_vec(), data: b"data".to_vec() }));
     }
 
     #[test]
@@ -188,7 +253,7 @@ mod tests {
         for bit in 0..whole.len() * 8 {
             let mut changed = whole.clone();
             changed[bit / 8] ^= 1 << (bit % 8);
-            assert!(decode(&changed).is_err(), "bit {bit}");
+            assert!(decode(changed).is_err(), "bit {bit}");
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::{Arc, OnceLock};
 
 use crate::error::Error;
-use crate::kv::{Batch, Column, Kv, Pair, Range};
+use crate::kv::{Batch, Column, Kv, Pair, Pairs, Range};
 
 /// A handle to the opened database; clones share one failure latch.
 ///
@@ -33,6 +33,10 @@ impl<K: Kv> Store<K> {
 
     pub(crate) fn scan(&self, column: Column, range: &Range) -> Result<Vec<Pair>, Error> {
         self.kv.scan(column, range)
+    }
+
+    pub(crate) fn stream(&self, column: Column) -> Result<Pairs, Error> {
+        self.kv.stream(column)
     }
 
     pub(crate) fn write(&self, batch: Batch) -> Result<(), Error> {

@@ -10,7 +10,7 @@ use super::{
     stored_membership_to_pb,
 };
 use crate::Link;
-use crate::types::SnapshotMeta;
+use crate::types::{SnapshotMeta, StoredMembership};
 
 /// Returns the header of a snapshot with that many rows.
 pub(crate) fn header(meta: &SnapshotMeta, records: u64) -> pb::SnapshotHeader {
@@ -34,14 +34,29 @@ pub(crate) fn meta(header: pb::SnapshotHeader) -> Result<SnapshotMeta, CodecErro
     })
 }
 
+/// Returns what a snapshot of records says about itself, from what the storage keeps beside them.
+pub(crate) fn position(applied: Option<&[u8]>, membership: Option<&[u8]>) -> Result<SnapshotMeta, CodecError> {
+    let last_log_id = applied.map(pb::LogId::decode).transpose()?.as_ref().map(log_id_from_pb);
+    let last_membership = match membership {
+        Some(bytes) => stored_membership_from_pb(pb::StoredMembership::decode(bytes)?)?,
+        None => StoredMembership::default(),
+    };
+    Ok(SnapshotMeta { last_log_id, last_membership })
+}
+
 /// Joins the values of stored rows into the data of a snapshot.
 pub(crate) fn data(records: &[storage::Record]) -> Vec<u8> {
     let mut data = Vec::with_capacity(records.iter().map(|record| record.value.len() + 5).sum());
-    for record in records {
-        prost::encode_length_delimiter(record.value.len(), &mut data).expect("a vector grows as needed");
-        data.extend_from_slice(&record.value);
-    }
+    records.iter().for_each(|record| data.extend(piece(record)));
     data
+}
+
+/// Returns what one stored row is in that data.
+pub(crate) fn piece(record: &storage::Record) -> Vec<u8> {
+    let mut piece = Vec::with_capacity(record.value.len() + 5);
+    prost::encode_length_delimiter(record.value.len(), &mut piece).expect("a vector grows as needed");
+    piece.extend_from_slice(&record.value);
+    piece
 }
 
 /// Splits the data of a snapshot into rows.

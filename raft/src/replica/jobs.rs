@@ -14,7 +14,7 @@ pub(super) struct Jobs {
 }
 
 /// Held by a job until it has let go of the database.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Job {
     _runs: mpsc::Sender<Infallible>,
 }

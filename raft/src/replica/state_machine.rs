@@ -1,6 +1,5 @@
 //! The machine's state under openraft: applied in memory, written in one synced batch, answered afterwards.
 
-use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
 use openraft::storage::{EntryResponder, LogState, RaftStateMachine};
-use openraft::{EntryPayload, Instant, OptionalSend, RaftSnapshotBuilder};
+use openraft::{EntryPayload, Instant, OptionalSend};
 use prost::Message;
 use quorumfence_machine::{Applied, ControllerId, LogIndex, Reply, State, Version};
 use quorumfence_proto::pb;
@@ -17,11 +16,9 @@ use quorumfence_storage::{Change, Error, Loaded, Records, Snapshots};
 use tokio::sync::watch;
 
 use super::Members;
-use super::jobs::Jobs;
-use crate::codec::{
-    anchor, log_id_from_pb, log_id_to_pb, row_from_value, row_to_stored, snapshot, stored_membership_from_pb,
-    stored_membership_to_pb,
-};
+use super::builder::{Moment, SnapshotBuilder};
+use super::jobs::{Job, Jobs};
+use crate::codec::{anchor, log_id_to_pb, row_from_value, row_to_stored, snapshot, stored_membership_to_pb};
 use crate::trail::Trail;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::{Audited, CodecError, Environment, Link, OpenError, Passage, Point, Runtime, Said, Term, TooOld, Witness};
@@ -160,7 +157,7 @@ impl<E: Environment> StateMachine<E> {
         let begins = log.last_purged_log_id.max(is_behind).map(|id| id.index);
         if applied.is_some() && (!found.skipped.is_empty() || newest < begins) {
             tracing::warn!("the newest snapshot is damaged or gone; another one is written in its place");
-            publish(&snapshots, Cow::Borrowed(&loaded)).await?;
+            publish(&snapshots, &loaded).await?;
         }
         let rows = loaded.records.iter().map(|record| row_from_value(&record.value)).collect::<Result<Vec<_>, _>>()?;
         let members = Members::of(&membership);
@@ -173,13 +170,21 @@ impl<E: Environment> StateMachine<E> {
 
     /// Reads the records as they are between two entries.
     pub(super) async fn view(&self) -> Result<Loaded, io::Error> {
+        self.with_records(|records, _| records.load()).await
+    }
+
+    /// Looks at the records on a thread that may wait for the disk. What keeps the database open MUST keep the job.
+    async fn with_records<T: Send + 'static>(
+        &self,
+        look: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, io::Error> {
         let job = self.shared.jobs.begin().ok_or_else(|| io::Error::other("this replica was shut down"))?;
         let records = self.records.clone();
         let look = move || {
-            let view = records.snapshot_view();
+            let seen = look(&records, job.clone());
             drop(records);
             drop(job);
-            view
+            seen
         };
         Ok(E::Runtime::spawn_blocking(look).await??)
     }
@@ -288,7 +293,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
         let (began, took) = (Instant::now(), self.shared.snapshot_time.clone());
         let (snapshots, end) = (self.snapshots.clone(), Arc::clone(&self.snapshot_end));
-        SnapshotBuilder { view: Some(self.view().await), snapshots, end, began, took }
+        let moment = Some(self.with_records(Moment::of).await).into();
+        SnapshotBuilder { moment, snapshots, end, began, took }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
@@ -332,38 +338,13 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
     }
 }
 
-/// Writes one snapshot of what the database held at one moment.
-pub(crate) struct SnapshotBuilder<E: Environment> {
-    view: Option<Result<Loaded, io::Error>>,
-    snapshots: Snapshots<E::Files>,
-    end: Arc<AtomicU64>,
-    began: <E::Runtime as Runtime>::Instant,
-    took: watch::Sender<Option<Duration>>,
-}
-
-impl<E: Environment> RaftSnapshotBuilder<Config<E>> for SnapshotBuilder<E> {
-    type SnapshotData = Vec<u8>;
-
-    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        E::pass(Point::SnapshotBeforePublish).await;
-        let view = self.view.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
-        let snapshot = publish(&self.snapshots, Cow::Owned(view)).await.map_err(io::Error::other)?;
-        self.end.fetch_max(index(snapshot.meta.last_log_id.as_ref()).0, Ordering::SeqCst);
-        self.took.send_replace(Some(self.began.elapsed()));
-        Ok(snapshot)
-    }
-}
-
 async fn publish<F: quorumfence_storage::SnapshotFiles>(
     snapshots: &Snapshots<F>,
-    view: Cow<'_, Loaded>,
-) -> Result<Snapshot, OpenError> {
-    let made = snapshot_of(&view)?;
+    view: &Loaded,
+) -> Result<(), OpenError> {
+    let made = snapshot_of(view)?;
     let header = snapshot::header(&made.meta, view.records.len() as u64).encode_to_vec();
-    // It is as large as the state, and the file's bytes are another copy.
-    drop(view);
-    snapshots.publish(index(made.meta.last_log_id.as_ref()).0, &header, &made.snapshot).await?;
-    Ok(made)
+    Ok(snapshots.publish(index(made.meta.last_log_id.as_ref()).0, &header, &made.snapshot).await?)
 }
 
 fn snapshot_of(view: &Loaded) -> Result<Snapshot, CodecError> {
@@ -393,15 +374,8 @@ fn current<F: quorumfence_storage::SnapshotFiles>(snapshots: &Snapshots<F>) -> R
 }
 
 pub(super) fn position(loaded: &Loaded) -> Result<(Option<LogId>, StoredMembership), CodecError> {
-    let applied = match &loaded.applied {
-        Some(bytes) => Some(log_id_from_pb(&pb::LogId::decode(bytes.as_slice())?)),
-        None => None,
-    };
-    let membership = match &loaded.membership {
-        Some(bytes) => stored_membership_from_pb(pb::StoredMembership::decode(bytes.as_slice())?)?,
-        None => StoredMembership::default(),
-    };
-    Ok((applied, membership))
+    let meta = snapshot::position(loaded.applied.as_deref(), loaded.membership.as_deref())?;
+    Ok((meta.last_log_id, meta.last_membership))
 }
 
 fn index(id: Option<&LogId>) -> LogIndex {

@@ -13,6 +13,7 @@ pub async fn check<K: Kv>(kv: K) {
     scans_keep_their_borders(&kv);
     a_deleted_range_excludes_its_end(&kv);
     clones_share_the_data(&kv);
+    a_stream_is_of_the_moment_of_its_call(&kv);
     kv.sync().await.expect("a healthy disk syncs");
     kv.sync().await.expect("with nothing to do, too");
 }
@@ -62,6 +63,20 @@ fn clones_share_the_data<K: Kv>(kv: &K) {
     batch.put(Column::Meta, b"shared", b"yes");
     kv.clone().write(batch).expect("a healthy disk writes");
     assert_eq!(kv.get(Column::Meta, b"shared").expect("reads"), Some(b"yes".to_vec()));
+}
+
+fn a_stream_is_of_the_moment_of_its_call<K: Kv>(kv: &K) {
+    let fill = |value: &[u8]| {
+        let mut batch = Batch::default();
+        (0..1000_u16).for_each(|key| batch.put(Column::Log, key.to_be_bytes(), value));
+        kv.write(batch).expect("a healthy disk writes");
+    };
+    fill(b"before");
+    let before = scan(kv, Column::Log, &Range::all());
+    let [whole, mut given_up] = [(); 2].map(|()| kv.stream(Column::Log).expect("a healthy disk reads"));
+    fill(b"after");
+    assert_eq!(given_up.next().transpose().expect("reads").as_ref(), before.first());
+    assert_eq!(whole.collect::<Result<Vec<Pair>, _>>().expect("reads"), before);
 }
 
 fn scan<K: Kv>(kv: &K, column: Column, range: &Range) -> Vec<Pair> {

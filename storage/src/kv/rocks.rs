@@ -10,12 +10,14 @@ use rocksdb::{
 };
 use tokio::sync::oneshot;
 
-use super::{Batch, Column, Kv, Op, Pair, Range};
+use super::{Batch, Column, Kv, Op, Pair, Pairs, Range};
 use crate::error::Error;
 use crate::store::chain;
 use still::Still;
+use stream::Stream;
 
 mod still;
+mod stream;
 mod tail;
 mod torn;
 
@@ -137,6 +139,10 @@ impl Kv for Rocks {
                 Err(error) => Err(rejected("read a range", error)),
             })
             .collect()
+    }
+
+    fn stream(&self, column: Column) -> Result<Pairs, Error> {
+        Ok(Box::new(Stream::open(self.clone(), column)?))
     }
 
     fn write(&self, batch: Batch) -> Result<(), Error> {

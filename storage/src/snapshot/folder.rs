@@ -1,15 +1,18 @@
 //! Snapshot files in a folder of the file system.
 
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, BufWriter};
 use std::path::{Path, PathBuf};
 
 use tokio::sync::oneshot;
 
-use super::SnapshotFiles;
+use super::{Content, SnapshotFiles};
 
 /// The suffix of a file whose publication has not finished.
 const ASIDE: &str = ".aside";
+
+/// Written at once; a record has some kilobytes.
+const BUFFER_BYTES: usize = 256 << 10;
 
 /// A folder that holds nothing but snapshots.
 #[derive(Debug, Clone)]
@@ -59,12 +62,12 @@ impl SnapshotFiles for Folder {
         fs::read(self.path.join(name))
     }
 
-    async fn publish(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
+    async fn publish(&self, name: &str, content: impl Content) -> io::Result<()> {
         let (path, name) = (self.path.clone(), name.to_owned());
         let (done, answer) = oneshot::channel();
         std::thread::Builder::new().name("storage-snapshot".to_owned()).spawn(move || {
             // Nobody waits any more when the replica is shut down; the file is good all the same.
-            drop(done.send(write_aside_and_rename(&path, &name, &bytes)));
+            drop(done.send(write_aside_and_rename(&path, &name, content)));
         })?;
         answer.await.map_err(io::Error::other)?
     }
@@ -77,11 +80,11 @@ impl SnapshotFiles for Folder {
     }
 }
 
-fn write_aside_and_rename(folder: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+fn write_aside_and_rename(folder: &Path, name: &str, content: impl Content) -> io::Result<()> {
     let aside = folder.join(format!("{name}{ASIDE}"));
-    let mut file = File::create(&aside)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
+    let mut file = BufWriter::with_capacity(BUFFER_BYTES, File::create(&aside)?);
+    content.write_to(&mut file)?;
+    file.into_inner()?.sync_all()?;
     fs::rename(&aside, folder.join(name))?;
     File::open(folder)?.sync_all()
 }

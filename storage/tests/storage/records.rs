@@ -56,7 +56,6 @@ async fn committed_changes_survive_a_kill() {
         records: vec![record(1, "a", "fresh"), record(1, "z", "one")],
     };
     assert_eq!(records.load().unwrap(), expected);
-    assert_eq!(records.snapshot_view().unwrap(), expected);
 }
 
 #[tokio::test]
@@ -95,7 +94,7 @@ async fn an_installation_cut_in_the_middle_is_detected_and_repeated() {
     for image in images {
         let (_image, records) = after_a_kill(&image).await;
         assert!(matches!(records.load(), Err(Error::InstallInterrupted)));
-        assert!(matches!(records.snapshot_view(), Err(Error::InstallInterrupted)));
+        assert!(matches!(records.stream(), Err(Error::InstallInterrupted)));
         records.install(snapshot.clone(), Some(b"40".to_vec()), b"others".to_vec()).await.unwrap();
         assert_eq!(records.load().unwrap(), expected);
     }
@@ -108,7 +107,7 @@ async fn a_view_never_mixes_two_changes() {
     records.commit(first_change()).await.unwrap();
     let reading = std::thread::spawn(move || {
         for _ in 0..200 {
-            let view = reader.snapshot_view().unwrap();
+            let view = reader.load().unwrap();
             let applied = view.applied.unwrap();
             assert!(view.records.iter().filter(|found| found.kind == 5).all(|found| found.value == applied));
         }

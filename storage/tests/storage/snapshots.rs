@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use quorumfence_storage::{Current, Folder, Skipped, Snapshot, Snapshots};
+use quorumfence_storage::{Current, Error, Folder, Parts, Skipped, Snapshot, Snapshots};
 use tempfile::TempDir;
 
 use crate::config::files;
@@ -91,4 +91,19 @@ async fn what_an_interrupted_publication_left_is_removed() {
     let snapshots = Snapshots::new(Folder::open(folder.path()).unwrap());
     assert_eq!(names(&folder), ["00000000000000000009.snapshot"]);
     assert_eq!(snapshots.current().unwrap().snapshot, Some(snapshot(9, b"data")));
+}
+
+#[tokio::test]
+async fn one_whose_data_breaks_off_gets_no_name() {
+    let (_folder, snapshots) = fresh();
+    let publish = async |index, pieces: Vec<Result<Vec<u8>, Error>>| {
+        let parts = Parts { meta: b"meta".to_vec(), length: 4, data: pieces.into_iter() };
+        snapshots.publish_parts(index, || Ok(parts)).await
+    };
+    publish(9, vec![Ok(b"da".to_vec()), Ok(b"ta".to_vec())]).await.unwrap();
+    let unread = publish(10, vec![Ok(b"da".to_vec()), Err(Error::Damaged { reason: "a block".into() })]).await;
+    assert!(matches!(unread, Err(Error::Damaged { .. })), "{unread:?}");
+    let short = publish(11, vec![Ok(b"da".to_vec())]).await;
+    assert!(matches!(short, Err(Error::Snapshot { .. })), "{short:?}");
+    assert_eq!(snapshots.current().unwrap(), Current { snapshot: Some(snapshot(9, b"data")), skipped: Vec::new() });
 }

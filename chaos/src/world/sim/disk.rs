@@ -8,7 +8,7 @@ use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use quorumfence_storage::{Batch, Column, Error, Kv, Op, Pair, Range, SnapshotFiles};
+use quorumfence_storage::{Batch, Column, Content, Error, Kv, Op, Pair, Range, SnapshotFiles};
 use tokio::time::sleep;
 
 /// One sync of a healthy disk.
@@ -274,7 +274,9 @@ impl SnapshotFiles for SimDisk {
         self.lock().files.get(name).cloned().ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
     }
 
-    async fn publish(&self, name: &str, bytes: Vec<u8>) -> io::Result<()> {
+    async fn publish(&self, name: &str, content: impl Content) -> io::Result<()> {
+        let mut bytes = Vec::new();
+        content.write_to(&mut bytes)?;
         if !self.lock().has_room() {
             return Err(io::Error::from(io::ErrorKind::StorageFull));
         }

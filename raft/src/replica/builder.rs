@@ -1,0 +1,84 @@
+//! Snapshots that are written while entries are applied, from the database and record by record.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use openraft::{Instant, RaftSnapshotBuilder};
+use prost::Message;
+use quorumfence_storage::{Error, Kv, Parts, Records, Snapshots, Streamed};
+use tokio::sync::watch;
+
+use super::jobs::Job;
+use crate::codec::snapshot;
+use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
+use crate::{Environment, Point, Runtime};
+
+/// The records of one moment, twice: a snapshot says how many there are before it holds them.
+pub(super) struct Moment {
+    counted: Streamed,
+    written: Written,
+}
+
+/// The data of a snapshot. The job is last, so that it ends when nothing here holds the database any more.
+struct Written {
+    records: Streamed,
+    _job: Job,
+}
+
+impl Moment {
+    /// MUST be called between two entries.
+    pub(super) fn of<K: Kv>(records: &Records<K>, job: Job) -> Result<Self, Error> {
+        let (counted, records) = (records.stream()?, records.stream()?);
+        assert_eq!(counted.applied, records.applied, "nothing is applied while a snapshot begins");
+        Ok(Self { counted, written: Written { records, _job: job } })
+    }
+
+    fn parts(mut self, meta: &SnapshotMeta) -> Result<Parts<Written>, Error> {
+        let (mut count, mut length) = (0, 0);
+        for record in &mut self.counted {
+            count += 1;
+            length += snapshot::piece(&record?).len() as u64;
+        }
+        drop(self.counted);
+        Ok(Parts { meta: snapshot::header(meta, count).encode_to_vec(), length, data: self.written })
+    }
+}
+
+impl Iterator for Written {
+    type Item = Result<Vec<u8>, Error>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        Some(self.records.next()?.map(|record| snapshot::piece(&record)))
+    }
+}
+
+/// Writes one snapshot of what the database held at one moment.
+pub(crate) struct SnapshotBuilder<E: Environment> {
+    /// In a lock that nobody takes: openraft wants a builder to be `Sync`.
+    pub(super) moment: std::sync::Mutex<Option<Result<Moment, io::Error>>>,
+    pub(super) snapshots: Snapshots<E::Files>,
+    pub(super) end: Arc<AtomicU64>,
+    pub(super) began: <E::Runtime as Runtime>::Instant,
+    pub(super) took: watch::Sender<Option<Duration>>,
+}
+
+impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E::Runtime>> for SnapshotBuilder<E> {
+    type SnapshotData = Vec<u8>;
+
+    /// Returns it without its data, which is as large as the state. Openraft 0.10.0-alpha.37 keeps only the meta of what is built
+    /// (`core/sm/worker.rs`), and asks for the current snapshot when it has one to send.
+    async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
+        E::pass(Point::SnapshotBeforePublish).await;
+        let moment = self.moment.get_mut().ok().and_then(Option::take);
+        let moment = moment.ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
+        let Streamed { applied, membership, .. } = &moment.counted;
+        let meta = snapshot::position(applied.as_deref(), membership.as_deref()).map_err(io::Error::other)?;
+        let (index, told) = (meta.last_log_id.map_or(0, |id| id.index), meta.clone());
+        self.snapshots.publish_parts(index, move || moment.parts(&told)).await.map_err(io::Error::other)?;
+        self.end.fetch_max(index, Ordering::SeqCst);
+        self.took.send_replace(Some(self.began.elapsed()));
+        Ok(Snapshot { meta, snapshot: Vec::new() })
+    }
+}
