@@ -2,6 +2,8 @@
 //!
 //! A controller holds one line for each host, so a line that waits holds next to nothing.
 
+pub mod message;
+
 use std::io;
 
 use prost::Message;

@@ -24,6 +24,10 @@ fn main() {
     let (entries, rows, header) = (frozen("entry_"), frozen("record_"), frozen("backup_header").concat().concat());
     entries.iter().flatten().for_each(|entry| write("protobuf", &[(b'e', entry)]));
     rows.iter().flatten().for_each(|row| write("protobuf", &[(b'r', row)]));
+    // A heartbeat, and its acknowledgement, each twice on a line.
+    let beat = [&[0, 0, 0, 24, 0x0a, 22, 0x0a, 20, 0x08, 7, 0x12, 16][..], &[3; 16]].concat();
+    write("protobuf", &[(b'l', &beat.repeat(2))]);
+    write("protobuf", &[(b'l', &[0, 0, 0, 6, 0x0a, 4, 0x0a, 2, 0x08, 7].repeat(2))]);
     let one_of_each: Vec<(u8, &[u8])> = rows.iter().map(|kind| (b'r', kind[0].as_slice())).collect();
     write("files", &[&[(b'b', header.as_slice())], one_of_each.as_slice()].concat());
     let cluster = frozen("record_cluster").concat().remove(0);

@@ -3,9 +3,13 @@
 
 use std::fmt::Debug;
 use std::hint::black_box;
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 
 use prost::Message;
 use quorumfence_machine::{AgentReport, Answer, Command, Holding, Order, Record, Rejected, Reply};
+use quorumfence_node::frames::Frames;
+use quorumfence_node::frames::message::{agent_from_wire, agent_to_wire, controller_from_wire, controller_to_wire};
 use quorumfence_proto::{convert, pb};
 
 libfuzzer_sys::fuzz_mutator!(|room: &mut [u8], size: usize, size_max: usize, seed: u32| {
@@ -29,6 +33,22 @@ fn read(input: &[u8]) {
                 black_box(record.event.to_string());
             }
         }
+        b'l' => {
+            frames(bytes, |frame: pb::AgentFrame| {
+                if let Some(pb::agent_frame::Kind::Message(message)) = frame.kind
+                    && let Ok(Some(message)) = agent_from_wire(message)
+                {
+                    assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
+                }
+            });
+            frames(bytes, |frame: pb::ControllerFrame| {
+                if let Some(pb::controller_frame::Kind::Message(message)) = frame.kind
+                    && let Ok(Some(message)) = controller_from_wire(message)
+                {
+                    assert_eq!(controller_from_wire(controller_to_wire(message.clone())), Ok(Some(message)));
+                }
+            });
+        }
         _ => {
             both_ways::<pb::AgentReport, AgentReport>(bytes);
             both_ways::<pb::Order, Order>(bytes);
@@ -37,6 +57,14 @@ fn read(input: &[u8]) {
             both_ways::<pb::Reply, Reply>(bytes);
             black_box(both_ways::<pb::Rejected, Rejected>(bytes).map(|rejected| rejected.to_string()));
         }
+    }
+}
+
+/// Reads an agent's line until it breaks.
+fn frames<M: Message + Default>(bytes: &[u8], hear: impl Fn(M)) {
+    let (mut line, mut context) = (Frames::new(bytes), Context::from_waker(Waker::noop()));
+    while let Poll::Ready(Ok(frame)) = pin!(line.receive()).poll(&mut context) {
+        hear(frame);
     }
 }
 

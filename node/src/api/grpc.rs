@@ -20,7 +20,7 @@ mod hosts;
 mod instances;
 mod join;
 mod members;
-pub(super) mod refusal;
+pub(crate) mod refusal;
 mod renewal;
 mod settings;
 mod status;

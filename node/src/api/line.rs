@@ -2,7 +2,6 @@
 //!
 //! One task serves one line and does one thing at a time, so whoever does not read is not read either.
 
-pub(crate) mod message;
 mod pace;
 mod seal;
 
@@ -31,7 +30,7 @@ use crate::cluster::identity::Peer;
 use crate::cluster::presented::Presented;
 use crate::controller::Attendance;
 use crate::environment::Environment;
-use crate::frames::Frames;
+use crate::frames::{Frames, message};
 
 /// A line is cut when nothing came for so long after a heartbeat was due, or nothing could be sent for so long. An agent that
 /// lives calls again much sooner; this is for those that vanished.
@@ -210,6 +209,9 @@ impl<E: Environment> Line<E> {
             Ended::Refused(why) => tracing::error!(%host, "{why}"),
             Ended::NotUnderstood(error) => {
                 tracing::warn!(%host, %error, "an agent's message is not understood; its connection is closed");
+            }
+            Ended::Broken(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::warn!(%host, %error, "what an agent sends is no message; its connection is closed");
             }
             Ended::NoQuorum(_) | Ended::Broken(_) | Ended::Silent | Ended::Unseated => {
                 tracing::debug!(%host, reason = %ended, "an agent's connection ended");

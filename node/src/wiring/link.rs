@@ -19,11 +19,11 @@ use tonic::transport::Channel;
 use super::dial::{connect, is_foreign, open_line};
 use super::renewal::foreign_words;
 use crate::agent::{AgentMessage, BACK_OFF_MAX, ControllerMessage};
-use crate::api::line::message::{agent_to_wire, controller_from_wire};
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::identity;
 use crate::environment::{Link, LinkError};
 use crate::frames::Frames;
+use crate::frames::message::{agent_to_wire, controller_from_wire};
 
 /// A controller that does not take a connection in this time is tried again later.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);

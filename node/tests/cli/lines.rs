@@ -105,10 +105,14 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
     let (lab, known, agent) = lab_with_an_agent();
     let controller = ControllerDirectory::open(&lab.path("c1")).and_then(|directory| directory.identity());
     let operator = Context::load(&lab.path("operator.toml")).expect("it was written").identity;
+    let token = lab.must(&["token", "create", "--role", "read-only"]);
+    let join = ["--controller", &known, "--read-only", "--name", "screen", "--context", "reader.toml"];
+    lab.must(&[&["operator", "join", "--token", token.trim()][..], &join].concat());
+    let reader = Context::load(&lab.path("reader.toml")).expect("it was written").identity;
     let not_an_agent = |who: &dyn std::fmt::Display| format!("a line is for agents, and the certificate is {who}'s");
     for (word, answer) in [(beat(1), "heard 1"), (question(1), "1: held by None")] {
         assert_eq!(Line::open(&agent, &known).await.say(word.clone()).await, answer);
-        for other in [controller.as_ref().expect("its identity"), &operator] {
+        for other in [controller.as_ref().expect("its identity"), &operator, &reader] {
             let mut line = Line::open(other, &known).await;
             assert_eq!([line.say(word.clone()).await, line.hear().await], [not_an_agent(other.peer()), ENDED.into()]);
         }

@@ -13,7 +13,7 @@ use quorumfence_node::cluster::identity::{Identity, Peer};
 use quorumfence_node::cluster::pin::fetch_authority;
 use quorumfence_node::frames::Frames;
 use quorumfence_node::wiring::dial::{connect, open_line};
-use quorumfence_proto::pb;
+use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};
 use tokio::runtime::{Builder, Runtime};
@@ -67,12 +67,14 @@ pub(crate) enum Attack {
     OperatorsRequests,
     /// An agent that never stops talking.
     TalkativeAgent,
+    /// An agent whose frames are of chance, too long, or as long as may be and never finished.
+    GarbledLines,
     /// Questions and silence at the port for monitoring.
     Monitoring,
 }
 
 impl Attack {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::HalfOpenHandshakes,
         Self::IdleStrangers,
         Self::StrangersRequests,
@@ -80,6 +82,7 @@ impl Attack {
         Self::Garbage,
         Self::OperatorsRequests,
         Self::TalkativeAgent,
+        Self::GarbledLines,
         Self::Monitoring,
     ];
 
@@ -166,6 +169,7 @@ impl Attacker {
             Attack::Garbage => self.ask(Door::Operators, &METHODS, AT_ONCE, garbage).await,
             Attack::OperatorsRequests => self.ask(Door::Operators, &[STATUS], AT_ONCE, |_| Vec::new()).await,
             Attack::TalkativeAgent => self.talk().await,
+            Attack::GarbledLines => self.garble().await,
             Attack::Monitoring => self.ask_monitoring().await,
         }
     }
@@ -245,6 +249,25 @@ impl Attacker {
             tokio::select! {
                 () = async { while words.send(self.next_word()).await.is_ok() {} } => {}
                 () = async { while answers.receive::<pb::ControllerFrame>().await.is_ok() {} } => {}
+            }
+        }
+    }
+
+    async fn garble(&self) {
+        let controller = quorumfence_raft::Peer { id: self.id, address: self.address.clone() };
+        let mut held = VecDeque::new();
+        loop {
+            let Ok(mut line) = open_line(&self.target.agent, &controller, LIMIT).await else { continue };
+            let blow = self.strikes();
+            let (announced, bytes) = match blow % 16 {
+                0 => (CONTROL_MESSAGE_BYTES_MAX, vec![0xff; CONTROL_MESSAGE_BYTES_MAX - 1]),
+                1..8 => (HUGE, garbage(blow)),
+                _ => (garbage(blow).len(), garbage(blow)),
+            };
+            let frame = [&u32::try_from(announced).unwrap_or(u32::MAX).to_be_bytes(), bytes.as_slice()].concat();
+            if line.write_all(&frame).await.is_ok() && line.flush().await.is_ok() {
+                held.push_front(line);
+                held.truncate(2);
             }
         }
     }

@@ -53,7 +53,7 @@ pub(super) fn of_membership(error: MembershipError) -> Status {
 }
 
 /// Returns a peer as the wire has it.
-pub(in crate::api) fn peer(peer: &Peer) -> pb::Peer {
+pub(crate) fn peer(peer: &Peer) -> pb::Peer {
     pb::Peer { id: peer.id.0, address: peer.address.clone() }
 }
 

@@ -17,10 +17,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, LEASE};
-use crate::api::line::message::{agent_to_wire, controller_from_wire};
 use crate::cli::client::request_id;
 use crate::cluster::identity::Identity;
 use crate::frames::Frames;
+use crate::frames::message::{agent_to_wire, controller_from_wire};
 use crate::wiring::dial::open_line;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);

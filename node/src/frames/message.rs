@@ -12,7 +12,8 @@ use quorumfence_raft::Peer;
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 use crate::api::grpc::refusal::peer;
 
-pub(crate) fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
+/// Returns what an agent sends for a message.
+pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
     let kind = match message {
         AgentMessage::Beat(beat) => FromAgent::Heartbeat(pb::Heartbeat {
             sequence: beat.sequence,
@@ -30,7 +31,7 @@ pub(crate) fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
 }
 
 /// Returns what an agent said; `None` for a kind that a later version knows.
-pub(crate) fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>, Error> {
+pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>, Error> {
     Ok(match message.kind {
         Some(FromAgent::Heartbeat(beat)) => Some(AgentMessage::Beat(Beat {
             sequence: beat.sequence,
@@ -47,7 +48,8 @@ pub(crate) fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentM
     })
 }
 
-pub(crate) fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
+/// Returns what a controller sends for a message.
+pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
     let kind = match message {
         ControllerMessage::Ack(ack) => FromController::Ack(pb::HeartbeatAck {
             sequence: ack.sequence,
@@ -66,7 +68,7 @@ pub(crate) fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMe
 }
 
 /// Returns what a controller said; `None` for a kind that a later version knows.
-pub(crate) fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<ControllerMessage>, Error> {
+pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<ControllerMessage>, Error> {
     Ok(match message.kind {
         Some(FromController::Ack(ack)) => {
             let admitted = ack.admitted.map(|boot| convert::uuid(boot, "ack.admitted")).transpose()?;
