@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::route::Route;
 use self::route::Ways;
-pub(super) use self::route::replace;
+pub(super) use self::route::{ENABLE_FAILURES_MAX, replace};
 pub use self::teller::Teller;
 use self::turn::next;
 pub(super) use self::turn::work;

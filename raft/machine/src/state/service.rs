@@ -93,13 +93,39 @@ pub(super) fn acts_on(state: &State, notice: &Notice) -> bool {
 pub(super) fn reported(state: &mut State, at: LogIndex, notice: &Notice) -> bool {
     let is_stopped = notice.details.get("event").is_some_and(|event| event.eq_ignore_ascii_case("stopped"));
     if !is_stopped {
-        return is_of_compute(notice) && started(state, at, &notice.host);
+        let is_hastened =
+            (is_of_compute(notice) || notice.kind == NoticeKind::HostStarted) && hasten(state, &notice.host);
+        return (is_of_compute(notice) && started(state, at, &notice.host)) || is_hastened;
     }
     if !acts_on(state, notice) {
         return false;
     }
     state.hosts.get_mut(&notice.host).into_iter().for_each(|host| host.service.is_stopped = true);
     send(state, at, &notice.host);
+    true
+}
+
+/// Ends the pause of a return that waits for `nova-compute`, and returns whether there was one. Nova is asked as it would have been
+/// later, so a false report costs one question, and no probation ends sooner.
+fn hasten(state: &mut State, name: &HostId) -> bool {
+    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    let waits = |errand: &Errand| {
+        let is_missed =
+            matches!(errand.trouble, Some(Outcome::Observed(ServiceState::NotRestarted | ServiceState::Silent)));
+        is_missed && errand.not_before > clock
+    };
+    if !state
+        .hosts
+        .get(name)
+        .is_some_and(|host| host.service.returns && host.service.errand.as_ref().is_some_and(waits))
+    {
+        return false;
+    }
+    let errand = state.hosts.get_mut(name).and_then(|host| host.service.errand.as_mut());
+    if let Some(errand) = errand {
+        // It may be a moment yet until Nova hears it, so the next pauses are short. As a reserve it stays passed over.
+        (errand.not_before, errand.failures) = (clock, errand.failures.min(evacuation::ENABLE_FAILURES_MAX));
+    }
     true
 }
 

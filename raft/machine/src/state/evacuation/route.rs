@@ -14,7 +14,7 @@ use crate::state::{recovery, reserve};
 use crate::{Event, Host, HostId, LogIndex, Refusal, Reserve, State, Stay};
 
 /// A reserved host is passed over once Nova was asked so often in vain to enable it, until it does.
-const ENABLE_FAILURES_MAX: u32 = 3;
+pub(in crate::state) const ENABLE_FAILURES_MAX: u32 = 3;
 
 /// Where an instance is sent. `None` is wherever Nova's scheduler likes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

@@ -277,3 +277,28 @@ fn a_process_is_not_taken_for_stopped_after_another_boot_or_a_start_under_a_brak
     report(&mut rig, 3, "sshd", "STARTED");
     assert_eq!([1, 2, 3].map(|number| errand(&rig, number).unwrap().duty), [Duty::Works, Duty::Works, Duty::Stopped]);
 }
+
+#[test]
+fn a_report_of_a_start_ends_the_pause_of_a_return_that_waits_for_it_and_no_other() {
+    let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
+    let started = |rig: &mut Rig| {
+        let (details, generated) = (Default::default(), WallMillis(rig.index * 200_000));
+        let notice = Notice { host: host(1), kind: NoticeKind::HostStarted, generated, details };
+        rig.ok(Change::NotificationCreate { notice });
+        due(rig, 1).unwrap().2
+    };
+    taken_down(&mut rig, NovaState::Stopped);
+    back(&mut rig, 11);
+    assert_eq!(started(&mut rig), 60_000, "it is on probation");
+    tell(&mut rig, 1, Outcome::Refused(Refusal::Credentials));
+    let pause = due(&rig, 1).unwrap().2;
+    assert_eq!((started(&mut rig), pause > 0), (pause, true), "a login that is tried often may be locked");
+    for _ in 0..6 {
+        tell(&mut rig, 1, Outcome::Observed(ServiceState::NotRestarted));
+    }
+    assert_eq!(started(&mut rig), 0);
+    tell(&mut rig, 1, Outcome::Observed(ServiceState::Silent));
+    assert_eq!(due(&rig, 1).unwrap().2, 8000, "three failures still count, for which a reserve is passed over");
+    report(&mut rig, 1, "nova-compute", "STARTED");
+    assert_eq!(due(&rig, 1).unwrap().2, 0);
+}
