@@ -99,6 +99,8 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::services::changes());
     changes.extend(super::restarts::changes());
     changes.extend([Change::DisarmFor { reason: "new switches".into(), lasts: Millis(7_200_000) }, Change::Rearm]);
+    let rules = Some(Rules { ask_images_and_aggregates: true, ..Rules::default() });
+    changes.push(Change::SegmentRecovery { segment: segment_id(), method: None, rules });
     named(changes, change_name)
 }
 

@@ -13,6 +13,9 @@ pub struct Rules {
     pub evacuate_all_instances: bool,
     /// The key of an instance's metadata that asks for it.
     pub metadata_key: String,
+    /// Whether an instance's image and its host's aggregates may ask for it too. Audit trails are older than this rule.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ask_images_and_aggregates: bool,
     /// Whether instances in ERROR stay, also those that ran.
     pub ignore_instances_in_error_state: bool,
     /// Whether a reserved host joins the aggregates of the host that it stands in for.
@@ -36,6 +39,7 @@ impl Default for Rules {
         Self {
             evacuate_all_instances: true,
             metadata_key: "HA_Enabled".into(),
+            ask_images_and_aggregates: false,
             ignore_instances_in_error_state: true,
             add_reserved_host_to_aggregate: false,
             return_hosts: false,
@@ -50,10 +54,11 @@ impl Default for Rules {
 
 impl Rules {
     /// Returns every rule by its name, with what it says.
-    pub fn named(&self) -> [(&'static str, String); 10] {
+    pub fn named(&self) -> [(&'static str, String); 11] {
         [
             ("evacuate_all_instances", self.evacuate_all_instances.to_string()),
             ("metadata_key", self.metadata_key.clone()),
+            ("ask_images_and_aggregates", self.ask_images_and_aggregates.to_string()),
             ("ignore_instances_in_error_state", self.ignore_instances_in_error_state.to_string()),
             ("add_reserved_host_to_aggregate", self.add_reserved_host_to_aggregate.to_string()),
             ("return_hosts", self.return_hosts.to_string()),

@@ -57,6 +57,9 @@ pub(in super::super) struct Selection {
     /// Nova: the key of a server's metadata that asks for it, in place of HA_Enabled.
     #[arg(long, value_name = "KEY")]
     metadata_key: Option<String>,
+    /// Nova: where no other tag decides, the property 'evacuable' of a server's image or of an aggregate of its host does.
+    #[arg(long, value_name = "BOOL")]
+    ask_images_and_aggregates: Option<bool>,
     /// Nova: servers in ERROR stay, also those that ran.
     #[arg(long, value_name = "BOOL")]
     ignore_instances_in_error_state: Option<bool>,
@@ -68,6 +71,7 @@ impl Selection {
         Rules {
             evacuate_all_instances: self.evacuate_all_instances.unwrap_or(rules.evacuate_all_instances),
             metadata_key: self.metadata_key.clone().unwrap_or(rules.metadata_key),
+            ask_images_and_aggregates: self.ask_images_and_aggregates.unwrap_or(rules.ask_images_and_aggregates),
             ignore_instances_in_error_state: self
                 .ignore_instances_in_error_state
                 .unwrap_or(rules.ignore_instances_in_error_state),
