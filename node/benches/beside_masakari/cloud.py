@@ -51,7 +51,7 @@ class Cloud(http.server.ThreadingHTTPServer):
             self.orders.append(time.monotonic())
             self.migrations.append({
                 'id': len(self.orders), 'instance_uuid': server['id'], 'status': 'done', 'migration_type': 'evacuation',
-                'source_compute': server[HOST]})
+                'source_compute': server[HOST], 'dest_compute': SPARE})
             server.update({HOST: SPARE, 'OS-EXT-SRV-ATTR:hypervisor_hostname': SPARE})
 
     def nova(self, path, query, body):

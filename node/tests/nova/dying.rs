@@ -39,8 +39,8 @@ fn a_controller_that_dies_at_every_step_asks_for_each_server_once_in_all_its_liv
         "undone/detail".into(),
         "done/os-server-groups".into(),
         format!("done/POST/{}", moved[0]),
-        format!("undone/os-migrations/{}/called", moved[1]),
-        format!("done/GET/servers/{}/called", moved[2]),
+        format!("undone/os-migrations/after-{}", moved[1]),
+        format!("done/os-migrations/after-{}", moved[2]),
     ];
     steps.iter().for_each(|step: &String| site.cloud.ask::<()>(&format!("trap/{step}")));
     site.fail_first_host();

@@ -36,7 +36,7 @@ fn nova_takes_a_credential_for_controllers_on_their_paths_only() {
     assert!(by_a_credential.code == 1 && !lab.path("other.yaml").exists(), "{by_a_credential:?}");
 
     let seen = examined(&lab, "fencer.yaml", "password", &[]);
-    assert_eq!((seen.code, seen.out.matches("  ok\n").count()), (0, 11), "{seen:?}");
+    assert_eq!((seen.code, seen.out.matches("  ok\n").count()), (0, 12), "{seen:?}");
     assert!(seen.out.contains("admin@Default is an administrator of the cloud."), "{}", seen.out);
     assert!(seen.out.contains("\nweb    cmp-1  a disk of it is on the dead host"), "{}", seen.out);
     let shared = examined(&lab, "fencer.yaml", "password", &["--shared-disks"]);

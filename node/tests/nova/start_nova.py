@@ -18,10 +18,12 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     POST /_box/make/UUID/HOW          leaves a server paused, locked or broken
     GET  /_box/locked/UUID            whether a server is locked
     POST /_box/gather/HOST            makes an aggregate of one host
+    POST /_box/gather/HOST/VALUE      the same, whose metadata says so under "evacuable"
+    POST /_box/image/VALUE            the image of all servers says so under "evacuable"
     GET  /_box/aggregates             the hosts of each aggregate
     GET  /_box/service/HOST           its compute service: ["enabled", whether it is forced down]
     POST /_box/lose/COUNT             the next of those calls are carried out, and their answers are lost
-    POST /_box/ail/HOW/HOW...         each of the next looks at one server "fails" with 500 or "hangs"; answers what was left of the last
+    POST /_box/ail/HOW/HOW...         each of the next looks at a server or its evacuation "fails" with 500 or "hangs"; answers what was left of the last
     POST /_box/trap/HOW/WORD/WORD...  the next request with all these words in its method, path and query is never answered, and carried out
                                       ("done") or not ("undone"); or it is not carried out and answered with 500 ("fails")
     GET  /_box/trapped                how many requests went into a trap
@@ -30,6 +32,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
 
 import io
 import json
+import re
 import sys
 import unittest
 import warnings
@@ -100,8 +103,8 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             return self.known(environ, start)
         self.tokens.append(environ.get('HTTP_X_AUTH_TOKEN'))
         request = f"{environ['REQUEST_METHOD']} {path}?{environ.get('QUERY_STRING', '')}"
-        # The word "called" stands for: about a server that Nova has answered a call for.
-        request += ' called' if any(uuid in request for uuid, _ in self.calls) else ''
+        # The word "after-UUID" stands for: the last call that Nova answered was for that server.
+        request += f' after-{self.calls[-1][0]}' if self.calls else ''
         trap = next((trap for trap in self.traps if all(word in request for word in trap[1:])), None)
         if not trap:
             return self.carry_out(environ, start)
@@ -116,7 +119,8 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
 
     def carry_out(self, environ, start):
         path = environ['PATH_INFO']
-        if self.ailments and 'instance_uuid=' in environ.get('QUERY_STRING', ''):
+        is_look = re.search('/servers/[0-9a-f-]{36}$', path) or (self.calls and path.endswith('/os-migrations'))
+        if self.ailments and is_look:
             if self.ailments.pop(0) == 'hangs':
                 eventlet.sleep(60)
             start('500 Internal Server Error', [])
@@ -197,9 +201,14 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
     def box_locked(self, uuid):
         return self.admin_api.get_server(uuid)['locked']
 
-    def box_gather(self, host):
+    def box_image(self, evacuable):
+        self.glance.update(None, IMAGE, {'properties': {'evacuable': evacuable}})
+
+    def box_gather(self, host, evacuable=None):
         aggregate = self.admin_api.post_aggregate({'aggregate': {'name': host}})
         self.admin_api.add_host_to_aggregate(aggregate['id'], host)
+        if evacuable:
+            self.admin_api.post_aggregate_action(aggregate['id'], {'set_metadata': {'metadata': {'evacuable': evacuable}}})
 
     def box_aggregates(self):
         return sorted(sorted(row['hosts']) for row in self.admin_api.api_get('/os-aggregates').body['aggregates'])

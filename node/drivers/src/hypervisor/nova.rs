@@ -5,9 +5,11 @@
 
 pub mod clouds;
 pub mod credential;
+mod departures;
 pub mod examination;
 mod http;
 mod messages;
+mod reading;
 mod restart;
 mod service;
 mod session;
@@ -19,15 +21,15 @@ use std::fmt;
 use std::time::Duration;
 
 use hyper::Method;
-use quorumfence_machine::{
-    Doubt, Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Outcome, Rules, SurveyWork,
-};
+use quorumfence_machine::{Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Rules, SurveyWork};
 use tokio::time::timeout;
 
+use self::departures::Departures;
 use self::messages::{
-    ComputeHost, Evacuate, EvacuateWithDisk, Fault, Group, Groups, Image, Listed, MarkDown, Migration, Migrations,
-    OnSharedStorage, OneServer, Server, Servers, Services, Target, Whose,
+    ComputeHost, Evacuate, EvacuateWithDisk, Group, Groups, Listed, MarkDown, Migration, Migrations, OnSharedStorage,
+    OneServer, Server, Servers, Services, Target, Whose,
 };
+use self::reading::{instance, judge, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{Called, Evacuator, Leave, Sight};
@@ -38,15 +40,13 @@ const PAGE: usize = 1000;
 /// How the reasons begin that we give Nova for disabling a service.
 const OUR_REASON: &str = "quorumfence: ";
 
-/// How Nova explains an evacuation that it stopped before it touched anything: there is no room, or a member of the same group.
-const EARLY_FAULTS: [&str; 2] = ["aborted: ", "group policy was violated"];
-
 /// Pages of one list; more is a Nova that turns in a circle.
 const PAGES_MAX: usize = 100;
 
 /// One cloud's Nova.
 pub struct Nova {
     session: Session,
+    departures: Departures,
 }
 
 /// A user of Keystone's.
@@ -112,7 +112,7 @@ impl Evacuator for Nova {
 impl Nova {
     /// Returns the Nova of a cloud, which is described anew for each login. Logs in with the first order.
     pub fn new(source: Source) -> Self {
-        Self { session: Session::new(source) }
+        Self { session: Session::new(source), departures: Departures::default() }
     }
 
     /// Returns what Nova and its Keystone were asked so far.
@@ -163,18 +163,21 @@ impl Nova {
         service.id.ok_or(Error::CellDown)?;
         // Where Nova cannot ask a cell's database it leaves out what is there, and says nothing. So it is asked twice, and whether that
         // cell answers before and after.
-        let (servers, migrations) = self.on(&service.host).await?;
-        let (again, _) = self.on(&service.host).await?;
+        let mut servers = self.servers_on(&service.host).await?;
+        let migrations = self.evacuations_from(&service.host).await?;
+        let again = self.servers_on(&service.host).await?;
         if !servers.iter().map(|server| &server.id).eq(again.iter().map(|server| &server.id)) {
             return Err(Error::Unsteady);
         }
         self.compute_host(&work.host).await?.id.ok_or(Error::CellDown)?;
         let groups = self.groups().await?;
+        self.ask_surroundings(&mut servers, &work.rules).await?;
         let mut instances = Vec::new();
         for server in &servers {
             let of_it = migrations.iter().filter(|migration| migration.instance_uuid == server.id);
             let Some(instance) = instance(server, &work.rules, groups.get(&server.id), of_it) else { continue };
-            instances.push(self.with_its_past(instance, server, &work.rules).await?);
+            let priority = tags::priority_among(server, &servers, &work.rules).value;
+            instances.push(self.with_its_past(NovaInstance { priority, ..instance }, server, &work.rules).await?);
         }
         for arriving in self.arriving(&service.host).await? {
             // Nova has it on the host that it comes from, and says that it is here when that one gives up.
@@ -186,11 +189,12 @@ impl Nova {
         Ok(instances)
     }
 
-    /// Returns the servers on a host, and every evacuation away from it.
-    async fn on(&self, host: &str) -> Result<(Vec<Server>, Vec<Migration>), Error> {
-        let servers = self.list::<Servers>(&format!("/servers/detail?all_tenants=1&host={host}")).await?;
-        let evacuations = format!("/os-migrations?migration_type=evacuation&source_compute={host}");
-        Ok((servers, self.list::<Migrations>(&evacuations).await?))
+    async fn servers_on(&self, host: &str) -> Result<Vec<Server>, Error> {
+        self.list::<Servers>(&format!("/servers/detail?all_tenants=1&host={host}")).await
+    }
+
+    async fn evacuations_from(&self, host: &str) -> Result<Vec<Migration>, Error> {
+        self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&source_compute={host}")).await
     }
 
     /// Returns the servers that a live migration was bringing to a host.
@@ -272,8 +276,10 @@ impl Nova {
 
     async fn try_look(&self, work: &EvacuateWork) -> Result<Sight, Error> {
         // The migrations first: what ends between the two questions is then seen as under way, and looked at again.
-        let evacuations = format!("/os-migrations?migration_type=evacuation&instance_uuid={}", work.instance);
-        let migrations = self.list::<Migrations>(&evacuations).await?;
+        let migrations = self.departures_of(work).await?;
+        if let Some(sight) = plain(work, &migrations) {
+            return Ok(sight);
+        }
         let server = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
             Ok(OneServer { server }) => server,
             Err(error) if error.is_not_found() => return Ok(Sight::Ended(Ending::Deleted)),
@@ -315,154 +321,6 @@ fn called(
         Outcome::Refused(refusal) => Called::Refused(refusal),
         Outcome::Unknown(_) if was_sent => Called::Unknown,
         Outcome::Unknown(_) => Called::NotSent,
-    }
-}
-
-fn instance<'a>(
-    server: &Server,
-    rules: &Rules,
-    group: Option<&String>,
-    migrations: impl Iterator<Item = &'a Migration>,
-) -> Option<NovaInstance> {
-    let (ended, moving): (Vec<&Migration>, Vec<&Migration>) = migrations.partition(|migration| migration.has_ended());
-    let first_moving = moving.iter().map(|migration| migration.id).min();
-    let before = ended.iter().map(|migration| migration.id).filter(|id| first_moving.is_none_or(|moving| *id < moving));
-    let excluded = tags::exclusion(&server.metadata, &server.flavor.extra_specs, rules).value;
-    Some(NovaInstance {
-        id: server.id.parse::<InstanceId>().ok()?,
-        name: server.name.clone(),
-        // No tag hides that it may run elsewhere: the return of its host depends on that.
-        state: excluded.filter(|_| !server.is_on_its_way()).unwrap_or_else(|| state(server)),
-        has_local_disk: !matches!(&server.image, Image::None(none) if none.is_empty()) || server.flavor.ephemeral > 0,
-        group: group.cloned(),
-        last_migration: before.max().unwrap_or(0),
-        harmless_to: 0,
-        priority: tags::priority(&server.metadata, rules).value,
-    })
-}
-
-/// Returns what a server does. No state is ever reset to have Nova move it. A lock changes nothing: it does not bind an evacuation,
-/// and goes along.
-fn state(server: &Server) -> NovaState {
-    match server.vm_state.as_deref() {
-        _ if server.is_on_its_way() => NovaState::Moving,
-        _ if server.is_being_deleted() => NovaState::Other,
-        Some("active") => NovaState::Running,
-        Some("stopped") => NovaState::Stopped,
-        Some("error") => NovaState::Broken,
-        Some("paused" | "suspended" | "rescued") => NovaState::Paused,
-        Some("resized") => NovaState::Resized,
-        Some("shelved" | "shelved_offloaded") => NovaState::Shelved,
-        Some(_) | None => NovaState::Other,
-    }
-}
-
-/// Returns what a broken server that ran is taken for. A migration that went wrong is the usual way to break one, and leaves its guest
-/// anywhere: it is moved only if its last one is known to have left it here.
-fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migration], rules: &Rules) -> NovaState {
-    let lacked_a_host = |row: &Migration| row.kind == "evacuation" && row.status == "error" && row.leaves(host);
-    let left_it_here = |row: &Migration| match row.status.as_str() {
-        "done" | "completed" | "confirmed" => {
-            row.dest_compute.as_deref().is_some_and(|target| target.eq_ignore_ascii_case(host.as_str()))
-        }
-        "reverted" => row.leaves(host),
-        _ => false,
-    };
-    let last = migrations.iter().max_by_key(|row| row.id);
-    if last.is_some_and(lacked_a_host) && !may_run_elsewhere(server, host, 0, migrations) {
-        // Nothing is wrong with it but that nobody had room.
-        return NovaState::Running;
-    }
-    match last {
-        Some(last) if !left_it_here(last) => NovaState::Moving,
-        Some(_) | None if rules.ignore_instances_in_error_state => NovaState::Broken,
-        Some(_) | None => NovaState::Running,
-    }
-}
-
-impl Migration {
-    fn has_ended(&self) -> bool {
-        ["done", "completed", "error", "failed"].contains(&self.status.as_str())
-    }
-
-    fn leaves(&self, host: &HostId) -> bool {
-        self.source_compute.as_deref().is_some_and(|source| source.eq_ignore_ascii_case(host.as_str()))
-    }
-}
-
-impl Server {
-    /// Returns whether a live migration or a resize was under way. Whether its guest runs on the other host, only that one knows.
-    fn is_on_its_way(&self) -> bool {
-        self.task_state.as_deref().is_some_and(|task| task == "migrating" || task.starts_with("resize_"))
-    }
-
-    /// Returns whether an evacuation still works on it, on whatever host.
-    fn is_being_rebuilt(&self) -> bool {
-        self.task_state.as_deref().is_some_and(|task| task.starts_with("rebuild"))
-    }
-
-    fn is_broken(&self) -> bool {
-        self.vm_state.as_deref() == Some("error")
-    }
-
-    fn is_being_deleted(&self) -> bool {
-        self.task_state.as_deref().is_some_and(|task| task.ends_with("deleting"))
-    }
-
-    /// Returns whether it ran as far as its host knew.
-    fn ran(&self) -> bool {
-        const RUNNING: u32 = 1;
-        self.power_state == Some(RUNNING)
-    }
-}
-
-/// Returns whether the guest of a broken server may run where an evacuation failed: Nova says `failed` also when it has booted there.
-/// Up to `harmless_to` it is known that none did.
-fn may_run_elsewhere(server: &Server, host: &HostId, harmless_to: u64, migrations: &[Migration]) -> bool {
-    let from_here = migrations.iter().filter(|migration| migration.id > harmless_to && migration.leaves(host));
-    let mut from_here: Vec<&Migration> = from_here.collect();
-    from_here.sort_by_key(|migration| std::cmp::Reverse(migration.id));
-    // What was moved away was on this host again later.
-    let since = from_here.iter().take_while(|migration| !["done", "completed"].contains(&migration.status.as_str()));
-    let failed: Vec<u64> = since.filter(|row| row.status == "failed").map(|row| row.id).collect();
-    let is_early = |fault: &Fault| EARLY_FAULTS.iter().any(|words| fault.message.contains(words));
-    let has_stopped_early = server.fault.as_ref().is_some_and(is_early);
-    let last = from_here.first().map(|migration| migration.id);
-    let is_harmless = failed.is_empty() || (has_stopped_early && failed.len() == 1 && failed.first().copied() == last);
-    server.is_broken() && !is_harmless
-}
-
-/// Returns what became of an instance since its host was fenced.
-fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> Sight {
-    let is_later = |migration: &&Migration| migration.id > work.last_migration && migration.leaves(&work.host);
-    let later: Vec<&Migration> = migrations.iter().filter(is_later).collect();
-    if later.iter().any(|migration| !migration.has_ended()) {
-        return Sight::Moving;
-    }
-    let is_elsewhere = |host: &&str| !host.eq_ignore_ascii_case(work.host.as_str());
-    if let Some(host) = server.host.as_deref().filter(is_elsewhere) {
-        // Nova starts what was stopped, and stops it again.
-        if server.task_state.is_some() {
-            return Sight::Moving;
-        }
-        // Where Nova's name of a host is longer than ours can be, only a person can say which one it is.
-        return Sight::Ended(host.to_ascii_lowercase().parse().map_or(Ending::Unclear, Ending::On));
-    }
-    // It notes that an evacuation failed before it says whether the guest may run there.
-    if server.is_being_rebuilt() {
-        return Sight::Moving;
-    }
-    if may_run_elsewhere(server, &work.host, work.harmless_to, migrations) {
-        return Sight::Ended(Ending::Unclear);
-    }
-    let ended = |status: &str| later.iter().any(|migration| migration.status == status);
-    match later.iter().map(|migration| migration.id).max() {
-        Some(_) if ended("done") || ended("completed") => Sight::Moving,
-        // The other host did nothing yet: it had no room, or a member of the same group. A moment later it may be another story.
-        Some(last) if ended("failed") => Sight::Ended(Ending::Failed(last)),
-        Some(last) => Sight::Ended(Ending::NoHost(last)),
-        None if work.was_stopped && server.is_broken() => Sight::Ended(Ending::NoHost(work.last_migration)),
-        None => Sight::Untouched,
     }
 }
 

@@ -7,7 +7,7 @@ use super::session::Error;
 use crate::secret::Secret;
 
 /// Everything that a controller asks of Nova, below its path in the catalog. A star is one part of a path.
-const RULES: [(&str, &str); 10] = [
+const RULES: [(&str, &str); 11] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
@@ -18,6 +18,7 @@ const RULES: [(&str, &str); 10] = [
     ("GET", "/os-server-groups"),
     ("GET", "/os-aggregates"),
     ("POST", "/os-aggregates/*/action"),
+    ("GET", "/images/*"),
 ];
 
 /// Nova lets nobody else list the servers of all projects, or evacuate them.

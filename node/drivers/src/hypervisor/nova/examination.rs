@@ -92,11 +92,20 @@ impl Nova {
 
     /// Returns what a survey under these rules would say of a server.
     pub async fn explain(&self, Found(server): &Found, rules: &Rules) -> Result<Explanation, NotTold> {
+        let mut alone = [server.clone()];
+        self.ask_surroundings(&mut alone, rules).await?;
+        let [server] = &alone;
+        let neighbours = match server.host.as_ref().filter(|_| tags::group(&server.metadata).is_some()) {
+            Some(host) => self.servers_on(host).await?,
+            None => Vec::new(),
+        };
+        let priority = tags::priority_among(server, &neighbours, rules);
         let instance = instance(server, rules, None, std::iter::empty()).ok_or(Error::CellDown)?;
+        let instance = NovaInstance { priority: priority.value, ..instance };
         Ok(Explanation {
             instance: self.with_its_past(instance, server, rules).await?,
-            part_by: tags::exclusion(&server.metadata, &server.flavor.extra_specs, rules).by,
-            priority_by: tags::priority(&server.metadata, rules).by,
+            part_by: tags::exclusion(server, rules).by,
+            priority_by: priority.by,
         })
     }
 
@@ -111,7 +120,7 @@ impl Nova {
         let services = self.session.get::<Services>("/os-services?binary=nova-compute");
         let services = judged(&mut trials, "list the compute services", services).await;
         let servers = self.list::<Servers>("/servers/detail?all_tenants=1");
-        let servers = judged(&mut trials, "list the servers of all projects", servers).await;
+        let mut servers = judged(&mut trials, "list the servers of all projects", servers).await.unwrap_or_default();
         let server = async { about_nobody(self.session.get::<OneServer>(&format!("/servers/{NOBODY}")).await) };
         judged(&mut trials, "read a server", server).await;
         let evacuations = self.session.get::<Migrations>("/os-migrations?migration_type=evacuation&limit=1");
@@ -122,8 +131,19 @@ impl Nova {
         judged(&mut trials, "evacuate a server", self.evacuate_nobody()).await;
         trials.extend(self.trials_of_rules().await);
 
+        servers.sort_by(|one, other| one.host.cmp(&other.host));
+        if rules.ask_images_and_aggregates {
+            // Host by host, as a recovery would: the time for images is each one's own.
+            let asked = async {
+                for of_host in servers.chunk_by_mut(|one, other| one.host == other.host) {
+                    self.ask_surroundings(of_host, rules).await?;
+                }
+                Ok(())
+            };
+            judged(&mut trials, "read the tags of images and aggregates", asked).await;
+        }
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
-        for server in servers.iter().flatten() {
+        for server in &servers {
             let known = server.host.as_ref().zip(instance(server, rules, None, std::iter::empty()));
             if let Some((host, instance)) = known {
                 // Where its past cannot be read it stays broken, and the trials say why.
@@ -151,10 +171,13 @@ impl Nova {
         let path = format!("/servers/{NOBODY}/os-instance-actions");
         let actions = async { about_nobody(self.session.get::<IgnoredAny>(&path).await) };
         judged(&mut of_restarts, "read what was done to a server", actions).await;
+        let mut of_tags = Vec::new();
+        judged(&mut of_tags, "read an image", self.image(NOBODY)).await;
         let only_for =
             |rule, trials: Vec<Trial>| trials.into_iter().map(move |trial| Trial { only_for: Some(rule), ..trial });
         only_for("add_reserved_host_to_aggregate", of_aggregates)
             .chain(only_for("restart_instances", of_restarts))
+            .chain(only_for("ask_images_and_aggregates", of_tags))
             .collect()
     }
 

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_machine::NovaState;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
 use super::clouds::{Login, Named};
+use super::tags::Decided;
 
 /// A login. It holds a secret in the clear, so it is made when it is sent, and is not shown.
 #[derive(Serialize)]
@@ -245,6 +247,8 @@ pub(super) struct Server {
     pub(super) id: String,
     #[serde(default)]
     pub(super) name: String,
+    #[serde(default)]
+    pub(super) tenant_id: String,
     /// An empty text where the server boots from a volume.
     #[serde(default)]
     pub(super) image: Image,
@@ -263,6 +267,9 @@ pub(super) struct Server {
     /// What broke it last; said only while it is broken.
     #[serde(default)]
     pub(super) fault: Option<Fault>,
+    /// What its image and its host's aggregates say of it, where they were asked.
+    #[serde(skip)]
+    pub(super) surroundings: Option<Decided<Option<NovaState>>>,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -284,12 +291,16 @@ pub(super) struct Flavor {
 #[serde(untagged)]
 pub(super) enum Image {
     None(String),
-    Some(IgnoredAny),
+    Some {
+        #[serde(default)]
+        id: String,
+    },
+    Other(IgnoredAny),
 }
 
 impl Default for Image {
     fn default() -> Self {
-        Self::Some(IgnoredAny)
+        Self::Other(IgnoredAny)
     }
 }
 
@@ -351,6 +362,44 @@ pub(super) struct Group {
     pub(super) id: String,
     #[serde(default)]
     pub(super) members: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Aggregates {
+    pub(super) aggregates: Vec<Aggregate>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Aggregate {
+    pub(super) id: u64,
+    #[serde(default)]
+    pub(super) name: String,
+    pub(super) hosts: Vec<String>,
+    #[serde(default)]
+    pub(super) metadata: Evacuable,
+}
+
+impl Aggregate {
+    pub(super) fn has(&self, host: &str) -> bool {
+        self.hosts.iter().any(|name| name.eq_ignore_ascii_case(host))
+    }
+}
+
+#[derive(Deserialize)]
+pub(super) struct OneImage {
+    pub(super) image: Tagged,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Tagged {
+    #[serde(default)]
+    pub(super) metadata: Evacuable,
+}
+
+/// The one key that counts. Others of an image may hold more than text.
+#[derive(Default, Deserialize)]
+pub(super) struct Evacuable {
+    pub(super) evacuable: Option<String>,
 }
 
 #[derive(Serialize)]

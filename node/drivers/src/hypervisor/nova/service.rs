@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use hyper::Method;
 use quorumfence_machine::{Duty, HostId, Outcome, ServiceState, ServiceWork};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::time::timeout;
 
-use super::messages::{ComputeHost, MarkDown, Migrations, Target};
+use super::messages::{Aggregates, ComputeHost, MarkDown, Migrations, Target};
 use super::session::Error;
 use super::{Nova, OUR_REASON, told};
 use crate::order::{ComputeServices, Leave};
@@ -18,17 +18,6 @@ struct Switch {
     status: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     disabled_reason: Option<String>,
-}
-
-#[derive(Deserialize)]
-struct Aggregates {
-    aggregates: Vec<Aggregate>,
-}
-
-#[derive(Deserialize)]
-struct Aggregate {
-    id: u64,
-    hosts: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -83,11 +72,9 @@ impl Nova {
 
     async fn join_aggregates(&self, host: &str, dead: &HostId, leave: &Leave) -> Result<(), Error> {
         let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
-        let has =
-            |aggregate: &Aggregate, host: &str| aggregate.hosts.iter().any(|name| name.eq_ignore_ascii_case(host));
         let order = AddHost { add_host: Target { host: Some(host.into()) } };
         for aggregate in aggregates {
-            if has(&aggregate, dead.as_str()) && !has(&aggregate, host) {
+            if aggregate.has(dead.as_str()) && !aggregate.has(host) {
                 let path = format!("/os-aggregates/{}/action", aggregate.id);
                 self.session.change((&Method::POST, &path), None, &order, leave).await?;
             }

@@ -164,7 +164,16 @@ impl Session {
 
     /// Asks for what stands at a path.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
-        let answer = self.ask(|pass| pass.request(&Method::GET, path, None, Bytes::new())).await?;
+        self.get_in(None, path).await
+    }
+
+    /// The same in an older version of Nova's API, where one is named.
+    pub(super) async fn get_in<T: DeserializeOwned>(
+        &self,
+        version: Option<&'static str>,
+        path: &str,
+    ) -> Result<T, Error> {
+        let answer = self.ask(|pass| pass.request(&Method::GET, path, version, Bytes::new())).await?;
         parse(path, answer.body())
     }
 

@@ -1,8 +1,20 @@
 //! What owners write on their servers about recovery. The tags of other tools are read too, so that nobody writes them anew.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use quorumfence_machine::{NovaState, Rules};
+use tokio::time::{Instant, timeout_at};
+
+use super::Nova;
+use super::messages::{Aggregate, Aggregates, Evacuable, Image, OneImage, Server};
+use super::session::Error;
+
+/// The last version of Nova's API that tells what Glance knows of an image. A server shows only the properties that Nova understands.
+const WITH_IMAGES: &str = "compute 2.35";
+
+/// Time for all images of one host together; the rest of a survey needs its own.
+const IMAGES_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Where nothing is said.
 const USUAL: u16 = 500;
@@ -23,6 +35,77 @@ pub(super) struct Decided<T> {
     pub(super) by: String,
 }
 
+impl Nova {
+    /// Notes what images and aggregates say of those servers of which no nearer tag decides, where the rules ask for that.
+    ///
+    /// A server whose image cannot be read is moved. Passed over in a plan it would stay for good; and to wait would let one tenant
+    /// stop the recovery of all, as Nova answers 500 for an image with certain properties.
+    pub(super) async fn ask_surroundings(&self, servers: &mut [Server], rules: &Rules) -> Result<(), Error> {
+        let is_open = |server: &&mut Server| nearer(&server.metadata, &server.flavor.extra_specs, rules).is_none();
+        let open: Vec<&mut Server> = servers.iter_mut().filter(is_open).collect();
+        if open.is_empty() || !rules.ask_images_and_aggregates {
+            return Ok(());
+        }
+        let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
+        let (mut images, until) = (BTreeMap::new(), Instant::now() + IMAGES_PATIENCE);
+        for server in open {
+            if let Image::Some { id } = &server.image {
+                if !images.contains_key(id) {
+                    images.insert(id.clone(), self.decided_by_image(id, until).await);
+                }
+                server.surroundings.clone_from(&images[id]);
+            }
+            let of_host = aggregates.iter().filter(|row| server.host.as_deref().is_some_and(|host| row.has(host)));
+            let said = |row: &Aggregate| {
+                evacuable(&format!("aggregate {}'s metadata", row.name.escape_debug()), &row.metadata)
+            };
+            // One that asks for it is enough.
+            let first = of_host.filter_map(said).min_by_key(|decided| decided.value.is_some());
+            server.surroundings = server.surroundings.take().or(first);
+        }
+        Ok(())
+    }
+
+    async fn decided_by_image(&self, id: &str, until: Instant) -> Option<Decided<Option<NovaState>>> {
+        let why = match timeout_at(until, self.image(id)).await {
+            Ok(Ok(tags)) => return evacuable("the image's property", &tags),
+            Ok(Err(error)) => error.in_full(),
+            Err(_) => "the time for images is over".into(),
+        };
+        tracing::warn!(image = id, why, "an image cannot be read, so its servers are taken for evacuable");
+        Some(Decided { value: None, by: "its image, which cannot be read".into() })
+    }
+
+    /// An image that was deleted says nothing.
+    pub(super) async fn image(&self, id: &str) -> Result<Evacuable, Error> {
+        match self.session.get_in(Some(WITH_IMAGES), &format!("/images/{id}")).await {
+            Ok(OneImage { image }) => Ok(image.metadata),
+            Err(error) if error.is_not_found() => Ok(Evacuable::default()),
+            Err(error) => Err(error),
+        }
+    }
+}
+
+/// Returns how soon a server is moved among the others of its host: those of one project with one group's name go as soon as the first
+/// of them.
+pub(super) fn priority_among(server: &Server, neighbours: &[Server], rules: &Rules) -> Decided<u16> {
+    let own = priority(&server.metadata, rules);
+    let Some(its) = group(&server.metadata) else { return own };
+    let is_member = |other: &&Server| {
+        other.tenant_id == server.tenant_id && group(&other.metadata).is_some_and(|group| group.value == its.value)
+    };
+    match neighbours.iter().filter(is_member).map(|other| priority(&other.metadata, rules).value).max() {
+        Some(value) if value > own.value => Decided { value, by: format!("another server with {}", its.by) },
+        Some(_) | None => own,
+    }
+}
+
+/// Returns the name of the servers that it goes with.
+pub(super) fn group(metadata: &Tags) -> Option<Decided<String>> {
+    let name = |text: &str| (!text.is_empty()).then(|| text.to_string());
+    ["quorumfence:group", "instanceha:restart_group"].iter().find_map(|key| read(("metadata", metadata), key, name))
+}
+
 /// Returns how soon a server is moved; what is higher goes first.
 ///
 /// `quorumfence:priority` and instanceha's `instanceha:restart_priority` are numbers up to 1000, and Masakari's key is a yes.
@@ -36,30 +119,43 @@ pub(super) fn priority(metadata: &Tags, rules: &Rules) -> Decided<u16> {
 }
 
 /// Returns why a server takes no part in recovery; `None` where it does. The first word counts: ours, the segment's, Masakari's key,
-/// and instanceha's on the flavor.
-pub(super) fn exclusion(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Decided<Option<NovaState>> {
+/// and instanceha's on the flavor, on the image and on an aggregate.
+pub(super) fn exclusion(server: &Server, rules: &Rules) -> Decided<Option<NovaState>> {
+    let further = || server.surroundings.clone();
+    nearer(&server.metadata, &server.flavor.extra_specs, rules).or_else(further).unwrap_or_else(|| Decided {
+        value: Some(NovaState::NotOptedIn),
+        by: format!("the segment's evacuate_all_instances=false, and no metadata {}", rules.metadata_key),
+    })
+}
+
+/// Returns what is decided without a further question to Nova.
+fn nearer(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option<Decided<Option<NovaState>>> {
     let policy = |text: &str| match text {
         "ignore" => Some(Some(NovaState::OptedOut)),
         "restart" => Some(None),
         _ => None,
     };
-    let asks = |text: &str| Some((!is_yes(text)).then_some(NovaState::NotOptedIn));
     let all = || Decided { value: None, by: "the segment's evacuate_all_instances=true".into() };
     read(("metadata", metadata), "quorumfence:policy", policy)
         .or_else(|| rules.evacuate_all_instances.then(all))
         .or_else(|| read(("metadata", metadata), &rules.metadata_key, asks))
         .or_else(|| read(("the flavor's extra spec", extra_specs), "evacuable", asks))
-        .unwrap_or_else(|| Decided {
-            value: Some(NovaState::NotOptedIn),
-            by: format!("the segment's evacuate_all_instances=false, and no metadata {}", rules.metadata_key),
-        })
+}
+
+fn evacuable(place: &str, tags: &Evacuable) -> Option<Decided<Option<NovaState>>> {
+    read((place, &[("evacuable".into(), tags.evacuable.clone()?)].into()), "evacuable", asks)
+}
+
+/// Whatever is no yes is a no.
+fn asks(text: &str) -> Option<Option<NovaState>> {
+    Some((!is_yes(text)).then_some(NovaState::NotOptedIn))
 }
 
 /// Returns whether a server is restarted when it crashes: as for [`exclusion`], with the rules for that, and without the flavor.
 pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
     let (evacuate_all_instances, metadata_key) = (rules.process_all_instances, rules.restart_metadata_key.clone());
     let rules = Rules { evacuate_all_instances, metadata_key, ..Rules::default() };
-    exclusion(metadata, &Tags::new(), &rules).value.is_none()
+    nearer(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
 }
 
 /// Returns what one tag says, if it is there and says anything. Its value is a tenant's, and ends up on an operator's terminal.
@@ -81,6 +177,27 @@ mod tests {
         tags.iter().map(|(key, value)| ((*key).into(), (*value).into())).collect()
     }
 
+    fn tagged(metadata: &[(&str, &str)], flavor: &[(&str, &str)]) -> Server {
+        let mut server = super::super::tests::server("cmp-1", "active", None);
+        (server.metadata, server.flavor.extra_specs) = (tags(metadata), tags(flavor));
+        server
+    }
+
+    #[test]
+    fn a_group_goes_as_soon_as_its_first_and_takes_no_other_projects_servers_along() {
+        let (ours, theirs) = (("quorumfence:group", "shop"), ("instanceha:restart_group", "shop"));
+        let servers = [
+            tagged(&[ours, ("quorumfence:priority", "900")], &[]),
+            tagged(&[theirs], &[]),
+            Server { tenant_id: "another".into(), ..tagged(&[ours], &[]) },
+            tagged(&[("quorumfence:group", "batch"), theirs], &[]),
+            tagged(&[], &[]),
+        ];
+        let decided = servers.each_ref().map(|server| priority_among(server, &servers, &Rules::default()));
+        assert_eq!(decided.each_ref().map(|decided| decided.value), [900, 900, USUAL, USUAL, USUAL]);
+        assert_eq!(decided[1].by, "another server with metadata instanceha:restart_group=shop");
+    }
+
     #[test]
     fn our_word_counts_before_instancehas_and_masakaris() {
         let priority = |all: &[(&str, &str)]| priority(&tags(all), &Rules::default()).value;
@@ -95,7 +212,7 @@ mod tests {
 
     #[test]
     fn a_server_stays_only_when_its_owner_says_so() {
-        let stays = |key, value| exclusion(&tags(&[(key, value)]), &tags(&[]), &Rules::default()).value;
+        let stays = |key, value| exclusion(&tagged(&[(key, value)], &[]), &Rules::default()).value;
         assert_eq!(stays("quorumfence:policy", "ignore"), Some(NovaState::OptedOut));
         assert_eq!((stays("quorumfence:policy", "restart"), stays("HA_Enabled", "False")), (None, None));
     }
@@ -104,7 +221,7 @@ mod tests {
     fn where_not_all_are_evacuated_the_first_tag_decides_and_is_named() {
         let rules = Rules { evacuate_all_instances: false, metadata_key: "keep".into(), ..Rules::default() };
         let check = |metadata: &[(&str, &str)], flavor: &[(&str, &str)], value, by: &str| {
-            assert_eq!(exclusion(&tags(metadata), &tags(flavor), &rules), Decided { value, by: by.into() });
+            assert_eq!(exclusion(&tagged(metadata, flavor), &rules), Decided { value, by: by.into() });
         };
         let (out, evacuable) = (Some(NovaState::NotOptedIn), [("evacuable", "true")]);
         check(&[("quorumfence:policy", "restart"), ("keep", "no")], &[], None, "metadata quorumfence:policy=restart");

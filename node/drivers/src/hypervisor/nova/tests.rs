@@ -1,10 +1,11 @@
 use quorumfence_machine::{ClusterTime, LogIndex, Token};
 
-use super::messages::{Fault, Flavor};
+use super::messages::{Fault, Flavor, Image};
 use super::*;
 
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
+mod sharing;
 mod troubles;
 
 fn host(name: &str) -> HostId {
@@ -26,7 +27,7 @@ fn work() -> EvacuateWork {
     }
 }
 
-fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Server {
+pub(super) fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Server {
     Server {
         id: ID.into(),
         name: "vm1".into(),
@@ -38,6 +39,8 @@ fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Server {
         metadata: BTreeMap::new(),
         power_state: Some(1),
         fault: None,
+        tenant_id: String::new(),
+        surroundings: None,
     }
 }
 
@@ -217,4 +220,16 @@ fn no_tag_hides_that_a_server_was_on_its_way() {
     let state =
         |task| instance(&server("cmp-1", "active", task), &rules, None, std::iter::empty()).map(|row| row.state);
     assert_eq!([None, Some("migrating")].map(state), [NovaState::NotOptedIn, NovaState::Moving].map(Some));
+}
+
+#[test]
+fn only_one_evacuation_that_is_done_spares_the_question_for_the_server() {
+    let to = |id, status| Migration { dest_compute: Some("Cmp-2".into()), ..migration(id, status) };
+    let check = |migrations: &[Migration], expect| assert_eq!(plain(&work(), migrations), expect, "{migrations:?}");
+    check(&[to(7, "done"), to(8, "done")], Some(Sight::Ended(Ending::On(host("cmp-2")))));
+    check(&[to(8, "done"), to(9, "accepted")], Some(Sight::Moving));
+    for unclear in [&[][..], &[to(7, "done")], &[to(8, "completed")], &[to(8, "failed")], &[migration(8, "done")]] {
+        check(unclear, None);
+    }
+    check(&[to(8, "failed"), to(9, "done")], None);
 }

@@ -11,8 +11,8 @@ use tokio::time::Instant;
 pub const BOUNDS_SECONDS: [f64; 8] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0];
 
 /// The words of a path that name a request. Ids never do: there is no end of them.
-const SUBJECTS: [&str; 7] =
-    ["action", "os-aggregates", "os-migrations", "os-server-groups", "os-services", "servers", "tokens"];
+const SUBJECTS: [&str; 8] =
+    ["action", "images", "os-aggregates", "os-migrations", "os-server-groups", "os-services", "servers", "tokens"];
 
 /// Requests by what they asked, such as `GET servers`, and by the status of their answer; `None` where none came.
 pub type Traffic = BTreeMap<(String, Option<u16>), Requests>;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 
 use super::host;
 use crate::hypervisor::nova::{Nova, clouds};
@@ -31,11 +31,7 @@ async fn heard(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usi
     // Nobody listens on port 1.
     let address =
         if keystone == Keystone::Down { "127.0.0.1:1".into() } else { listener.local_addr().unwrap().to_string() };
-    let described = format!(
-        "clouds:\n  it:\n    auth_type: v3applicationcredential\n    auth:\n      auth_url: http://{address}/v3\n      \
-         application_credential_id: a\n      application_credential_secret: b\n"
-    );
-    let nova = Nova::new(Box::new(move || Ok(clouds::Cloud::parse(&described, "it")?)));
+    let nova = nova_at(&address);
     let deadline = Duration::from_secs(if keystone == Keystone::Hangs { 1 } else { 60 });
     let (mut answers, mut logins) = (Vec::new(), 0);
     let ask = async {
@@ -53,32 +49,53 @@ async fn heard(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usi
 async fn serve(listener: &TcpListener, keystone: Keystone, logins: &mut usize) {
     let address = listener.local_addr().unwrap();
     let kind = if keystone == Keystone::WithoutCompute { "image" } else { "compute" };
-    let endpoint = format!(r#"{{"interface": "public", "url": "http://{address}/v2.1"}}"#);
-    let token = format!(r#"{{"token": {{"catalog": [{{"type": "{kind}", "endpoints": [{endpoint}]}}]}}}}"#);
+    let token = login(&address.to_string(), kind);
     // One that is closed with a body unread would be reset.
     let mut open = Vec::new();
     loop {
-        let (mut stream, _) = listener.accept().await.unwrap();
-        let mut head = Vec::new();
-        while !head.ends_with(b"\r\n\r\n") {
-            head.push(stream.read_u8().await.unwrap());
-        }
-        let head = String::from_utf8(head).unwrap();
-        let path = head.split(' ').nth(1).unwrap();
+        let (mut stream, path) = question(listener).await;
         *logins += usize::from(path == LOGIN);
-        let answer = match (path, keystone) {
+        let said = match (path.as_str(), keystone) {
             (LOGIN, Keystone::Hangs | Keystone::Down) => None,
             (LOGIN, Keystone::Answers(status)) => Some((status, "{}")),
             (LOGIN, Keystone::Works | Keystone::WithoutCompute) => Some((201, token.as_str())),
             ("/v2.1/", _) => Some((200, r#"{"version": {"version": "2.100"}}"#)),
             _ => Some((200, SERVICES)),
         };
-        if let Some((status, body)) = answer {
-            let head = format!("HTTP/1.1 {status} -\r\nX-Subject-Token: t\r\nContent-Length: {}\r\n\r\n", body.len());
-            stream.write_all((head + body).as_bytes()).await.unwrap();
+        if let Some((status, body)) = said {
+            answer(&mut stream, status, body).await;
         }
         open.push(stream);
     }
+}
+
+pub(super) fn nova_at(address: &str) -> Nova {
+    let described = format!(
+        "clouds:\n  it:\n    auth_type: v3applicationcredential\n    auth:\n      auth_url: http://{address}/v3\n      \
+         application_credential_id: a\n      application_credential_secret: b\n"
+    );
+    Nova::new(Box::new(move || Ok(clouds::Cloud::parse(&described, "it")?)))
+}
+
+/// Returns what Keystone answers a login with, whose catalog has one service of that kind.
+pub(super) fn login(address: &str, kind: &str) -> String {
+    let endpoint = format!(r#"{{"interface": "public", "url": "http://{address}/v2.1"}}"#);
+    format!(r#"{{"token": {{"catalog": [{{"type": "{kind}", "endpoints": [{endpoint}]}}]}}}}"#)
+}
+
+/// Returns the next caller, and the path that it asks for.
+pub(super) async fn question(listener: &TcpListener) -> (TcpStream, String) {
+    let (mut stream, _) = listener.accept().await.unwrap();
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        head.push(stream.read_u8().await.unwrap());
+    }
+    (stream, String::from_utf8(head).unwrap().split(' ').nth(1).unwrap().into())
+}
+
+pub(super) async fn answer(stream: &mut TcpStream, status: u16, body: &str) {
+    let head = format!("HTTP/1.1 {status} -\r\nX-Subject-Token: t\r\nContent-Length: {}\r\n\r\n", body.len());
+    stream.write_all((head + body).as_bytes()).await.unwrap();
 }
 
 #[tokio::test]

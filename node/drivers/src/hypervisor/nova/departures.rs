@@ -1,0 +1,111 @@
+//! The evacuations away from one host: one list answers everybody who asks for one of them at about the same time.
+//!
+//! Nobody is given a list that was asked for before its own question. A call to evacuate rests on such an answer.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorumfence_machine::{EvacuateWork, HostId, Token};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::Nova;
+use super::messages::{Migration, Migrations};
+use super::session::Error;
+
+/// Between two lists for the sake of an evacuation that was under way in the last one. One takes seconds to minutes.
+const POLL: Duration = Duration::from_secs(2);
+
+/// Who asks waits so long for the others whose intents were committed with its own.
+const GATHER: Duration = Duration::from_millis(2);
+
+/// Who has no list by then asks for its own instance, and so does everybody for a while. A list is asked for by whoever has waited
+/// longest and is dropped at that one's deadline: where Nova is slow, none would ever arrive.
+const PATIENCE: Duration = Duration::from_secs(2);
+const ALONE: Duration = Duration::from_secs(60);
+
+/// What nobody has asked for since so long is dropped.
+const KEPT: Duration = Duration::from_secs(600);
+
+/// The last list for each fence.
+#[derive(Default)]
+pub(super) struct Departures(Mutex<BTreeMap<(HostId, Token), Kept>>);
+
+/// A board, and when it was used last.
+type Kept = (Instant, Arc<Board>);
+
+#[derive(Default)]
+struct Board {
+    /// Lists that were asked for.
+    asked: AtomicU64,
+    /// Held while Nova is asked.
+    last: tokio::sync::Mutex<Option<List>>,
+    slow_until: Mutex<Option<Instant>>,
+}
+
+impl Board {
+    fn slow_until(&self) -> MutexGuard<'_, Option<Instant>> {
+        self.slow_until.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+struct List {
+    /// The host, as Nova writes it.
+    host: String,
+    number: u64,
+    at: Instant,
+    rows: Vec<Migration>,
+}
+
+impl List {
+    fn of<'a>(&'a self, instance: &'a str) -> impl Iterator<Item = &'a Migration> {
+        self.rows.iter().filter(move |row| row.instance_uuid == instance)
+    }
+}
+
+impl Departures {
+    fn board(&self, work: &EvacuateWork) -> Arc<Board> {
+        let mut boards = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        boards.retain(|_, (used, _)| used.elapsed() < KEPT);
+        let (used, board) =
+            boards.entry((work.host.clone(), work.token)).or_insert_with(|| (Instant::now(), Arc::default()));
+        *used = Instant::now();
+        Arc::clone(board)
+    }
+}
+
+impl Nova {
+    /// Returns the evacuations of an instance, as Nova had them at some moment during this call: at least those away from its
+    /// fenced host.
+    pub(super) async fn departures_of(&self, work: &EvacuateWork) -> Result<Vec<Migration>, Error> {
+        let (board, instance) = (self.departures.board(work), work.instance.to_string());
+        if board.slow_until().is_none_or(|until| until <= Instant::now()) {
+            let is_under_way = |list: &&List| list.of(&instance).any(|row| !row.has_ended());
+            // While the board is held a list is on its way, which is no reason to wait longer.
+            let due = board.last.try_lock().ok().and_then(|last| Some(last.as_ref().filter(is_under_way)?.at + POLL));
+            if let Some(due) = due {
+                sleep_until(due).await;
+            }
+            match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
+                Ok(rows) => return rows,
+                Err(_) => *board.slow_until() = Some(Instant::now() + ALONE),
+            }
+        }
+        self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&instance_uuid={instance}")).await
+    }
+
+    async fn shared(&self, board: &Board, host: &HostId, instance: &str) -> Result<Vec<Migration>, Error> {
+        let too_early = board.asked.load(Ordering::SeqCst);
+        let mut last = board.last.lock().await;
+        let host = match &*last {
+            Some(list) if list.number > too_early => return Ok(list.of(instance).cloned().collect()),
+            Some(list) => list.host.clone(),
+            None => self.compute_host(host).await?.host,
+        };
+        sleep(GATHER).await;
+        let (number, at) = (board.asked.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
+        let rows = self.evacuations_from(&host).await?;
+        Ok(last.insert(List { host, number, at, rows }).of(instance).cloned().collect())
+    }
+}

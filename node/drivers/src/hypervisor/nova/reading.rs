@@ -1,0 +1,176 @@
+//! What Nova's words about a server and its migrations mean. Nothing here asks anybody.
+
+use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Rules};
+
+use super::messages::{Fault, Image, Migration, Server};
+use super::tags;
+use crate::order::Sight;
+
+/// How Nova explains an evacuation that it stopped before it touched anything: there is no room, or a member of the same group.
+const EARLY_FAULTS: [&str; 2] = ["aborted: ", "group policy was violated"];
+
+pub(super) fn instance<'a>(
+    server: &Server,
+    rules: &Rules,
+    group: Option<&String>,
+    migrations: impl Iterator<Item = &'a Migration>,
+) -> Option<NovaInstance> {
+    let (ended, moving): (Vec<&Migration>, Vec<&Migration>) = migrations.partition(|migration| migration.has_ended());
+    let first_moving = moving.iter().map(|migration| migration.id).min();
+    let before = ended.iter().map(|migration| migration.id).filter(|id| first_moving.is_none_or(|moving| *id < moving));
+    let excluded = tags::exclusion(server, rules).value;
+    Some(NovaInstance {
+        id: server.id.parse::<InstanceId>().ok()?,
+        name: server.name.clone(),
+        // No tag hides that it may run elsewhere: the return of its host depends on that.
+        state: excluded.filter(|_| !server.is_on_its_way()).unwrap_or_else(|| state(server)),
+        has_local_disk: !matches!(&server.image, Image::None(none) if none.is_empty()) || server.flavor.ephemeral > 0,
+        group: group.cloned(),
+        last_migration: before.max().unwrap_or(0),
+        harmless_to: 0,
+        priority: tags::priority(&server.metadata, rules).value,
+    })
+}
+
+/// Returns what a server does. No state is ever reset to have Nova move it. A lock changes nothing: it does not bind an evacuation,
+/// and goes along.
+pub(super) fn state(server: &Server) -> NovaState {
+    match server.vm_state.as_deref() {
+        _ if server.is_on_its_way() => NovaState::Moving,
+        _ if server.is_being_deleted() => NovaState::Other,
+        Some("active") => NovaState::Running,
+        Some("stopped") => NovaState::Stopped,
+        Some("error") => NovaState::Broken,
+        Some("paused" | "suspended" | "rescued") => NovaState::Paused,
+        Some("resized") => NovaState::Resized,
+        Some("shelved" | "shelved_offloaded") => NovaState::Shelved,
+        Some(_) | None => NovaState::Other,
+    }
+}
+
+/// Returns what a broken server that ran is taken for. A migration that went wrong is the usual way to break one, and leaves its guest
+/// anywhere: it is moved only if its last one is known to have left it here.
+pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migration], rules: &Rules) -> NovaState {
+    let lacked_a_host = |row: &Migration| row.kind == "evacuation" && row.status == "error" && row.leaves(host);
+    let left_it_here = |row: &Migration| match row.status.as_str() {
+        "done" | "completed" | "confirmed" => {
+            row.dest_compute.as_deref().is_some_and(|target| target.eq_ignore_ascii_case(host.as_str()))
+        }
+        "reverted" => row.leaves(host),
+        _ => false,
+    };
+    let last = migrations.iter().max_by_key(|row| row.id);
+    if last.is_some_and(lacked_a_host) && !may_run_elsewhere(server, host, 0, migrations) {
+        // Nothing is wrong with it but that nobody had room.
+        return NovaState::Running;
+    }
+    match last {
+        Some(last) if !left_it_here(last) => NovaState::Moving,
+        Some(_) | None if rules.ignore_instances_in_error_state => NovaState::Broken,
+        Some(_) | None => NovaState::Running,
+    }
+}
+
+impl Migration {
+    pub(super) fn has_ended(&self) -> bool {
+        ["done", "completed", "error", "failed"].contains(&self.status.as_str())
+    }
+
+    fn leaves(&self, host: &HostId) -> bool {
+        self.source_compute.as_deref().is_some_and(|source| source.eq_ignore_ascii_case(host.as_str()))
+    }
+}
+
+impl Server {
+    /// Returns whether a live migration or a resize was under way. Whether its guest runs on the other host, only that one knows.
+    pub(super) fn is_on_its_way(&self) -> bool {
+        self.task_state.as_deref().is_some_and(|task| task == "migrating" || task.starts_with("resize_"))
+    }
+
+    /// Returns whether an evacuation still works on it, on whatever host.
+    fn is_being_rebuilt(&self) -> bool {
+        self.task_state.as_deref().is_some_and(|task| task.starts_with("rebuild"))
+    }
+
+    pub(super) fn is_broken(&self) -> bool {
+        self.vm_state.as_deref() == Some("error")
+    }
+
+    pub(super) fn is_being_deleted(&self) -> bool {
+        self.task_state.as_deref().is_some_and(|task| task.ends_with("deleting"))
+    }
+
+    /// Returns whether it ran as far as its host knew.
+    pub(super) fn ran(&self) -> bool {
+        const RUNNING: u32 = 1;
+        self.power_state == Some(RUNNING)
+    }
+}
+
+/// Returns whether the guest of a broken server may run where an evacuation failed: Nova says `failed` also when it has booted there.
+/// Up to `harmless_to` it is known that none did.
+fn may_run_elsewhere(server: &Server, host: &HostId, harmless_to: u64, migrations: &[Migration]) -> bool {
+    let from_here = migrations.iter().filter(|migration| migration.id > harmless_to && migration.leaves(host));
+    let mut from_here: Vec<&Migration> = from_here.collect();
+    from_here.sort_by_key(|migration| std::cmp::Reverse(migration.id));
+    // What was moved away was on this host again later.
+    let since = from_here.iter().take_while(|migration| !["done", "completed"].contains(&migration.status.as_str()));
+    let failed: Vec<u64> = since.filter(|row| row.status == "failed").map(|row| row.id).collect();
+    let is_early = |fault: &Fault| EARLY_FAULTS.iter().any(|words| fault.message.contains(words));
+    let has_stopped_early = server.fault.as_ref().is_some_and(is_early);
+    let last = from_here.first().map(|migration| migration.id);
+    let is_harmless = failed.is_empty() || (has_stopped_early && failed.len() == 1 && failed.first().copied() == last);
+    server.is_broken() && !is_harmless
+}
+
+/// Returns the evacuations that are of this fence.
+fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migration> {
+    migrations.iter().filter(|migration| migration.id > work.last_migration && migration.leaves(&work.host)).collect()
+}
+
+/// Returns what became of an instance, where its evacuations alone tell.
+///
+/// `done` is the last thing that Nova writes: the server is on the other host by then, and stopped again if it was
+/// (`finish_evacuation`). Not so `completed`, which a source that starts again also writes over what never ended.
+pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<Sight> {
+    let later = later(work, migrations);
+    if later.iter().any(|migration| !migration.has_ended()) {
+        return Some(Sight::Moving);
+    }
+    let [only] = later.as_slice() else { return None };
+    let to = only.dest_compute.as_deref().filter(|_| only.status == "done")?.to_ascii_lowercase().parse().ok()?;
+    Some(Sight::Ended(Ending::On(to)))
+}
+
+/// Returns what became of an instance since its host was fenced.
+pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> Sight {
+    let later = later(work, migrations);
+    if later.iter().any(|migration| !migration.has_ended()) {
+        return Sight::Moving;
+    }
+    let is_elsewhere = |host: &&str| !host.eq_ignore_ascii_case(work.host.as_str());
+    if let Some(host) = server.host.as_deref().filter(is_elsewhere) {
+        // Nova starts what was stopped, and stops it again.
+        if server.task_state.is_some() {
+            return Sight::Moving;
+        }
+        // Where Nova's name of a host is longer than ours can be, only a person can say which one it is.
+        return Sight::Ended(host.to_ascii_lowercase().parse().map_or(Ending::Unclear, Ending::On));
+    }
+    // It notes that an evacuation failed before it says whether the guest may run there.
+    if server.is_being_rebuilt() {
+        return Sight::Moving;
+    }
+    if may_run_elsewhere(server, &work.host, work.harmless_to, migrations) {
+        return Sight::Ended(Ending::Unclear);
+    }
+    let ended = |status: &str| later.iter().any(|migration| migration.status == status);
+    match later.iter().map(|migration| migration.id).max() {
+        Some(_) if ended("done") || ended("completed") => Sight::Moving,
+        // The other host did nothing yet: it had no room, or a member of the same group. A moment later it may be another story.
+        Some(last) if ended("failed") => Sight::Ended(Ending::Failed(last)),
+        Some(last) => Sight::Ended(Ending::NoHost(last)),
+        None if work.was_stopped && server.is_broken() => Sight::Ended(Ending::NoHost(work.last_migration)),
+        None => Sight::Untouched,
+    }
+}
