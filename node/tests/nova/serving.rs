@@ -62,8 +62,50 @@ fn what_is_tagged_goes_to_the_reserved_host_and_the_failed_one_returns_once_it_h
     assert_eq!(site.cloud.guests()["cmp-1"].keys().collect::<BTreeSet<_>>(), [&paused, &untagged].into());
 }
 
+/// One cloud again. Its second half is two minutes of waiting, for admission and probation, so it runs beside other tests.
+#[test]
+fn what_images_and_aggregates_ask_for_is_moved_and_the_controller_takes_its_host_back() {
+    let mut site = Site::open("nova-shared-disks", "credential");
+    let [plain, refusing, first] = ["plain", "refusing", "first"].map(|name| site.cloud.boot("cmp-1", name));
+    for order in [
+        format!("tag/{refusing}/HA_Enabled/no"),
+        format!("tag/{first}/quorumfence:priority/900"),
+        format!("tag/{first}/quorumfence:group/shop"),
+        format!("tag/{plain}/instanceha:restart_group/shop"),
+        "gather/cmp-1/true".into(),
+    ] {
+        site.cloud.ask::<()>(&order);
+    }
+    let check = |site: &Site, id: &str, words: &[&str]| {
+        let told = site.lab.must(&["instance", "explain", id, "--config", "c1/controller.toml"]);
+        assert!(words.iter().all(|words| told.contains(words)), "{told}");
+    };
+    site.lab.must(&["segment", "recovery", "north", "--evacuate-all-instances", "false", "--return-hosts", "true"]);
+    check(&site, &plain, &["it stays", "900, by another server with metadata instanceha:restart_group=shop"]);
+    site.lab.must(&["segment", "recovery", "north", "--ask-images-and-aggregates", "true"]);
+    check(&site, &plain, &["it is evacuated", "aggregate cmp-1's metadata evacuable=true"]);
+    site.cloud.ask::<()>("image/no");
+    check(&site, &plain, &["it stays", "the image's property evacuable=no"]);
+    site.cloud.ask::<()>("trap/fails/images");
+    check(&site, &plain, &["it is evacuated", "its image, which cannot be read"]);
+    site.cloud.ask::<()>("image/yes");
+    check(&site, &refusing, &["it stays", "metadata HA_Enabled=no"]);
+
+    site.fail_first_host();
+    let moved: BTreeSet<String> = site.recovered().into_values().flat_map(|guests| guests.into_keys()).collect();
+    assert_eq!(moved, [plain, first].into());
+
+    site.boot_first_host();
+    site.wait_for_event("host cmp-1 is on probation");
+    site.cloud.ask::<()>("start/cmp-1");
+    assert_eq!(service(&site, "cmp-1"), ("disabled".into(), true));
+    site.wait_for_event("host cmp-1 has a compute service that is enabled");
+    assert_eq!(service(&site, "cmp-1"), ("enabled".into(), false));
+    assert_eq!(site.each_on_one_host()["cmp-1"].keys().collect::<Vec<_>>(), [&refusing]);
+    assert_eq!(site.cloud.calls().len(), moved.len());
+}
+
 /// Asks the driver as a leader does after admission and probation, of a host that is not to be the reserve.
-/// Those take two minutes, and stories tell them.
 fn returns(site: &Site) {
     let described = std::fs::read_to_string(site.lab.path("clouds.yaml")).expect("it was written");
     let nova = Nova::new(Box::new(move || Ok(clouds::Cloud::parse(&described, "credential")?)));

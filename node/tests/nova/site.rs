@@ -51,7 +51,7 @@ impl Site {
             lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
             // Controllers do not condemn the machine that they run on, and here that is one for all.
             let (config, boot) = (lab.path(&format!("{host}/agent.toml")), lab.path(&format!("{host}/boot")));
-            write(&boot, &std::fs::read_to_string("/proc/sys/kernel/random/uuid").expect("a new one"));
+            write(&boot, &new_boot());
             let text = std::fs::read_to_string(&config).expect("it was written");
             let others: Vec<&str> = text.lines().filter(|line| !line.starts_with("boot_id_file")).collect();
             write(&config, &format!("boot_id_file = \"{host}/boot\"\n{}\n", others.join("\n")));
@@ -80,6 +80,13 @@ impl Site {
     /// The same for one more host, counted from 0.
     pub(crate) fn fail_host(&mut self, nth: usize) {
         self.lab.kill(self.agents[nth]);
+    }
+
+    /// Switches the first host on again, in another boot. Its `nova-compute` does not start with it.
+    pub(crate) fn boot_first_host(&mut self) {
+        std::fs::remove_file(self.lab.path("bmc-cmp-1/off")).expect("it was fenced");
+        write(&self.lab.path("cmp-1/boot"), &new_boot());
+        self.agents[0] = self.lab.start(&["agent", "run", "--config", "cmp-1/agent.toml"], "cmp-1");
     }
 
     /// Waits until so many requests went into Nova's traps.
@@ -147,6 +154,10 @@ impl Site {
     pub(crate) fn events(&self, words: &str) -> usize {
         self.lab.run(&["event", "list"]).out.matches(words).count()
     }
+}
+
+fn new_boot() -> String {
+    std::fs::read_to_string("/proc/sys/kernel/random/uuid").expect("a new one")
 }
 
 /// Starts a BMC whose power takes the hypervisor and its guests along.
