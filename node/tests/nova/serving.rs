@@ -84,6 +84,8 @@ fn what_images_and_aggregates_ask_for_is_moved_and_the_controller_takes_its_host
     check(&site, &plain, &["it stays", "900, by another server with metadata instanceha:restart_group=shop"]);
     site.lab.must(&["segment", "recovery", "north", "--ask-images-and-aggregates", "true"]);
     check(&site, &plain, &["it is evacuated", "aggregate cmp-1's metadata evacuable=true"]);
+    site.cloud.ask::<()>("trap/fails/os-aggregates");
+    check(&site, &plain, &["it is evacuated", "its host's aggregates, which cannot be read"]);
     site.cloud.ask::<()>("image/no");
     check(&site, &plain, &["it stays", "the image's property evacuable=no"]);
     site.cloud.ask::<()>("trap/fails/images");

@@ -23,7 +23,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     GET  /_box/aggregates             the hosts of each aggregate
     GET  /_box/service/HOST           its compute service: ["enabled", whether it is forced down]
     POST /_box/lose/COUNT             the next of those calls are carried out, and their answers are lost
-    POST /_box/ail/HOW/HOW...         each of the next looks at a server or its evacuation "fails" with 500 or "hangs"; answers what was left of the last
+    POST /_box/ail/HOW/HOW...         each of the next looks at evacuations "fails" with 500 or "hangs"; answers what was left of the last
     POST /_box/trap/HOW/WORD/WORD...  the next request with all these words in its method, path and query is never answered, and carried out
                                       ("done") or not ("undone"); or it is not carried out and answered with 500 ("fails")
     GET  /_box/trapped                how many requests went into a trap
@@ -32,7 +32,6 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
 
 import io
 import json
-import re
 import sys
 import unittest
 import warnings
@@ -69,6 +68,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             self.flags(group='quota', **{quota: -1})
         self.cut, self.groups, self.calls, self.to_lose = set(), {}, [], 0
         self.ailments, self.traps, self.trapped, self.tokens = [], [], 0, []
+        self.queries = set()
 
     def test_serve(self):
         for host in hosts:
@@ -119,7 +119,10 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
 
     def carry_out(self, environ, start):
         path = environ['PATH_INFO']
-        is_look = re.search('/servers/[0-9a-f-]{36}$', path) or (self.calls and path.endswith('/os-migrations'))
+        query = environ.get('QUERY_STRING', '')
+        # The first list of a host's evacuations is the survey's.
+        is_look = 'instance_uuid=' in query or ('source_compute=' in query and query in self.queries)
+        self.queries.add(query)
         if self.ailments and is_look:
             if self.ailments.pop(0) == 'hangs':
                 eventlet.sleep(60)

@@ -171,7 +171,7 @@ impl Nova {
         }
         self.compute_host(&work.host).await?.id.ok_or(Error::CellDown)?;
         let groups = self.groups().await?;
-        self.ask_surroundings(&mut servers, &work.rules).await?;
+        self.ask_surroundings(&mut servers, &work.rules).await;
         let mut instances = Vec::new();
         for server in &servers {
             let of_it = migrations.iter().filter(|migration| migration.instance_uuid == server.id);

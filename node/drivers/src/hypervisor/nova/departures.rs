@@ -88,8 +88,9 @@ impl Nova {
                 sleep_until(due).await;
             }
             match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
-                Ok(rows) => return rows,
-                Err(_) => *board.slow_until() = Some(Instant::now() + ALONE),
+                Ok(Ok(rows)) => return Ok(rows),
+                // It may be about the host alone, such as that its service was deleted. If not, the next question fails as well.
+                Ok(Err(_)) | Err(_) => *board.slow_until() = Some(Instant::now() + ALONE),
             }
         }
         self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&instance_uuid={instance}")).await

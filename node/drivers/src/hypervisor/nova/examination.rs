@@ -93,7 +93,7 @@ impl Nova {
     /// Returns what a survey under these rules would say of a server.
     pub async fn explain(&self, Found(server): &Found, rules: &Rules) -> Result<Explanation, NotTold> {
         let mut alone = [server.clone()];
-        self.ask_surroundings(&mut alone, rules).await?;
+        self.ask_surroundings(&mut alone, rules).await;
         let [server] = &alone;
         let neighbours = match server.host.as_ref().filter(|_| tags::group(&server.metadata).is_some()) {
             Some(host) => self.servers_on(host).await?,
@@ -134,13 +134,12 @@ impl Nova {
         servers.sort_by(|one, other| one.host.cmp(&other.host));
         if rules.ask_images_and_aggregates {
             // Host by host, as a recovery would: the time for images is each one's own.
-            let asked = async {
-                for of_host in servers.chunk_by_mut(|one, other| one.host == other.host) {
-                    self.ask_surroundings(of_host, rules).await?;
-                }
-                Ok(())
-            };
-            judged(&mut trials, "read the tags of images and aggregates", asked).await;
+            let mut why_not = None;
+            for of_host in servers.chunk_by_mut(|one, other| one.host == other.host) {
+                why_not = why_not.or(self.ask_surroundings(of_host, rules).await);
+            }
+            let (what, only_for) = ("read the tags of images and aggregates", Some("ask_images_and_aggregates"));
+            trials.push(Trial { what, why_not, only_for });
         }
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
         for server in &servers {

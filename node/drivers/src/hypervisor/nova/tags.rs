@@ -13,8 +13,8 @@ use super::session::Error;
 /// The last version of Nova's API that tells what Glance knows of an image. A server shows only the properties that Nova understands.
 const WITH_IMAGES: &str = "compute 2.35";
 
-/// Time for all images of one host together; the rest of a survey needs its own.
-const IMAGES_PATIENCE: Duration = Duration::from_secs(15);
+/// Time for the aggregates and all images of one host together; the rest of a survey needs its own.
+const SURROUNDINGS_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Where nothing is said.
 const USUAL: u16 = 500;
@@ -36,44 +36,39 @@ pub(super) struct Decided<T> {
 }
 
 impl Nova {
-    /// Notes what images and aggregates say of those servers of which no nearer tag decides, where the rules ask for that.
+    /// Notes what images and aggregates say of those servers of which no nearer tag decides, where the rules ask for that. Returns why
+    /// something could not be read, if so.
     ///
-    /// A server whose image cannot be read is moved. Passed over in a plan it would stay for good; and to wait would let one tenant
+    /// A server of which they cannot be asked is moved. Passed over in a plan it would stay for good; and to wait would let one tenant
     /// stop the recovery of all, as Nova answers 500 for an image with certain properties.
-    pub(super) async fn ask_surroundings(&self, servers: &mut [Server], rules: &Rules) -> Result<(), Error> {
+    pub(super) async fn ask_surroundings(&self, servers: &mut [Server], rules: &Rules) -> Option<String> {
         let is_open = |server: &&mut Server| nearer(&server.metadata, &server.flavor.extra_specs, rules).is_none();
         let open: Vec<&mut Server> = servers.iter_mut().filter(is_open).collect();
         if open.is_empty() || !rules.ask_images_and_aggregates {
-            return Ok(());
+            return None;
         }
-        let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
-        let (mut images, until) = (BTreeMap::new(), Instant::now() + IMAGES_PATIENCE);
+        let (until, mut trouble) = (Instant::now() + SURROUNDINGS_PATIENCE, None);
+        let listed = self.session.get::<Aggregates>("/os-aggregates");
+        let aggregates = in_time("the list of aggregates", listed, until, &mut trouble).await;
+        let unread = |what: &str| Some(Decided { value: None, by: format!("{what}, which cannot be read") });
+        let mut images = BTreeMap::new();
         for server in open {
             if let Image::Some { id } = &server.image {
                 if !images.contains_key(id) {
-                    images.insert(id.clone(), self.decided_by_image(id, until).await);
+                    let tags = in_time(&format!("image {id}"), self.image(id), until, &mut trouble).await;
+                    let said =
+                        tags.map_or_else(|| unread("its image"), |tags| evacuable("the image's property", &tags));
+                    images.insert(id.clone(), said);
                 }
                 server.surroundings.clone_from(&images[id]);
             }
-            let of_host = aggregates.iter().filter(|row| server.host.as_deref().is_some_and(|host| row.has(host)));
-            let said = |row: &Aggregate| {
-                evacuable(&format!("aggregate {}'s metadata", row.name.escape_debug()), &row.metadata)
+            let last = match &aggregates {
+                Some(Aggregates { aggregates }) => decided_by_aggregates(server, aggregates),
+                None => unread("its host's aggregates"),
             };
-            // One that asks for it is enough.
-            let first = of_host.filter_map(said).min_by_key(|decided| decided.value.is_some());
-            server.surroundings = server.surroundings.take().or(first);
+            server.surroundings = server.surroundings.take().or(last);
         }
-        Ok(())
-    }
-
-    async fn decided_by_image(&self, id: &str, until: Instant) -> Option<Decided<Option<NovaState>>> {
-        let why = match timeout_at(until, self.image(id)).await {
-            Ok(Ok(tags)) => return evacuable("the image's property", &tags),
-            Ok(Err(error)) => error.in_full(),
-            Err(_) => "the time for images is over".into(),
-        };
-        tracing::warn!(image = id, why, "an image cannot be read, so its servers are taken for evacuable");
-        Some(Decided { value: None, by: "its image, which cannot be read".into() })
+        trouble
     }
 
     /// An image that was deleted says nothing.
@@ -84,6 +79,30 @@ impl Nova {
             Err(error) => Err(error),
         }
     }
+}
+
+/// Returns what was read by then, or says why it was not.
+async fn in_time<T>(
+    what: &str,
+    read: impl Future<Output = Result<T, Error>>,
+    until: Instant,
+    trouble: &mut Option<String>,
+) -> Option<T> {
+    let why = match timeout_at(until, read).await {
+        Ok(Ok(read)) => return Some(read),
+        Ok(Err(error)) => error.in_full(),
+        Err(_) => "the time for images and aggregates is over".into(),
+    };
+    tracing::warn!(what, why, "tags cannot be read, so the servers that they would decide on are taken for evacuable");
+    trouble.get_or_insert_with(|| format!("{what}: {why}"));
+    None
+}
+
+/// One that asks for it is enough.
+fn decided_by_aggregates(server: &Server, aggregates: &[Aggregate]) -> Option<Decided<Option<NovaState>>> {
+    let of_host = aggregates.iter().filter(|row| server.host.as_deref().is_some_and(|host| row.has(host)));
+    let said = |row: &Aggregate| evacuable(&format!("aggregate {}'s metadata", row.name.escape_debug()), &row.metadata);
+    of_host.filter_map(said).min_by_key(|decided| decided.value.is_some())
 }
 
 /// Returns how soon a server is moved among the others of its host: those of one project with one group's name go as soon as the first

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Ending, Outcome};
+use quorumfence_machine::{Doubt, Ending, Outcome};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -89,4 +89,14 @@ async fn where_the_list_does_not_come_each_asks_for_its_own_instance() {
         assert_eq!(bench.looks.join_next().await.unwrap().unwrap(), told);
         bench.look();
     }
+}
+
+#[tokio::test]
+async fn where_no_list_can_be_had_nobody_is_taken_for_untouched() {
+    let mut bench = Bench::open().await;
+    bench.look();
+    for filter in [OF_HOST.into(), format!("instance_uuid={ID}")] {
+        answer(&mut bench.asks(&filter).await, 500, "{}").await;
+    }
+    assert_eq!(bench.looks.join_all().await, [Outcome::Unknown(Doubt::Busy)]);
 }
