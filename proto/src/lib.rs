@@ -14,9 +14,6 @@ pub use limits::*;
 /// The `.proto` files as a `FileDescriptorSet`, for clients that ask what there is to call.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("fencing.v1");
 
-/// The Masakari v1 API as controllers speak it: an OpenAPI 3.1 document.
-pub const MASAKARI: &str = include_str!("../openapi/masakari.json");
-
 /// The generated messages, clients and servers.
 #[allow(clippy::all, clippy::pedantic, clippy::restriction, unused_qualifications, reason = "generated code")]
 pub mod pb {

@@ -15,7 +15,10 @@ pub mod keystone;
 mod listing;
 mod names;
 mod notifications;
+mod openapi;
+mod operations;
 mod rates;
+mod schema;
 mod segments;
 pub mod tokens;
 mod vmoves;
@@ -26,6 +29,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::Router;
+use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, VARY};
 use axum::http::uri::Authority;
@@ -125,20 +129,13 @@ impl<E: Environment> Desk<E> {
 /// Returns every route. Each exists with a project's id too, as catalogs of OpenStack have it; there is one project here.
 pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
     let desk = Arc::new(desk);
-    let api = Router::new()
-        .route("/segments", get(segments::list::<E>).post(segments::create::<E>))
-        .route("/segments/{segment}", get(segments::show::<E>).put(segments::update::<E>).delete(segments::delete::<E>))
-        .route("/segments/{segment}/hosts", get(hosts::list::<E>).post(hosts::create::<E>))
-        .route(
-            "/segments/{segment}/hosts/{host}",
-            get(hosts::show::<E>).put(hosts::update::<E>).delete(hosts::delete::<E>),
-        )
-        .route("/notifications", get(notifications::list::<E>).post(notifications::create::<E>))
-        .route("/notifications/{notification}", get(notifications::show::<E>))
-        .route("/notifications/{notification}/vmoves", get(vmoves::list::<E>))
-        .route("/notifications/{notification}/vmoves/{vmove}", get(vmoves::show::<E>))
-        .route("/extensions", get(extensions::list))
-        .route("/extensions/{alias}", get(extensions::show))
+    let (mut api, mut described) = (Router::new(), Vec::new());
+    for (operation, answer) in operations::all::<E>() {
+        api = api.route(operation.path, answer);
+        described.push(operation);
+    }
+    let document = Bytes::from(openapi::document(&described));
+    let api = api
         .method_not_allowed_fallback(not_allowed)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
         .layer(from_fn_with_state(Arc::clone(&desk), attend::<E>))
@@ -148,7 +145,7 @@ pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
         .route("/v1", get(discovery::version))
         .route("/v1/", get(discovery::version))
         .route("/healthcheck", get("OK"))
-        .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], quorumfence_proto::MASAKARI)))
+        .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], document)))
         .nest("/v1", api.clone())
         .nest("/v1/{project}", api)
         .fallback(missing)

@@ -55,12 +55,12 @@ pub(super) fn read<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>) -> 
 pub(super) struct Flag(pub(super) bool);
 
 impl Flag {
+    pub(super) const YES: [&str; 6] = ["true", "t", "1", "on", "yes", "y"];
+    pub(super) const NO: [&str; 6] = ["false", "f", "0", "off", "no", "n"];
+
     pub(super) fn of(word: &str) -> Option<Self> {
-        match word.to_ascii_lowercase().as_str() {
-            "true" | "t" | "1" | "on" | "yes" | "y" => Some(Self(true)),
-            "false" | "f" | "0" | "off" | "no" | "n" => Some(Self(false)),
-            _ => None,
-        }
+        let is_among = |words: [&str; 6]| words.iter().any(|known| known.eq_ignore_ascii_case(word));
+        (is_among(Self::YES) || is_among(Self::NO)).then(|| Self(is_among(Self::YES)))
     }
 }
 

@@ -23,7 +23,13 @@ impl Microversion {
     pub(super) const SHOWS_WORKFLOWS: Self = Self(1);
     /// From this one on a segment can be switched off.
     pub(super) const SWITCHES_SEGMENTS: Self = Self(2);
-    const NEWEST: Self = Self(3);
+    pub(super) const NEWEST: Self = Self(3);
+
+    /// Returns what a request may say in its header.
+    pub(super) fn spoken() -> Vec<String> {
+        let numbers = (Self::FIRST.0..=Self::NEWEST.0).map(|minor| Self(minor).to_string());
+        numbers.chain(["latest".into()]).map(|version| format!("{SERVICE} {version}")).collect()
+    }
 
     /// Returns the microversion that a request asks for; who asks for none gets the first.
     pub(super) fn asked(headers: &HeaderMap) -> Result<Self, Fault> {

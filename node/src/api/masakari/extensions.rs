@@ -2,6 +2,7 @@
 
 use axum::extract::Path;
 use axum::response::{IntoResponse, Response};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::body::Json;
@@ -17,8 +18,9 @@ const EXTENSIONS: [(&str, &str, &str); 6] = [
     ("vmoves", "VMoves", "Instances that a recovery moves."),
 ];
 
-#[derive(Serialize)]
-struct Extension {
+#[derive(Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
+pub(super) struct Extension {
     name: &'static str,
     alias: &'static str,
     description: &'static str,
@@ -30,6 +32,10 @@ struct Extension {
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
     alias: String,
+}
+
+pub(super) fn aliases() -> Vec<&'static str> {
+    all().map(|extension| extension.alias).collect()
 }
 
 fn all() -> impl Iterator<Item = Extension> {

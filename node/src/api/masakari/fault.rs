@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::Rejected;
 use quorumfence_raft::{ProposeError, ReadError};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::body::Json;
@@ -59,8 +60,9 @@ impl Fault {
     }
 }
 
-#[derive(Serialize)]
-struct Words<'a> {
+#[derive(Serialize, JsonSchema)]
+#[schemars(rename = "Words", deny_unknown_fields)]
+pub(super) struct Words<'a> {
     code: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     title: Option<&'a str>,

@@ -10,13 +10,14 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::{Change, ClusterId, Host, HostId, Label, Rejected, Reserve, Segment, ServiceStep};
 use quorumfence_raft::ProposeError;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::body::{self, Flag, Json, check_change, check_text, nullable, required};
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted};
 use super::names::{Identity, Kind};
-use super::{Caller, Desk, segments};
+use super::{Caller, Desk, schema, segments};
 use crate::environment::Environment;
 
 /// Letters of a host's type.
@@ -43,12 +44,16 @@ impl From<&Host> for Member {
 }
 
 /// A host as clients see it.
-#[derive(Debug, Clone, Serialize)]
-struct Shown {
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[schemars(rename = "Host", deny_unknown_fields)]
+pub(super) struct Shown {
     #[serde(flatten)]
     stamp: Stamp,
+    #[schemars(with = "schema::Uuid")]
     uuid: String,
+    #[schemars(with = "schema::Name")]
     name: String,
+    #[schemars(with = "schema::Uuid")]
     failover_segment_id: String,
     failover_segment: segments::Shown,
     #[serde(rename = "type")]
@@ -105,15 +110,23 @@ struct Envelope {
     host: Fields,
 }
 
-#[derive(Debug, PartialEq, Default, Deserialize)]
+#[derive(Debug, PartialEq, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+#[schemars(rename = "HostFields", extend("minProperties" = 1))]
+pub(super) struct Fields {
+    /// A host whose agent has joined the cluster.
+    #[schemars(with = "schema::Name", default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     #[serde(default, rename = "type", deserialize_with = "nullable")]
+    #[schemars(length(max = TYPE_BYTES_MAX), pattern("^[A-Za-z0-9]*$"))]
     kind: Option<String>,
     #[serde(default, deserialize_with = "nullable")]
+    #[schemars(with = "Option<schema::Text>")]
     control_attributes: Option<String>,
+    /// Whether it is kept free for the instances of a host that dies.
+    #[schemars(with = "Flag", default, skip_serializing_if = "Option::is_none")]
     reserved: Option<Flag>,
+    #[schemars(with = "Flag", default, skip_serializing_if = "Option::is_none")]
     on_maintenance: Option<Flag>,
 }
 

@@ -1,27 +1,34 @@
 //! What a list may be asked for: filters, an order, and a page.
 
-use std::cmp::Ordering;
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use axum::response::{IntoResponse, Response};
 use percent_encoding::percent_decode_str;
 use quorumfence_drivers::calendar::instant;
 use quorumfence_machine::WallMillis;
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::body::{Flag, Json};
 use super::fault::Fault;
 use super::names::Identity;
+use super::schema;
 
 /// Rows on one page, at most and by default.
 const PAGE_ROWS_MAX: usize = 1000;
 
 /// What every resource says beside its own.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 pub(super) struct Stamp {
     id: u64,
+    #[schemars(with = "Option<schema::Moment>")]
     created_at: Option<String>,
+    #[schemars(with = "Option<schema::Moment>")]
     updated_at: Option<String>,
+    #[schemars(with = "()")]
     deleted_at: Option<String>,
+    #[schemars(extend("const" = false))]
     deleted: bool,
 }
 
@@ -152,7 +159,9 @@ impl Wanted {
         }
         keys.extend(["created_at", "id"]);
         let directions = directions.into_iter().chain(std::iter::repeat(first));
-        Ok(keys.into_iter().zip(directions).collect())
+        // A column that is named again decides nothing, and would be copied again for every row.
+        let mut named = BTreeSet::new();
+        Ok(keys.into_iter().zip(directions).filter(|(key, _)| named.insert(*key)).collect())
     }
 
     /// Answers with one page of these rows.
@@ -163,7 +172,7 @@ impl Wanted {
         {
             return Err(Fault::bad(format!("Sort key supplied is invalid: {unknown}")));
         }
-        rows.sort_by(|left, right| compare(left, right, &order));
+        rows.sort_by_cached_key(|row| rank(row, &order));
         let begin = match self.filter("marker").filter(|marker| !marker.is_empty()) {
             None => 0,
             Some(marker) => {
@@ -177,15 +186,20 @@ impl Wanted {
     }
 }
 
-fn compare<T: Row>(left: &T, right: &T, order: &[(&str, Direction)]) -> Ordering {
-    let mut compared = order.iter().map(|(key, direction)| {
-        let ordering = cell(left, key).cmp(&cell(right, key));
-        match direction {
-            Direction::Ascending => ordering,
-            Direction::Descending => ordering.reverse(),
-        }
-    });
-    compared.find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
+/// A cell, where it stands in an order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Ranked {
+    Ascending(Option<Cell>),
+    Descending(Reverse<Option<Cell>>),
+}
+
+/// Made once for each row: a cell is a copy, and a row is compared with many.
+fn rank(row: &impl Row, order: &[(&str, Direction)]) -> Vec<Ranked> {
+    let ranked = |(key, direction): &(&str, Direction)| match direction {
+        Direction::Ascending => Ranked::Ascending(cell(row, key)),
+        Direction::Descending => Ranked::Descending(Reverse(cell(row, key))),
+    };
+    order.iter().map(ranked).collect()
 }
 
 #[cfg(test)]
@@ -248,6 +262,7 @@ mod tests {
             ("sort_key=name&sort_dir=asc", "abc"),
             ("sort_key=size&sort_dir=asc", "bac"),
             ("sort_key=size&sort_key=name&sort_dir=desc&sort_dir=asc", "acb"),
+            ("sort_key=name&sort_key=name&sort_dir=asc&sort_dir=desc", "abc"),
             ("sort_dir=asc", "acb"),
             ("something=else&limit=2", "bc"),
             ("limit=0", ""),

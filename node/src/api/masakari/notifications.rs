@@ -18,6 +18,7 @@ use quorumfence_machine::{
     Change, ClusterId, Finding, HostId, LogIndex, Notice, Notification, Rejected, RestartEnding, SegmentId,
 };
 use quorumfence_raft::ProposeError;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use self::payload::Subject;
@@ -27,7 +28,7 @@ use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted, written};
 use super::names::{Identity, Kind};
 use super::workflow::{self, Step};
-use super::{Caller, Desk};
+use super::{Caller, Desk, schema};
 use crate::environment::Environment;
 
 /// Letters of a host's name, as Masakari counts them.
@@ -99,19 +100,27 @@ pub(super) fn identity(cluster: ClusterId, at: LogIndex) -> Identity {
 }
 
 /// A notification as clients see it.
-#[derive(Debug, Clone, Serialize)]
-struct Shown {
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[schemars(rename = "Notification", deny_unknown_fields)]
+pub(super) struct Shown {
     #[serde(flatten)]
     stamp: Stamp,
+    #[schemars(with = "schema::Uuid")]
     notification_uuid: String,
+    #[schemars(with = "schema::Moment")]
     generated_time: String,
+    #[schemars(with = "schema::Uuid")]
     source_host_uuid: String,
     #[serde(rename = "type")]
+    #[schemars(with = "Subject")]
     kind: &'static str,
     payload: BTreeMap<String, String>,
+    #[schemars(extend("enum" = ["new", "running", "finished", "failed", "ignored"]))]
     status: &'static str,
+    #[schemars(with = "Option<schema::Uuid>")]
     failover_segment_uuid: Option<String>,
     message: String,
+    /// From microversion 1.1 on.
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery_workflow_details: Option<Vec<Step>>,
 }
@@ -164,13 +173,18 @@ struct Envelope {
     notification: Fields,
 }
 
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+#[schemars(rename = "NotificationFields")]
+pub(super) struct Fields {
     #[serde(rename = "type")]
     subject: Subject,
+    #[schemars(length(min = 1, max = HOSTNAME_BYTES_MAX), pattern("^[A-Za-z0-9._-]+$"))]
     hostname: String,
+    #[schemars(with = "schema::GivenMoment")]
     generated_time: String,
+    /// COMPUTE_HOST: event, host_status and cluster_status. PROCESS: event and process_name. VM: event, instance_uuid and
+    /// vir_domain_event.
     payload: BTreeMap<String, String>,
 }
 

@@ -10,6 +10,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::{Change, ClusterId, Label, RecoveryMethod, Rejected, Segment, SegmentId, WallMillis};
 use quorumfence_raft::ProposeError;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::body::{self, Flag, Json, check_change, check_name, check_text, nullable, required};
@@ -17,18 +18,22 @@ use super::discovery::Microversion;
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted};
 use super::names::{Identity, Kind};
-use super::{Caller, Desk};
+use super::{Caller, Desk, schema};
 use crate::environment::Environment;
 
 /// A segment as clients see it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(rename = "Segment", deny_unknown_fields)]
 pub(super) struct Shown {
     #[serde(flatten)]
     stamp: Stamp,
+    #[schemars(with = "schema::Uuid")]
     pub(super) uuid: String,
+    #[schemars(with = "schema::Name")]
     name: String,
     service_type: String,
     description: Option<String>,
+    #[schemars(with = "schema::Method")]
     recovery_method: &'static str,
     enabled: bool,
 }
@@ -82,14 +87,22 @@ struct Envelope {
     segment: Fields,
 }
 
-#[derive(Debug, PartialEq, Default, Deserialize)]
+#[derive(Debug, PartialEq, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-struct Fields {
+#[schemars(rename = "SegmentFields", extend("minProperties" = 1))]
+pub(super) struct Fields {
+    #[schemars(with = "schema::Name", default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
+    #[schemars(with = "schema::Method", default, skip_serializing_if = "Option::is_none")]
     recovery_method: Option<String>,
+    #[schemars(with = "String", default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 255), pattern("^[!-~]([ -~]*[!-~])?$"))]
     service_type: Option<String>,
     #[serde(default, deserialize_with = "nullable")]
+    #[schemars(with = "Option<schema::Text>")]
     description: Option<String>,
+    /// From microversion 1.2 on. Where it is false, the instances of a dead host are left alone.
+    #[schemars(with = "Flag", default, skip_serializing_if = "Option::is_none")]
     enabled: Option<Flag>,
 }
 

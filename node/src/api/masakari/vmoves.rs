@@ -8,15 +8,16 @@ use std::sync::Arc;
 use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::{ClusterId, Destination, Event, InstanceId, Notification, Stay, WallMillis};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::Desk;
 use super::body::Json;
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted, written};
 use super::names::{Identity, Kind};
 use super::notifications::{self, identity};
 use super::workflow::{fence, history};
+use super::{Desk, schema};
 use crate::environment::Environment;
 
 /// Masakari's word for an instance that is started elsewhere because its host is dead.
@@ -99,20 +100,29 @@ fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<Inst
 }
 
 /// A vmove as clients see it.
-#[derive(Debug, Clone, Serialize)]
-struct Shown {
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[schemars(rename = "VMove", deny_unknown_fields)]
+pub(super) struct Shown {
     #[serde(flatten)]
     stamp: Stamp,
+    #[schemars(with = "schema::Uuid")]
     uuid: String,
+    #[schemars(with = "schema::Uuid")]
     notification_uuid: String,
+    #[schemars(with = "schema::Uuid")]
     instance_uuid: String,
     instance_name: String,
+    #[schemars(with = "schema::Name")]
     source_host: String,
     dest_host: Option<String>,
+    #[schemars(with = "Option<schema::Moment>")]
     start_time: Option<String>,
+    #[schemars(with = "Option<schema::Moment>")]
     end_time: Option<String>,
     #[serde(rename = "type")]
+    #[schemars(extend("const" = EVACUATION))]
     kind: &'static str,
+    #[schemars(extend("enum" = ["pending", "ongoing", "succeeded", "failed"]))]
     status: &'static str,
     message: Option<String>,
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{Event, EventRecord, Finding, HostId, InstanceId, Notification, State, Token};
+use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::listing::written;
@@ -10,16 +11,21 @@ use super::notifications::status_of;
 use crate::controller::subject;
 
 /// One step of a recovery, with everything that happened in it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
 pub(super) struct Step {
+    #[schemars(extend("enum" = ["FenceHost", "StartInstances", "RestartInstance"]))]
     name: &'static str,
     /// Steps are over or not: 1.0 or 0.0, because clients read a float.
+    #[schemars(with = "f64")]
     progress: Whole,
+    #[schemars(extend("enum" = ["RUNNING", "SUCCESS", "FAILURE"]))]
     state: &'static str,
     progress_details: Vec<Detail>,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
+#[schemars(deny_unknown_fields)]
 struct Detail {
     timestamp: String,
     /// The same as a text, as clients read it.

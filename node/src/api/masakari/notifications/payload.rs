@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use quorumfence_machine::{InstanceId, NoticeKind};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::super::fault::Fault;
@@ -12,7 +13,7 @@ use super::super::fault::Fault;
 const VALUE_BYTES_MAX: usize = 255;
 
 /// What a monitor watches: Masakari's type of a notification.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, JsonSchema)]
 pub(super) enum Subject {
     #[serde(rename = "COMPUTE_HOST")]
     Host,

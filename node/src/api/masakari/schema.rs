@@ -1,0 +1,66 @@
+//! Kinds of values that several resources have, as the OpenAPI document describes them.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{NAME_BYTES_MAX, RecoveryMethod};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
+
+use super::body::Flag;
+
+macro_rules! kinds {
+    ($($kind:ident = $schema:tt,)+) => {$(
+        pub(super) enum $kind {}
+
+        impl JsonSchema for $kind {
+            fn schema_name() -> Cow<'static, str> {
+                stringify!($kind).into()
+            }
+
+            fn json_schema(_: &mut SchemaGenerator) -> Schema {
+                json_schema!($schema)
+            }
+        }
+    )+};
+}
+
+kinds! {
+    Uuid = { "type": "string", "format": "uuid" },
+    Moment = {
+        "description": "In UTC, which is not written.",
+        "type": "string",
+        "pattern": r"^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}$",
+    },
+    Name = {
+        "type": "string",
+        "maxLength": NAME_BYTES_MAX,
+        "pattern": "^[a-z0-9][a-z0-9_.-]*$",
+        "examples": ["compute01"],
+    },
+    GivenMoment = {
+        "description": "Without an offset it is in UTC.",
+        "type": "string",
+        "anyOf": [{ "format": "date-time" }, { "pattern": r"^\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?$" }],
+    },
+    Text = { "type": "string", "pattern": r"^[^\x00-\x09\x0b-\x1f\x7f-\x9f]*$" },
+    Method = { "enum": RecoveryMethod::ALL.map(RecoveryMethod::name) },
+}
+
+impl JsonSchema for Flag {
+    fn schema_name() -> Cow<'static, str> {
+        "Flag".into()
+    }
+
+    fn json_schema(_: &mut SchemaGenerator) -> Schema {
+        json_schema!({
+            "description": "Words are taken as Masakari takes them.",
+            "anyOf": [{ "type": "boolean" }, { "enum": flag_words() }],
+        })
+    }
+}
+
+/// Returns the words for yes and no, as clients write them.
+pub(super) fn flag_words() -> BTreeSet<String> {
+    let spellings = |word: &str| [word.into(), word.to_uppercase(), word[..1].to_uppercase() + &word[1..]];
+    Flag::YES.into_iter().chain(Flag::NO).flat_map(spellings).collect()
+}
