@@ -29,7 +29,7 @@ prepare_openstack() {
     venv="$cache/openstack"
     QUORUMFENCE_TEST_OPENSTACK="$venv/bin"
     export QUORUMFENCE_TEST_OPENSTACK
-    if "$venv/bin/python3" -c 'import masakariclient, masakarimonitors, schemathesis' 2>/dev/null; then
+    if "$venv/bin/python3" -c 'import masakariclient, masakaridashboard, masakarimonitors, schemathesis' 2>/dev/null; then
         return 0
     fi
     echo "test: preparing Masakari's clients in $venv"

@@ -20,7 +20,7 @@ pub(crate) type Guests = BTreeMap<String, BTreeMap<String, String>>;
 /// A cloud of some compute hosts.
 pub(crate) struct Cloud {
     processes: [Child; 2],
-    keystone: String,
+    pub(crate) keystone: String,
     pub(crate) nova: String,
     /// Where its catalog says that Masakari's API is.
     pub(crate) masakari: String,

@@ -20,6 +20,18 @@ pub(crate) fn openstack(lab: &Lab, login: &str, arguments: &[&str]) -> Result<St
     if output.status.success() { Ok(said) } else { Err(said) }
 }
 
+/// Has an administrator visit Horizon, and returns what its pages showed.
+pub(crate) fn horizon(lab: &Lab, cloud: &Cloud, notification: &str) -> String {
+    let place = std::env::var("QUORUMFENCE_TEST_OPENSTACK").map(PathBuf::from).unwrap_or_default();
+    let mut command = Command::new(place.join("python3"));
+    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nova/visit_horizon.py"));
+    let output =
+        command.args([&cloud.keystone, notification]).current_dir(lab.path("")).output().expect("Python starts");
+    let [shown, complaints] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).expect("text"));
+    assert!(output.status.success(), "{shown}{complaints}");
+    shown
+}
+
 #[test]
 fn administrators_of_the_cloud_are_let_in_by_its_keystone_and_others_are_not() {
     let mut lab = Lab::empty();

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::cloud::Guests;
-use super::entering::openstack;
+use super::entering::{horizon, openstack};
 use super::site::{HOSTS, Site};
 
 /// Everything that is on some host in a state.
@@ -43,6 +43,7 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     let moves = words(&["notification", "vmove", "list", &taken, "-f", "value", "-c", "uuid"]);
     let first = moves.lines().next().expect("there are three");
     assert_eq!(words(&["notification", "vmove", "show", &taken, first, "-f", "value", "-c", "source_host"]), "cmp-1");
+    assert_eq!(horizon(&site.lab, &site.cloud, &taken), include_str!("visit_horizon.expect"));
 }
 
 #[test]
