@@ -1,9 +1,10 @@
--- What wrk asks, and how it tells its figures: wrk -s ask.lua URL -- list|report kept|new FIRST_MOMENT
-local what, moment, headers
-local made = 0
+-- What wrk asks, and how it tells its figures: wrk -s ask.lua URL -- list|report kept|new FIRST_MOMENT TOKEN...
+local what, moment, headers, tokens
+local made, asked = 0, 0
 
 function init(arguments)
   what, moment = arguments[1], tonumber(arguments[3])
+  tokens = { unpack(arguments, 4) }
   headers = { ['Content-Type'] = 'application/json', Connection = arguments[2] == 'new' and 'close' or nil }
 end
 
@@ -17,6 +18,8 @@ local function report()
 end
 
 function request()
+  asked = asked + 1
+  headers['X-Auth-Token'] = tokens[asked % #tokens + 1]
   if what == 'list' then
     return wrk.format('GET', '/v1/segments', headers)
   end

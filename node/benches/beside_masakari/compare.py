@@ -6,7 +6,8 @@ engine. The clients are wrk's, because Python's would take most of the machine. 
 open one for each request, as a command line does.
 
 Masakari pauses at random before it takes a notification, and compares it with all of the last minutes. Neither is measured: the pause
-is off, and four minutes go by from one notification to the next.
+is off, and four minutes go by from one notification to the next. Requests come under several tokens in turn: what is measured is
+what a controller can answer, and not the rate to which it holds one caller.
 """
 
 import contextlib
@@ -29,6 +30,7 @@ PORTS = {'masakari': 25868, 'quorumfence': 25869}
 ROUNDS = 3
 HOST = 'compute01'
 PATIENCE = 60
+TOKENS = [f'{number:032x}' for number in range(1, 9)]
 # Where the notifications of each measurement begin, in seconds of Unix time: room for 400,000.
 MOMENTS = itertools.count(1_800_000_000, 100_000_000)
 
@@ -59,7 +61,8 @@ driver = noop
 def ask(port, method, path, body=None):
     connection = http.client.HTTPConnection('127.0.0.1', port, timeout=PATIENCE)
     try:
-        connection.request(method, path, json.dumps(body) if body else None, {'Content-Type': 'application/json'})
+        headers = {'Content-Type': 'application/json', 'X-Auth-Token': TOKENS[0]}
+        connection.request(method, path, json.dumps(body) if body else None, headers)
         answer = connection.getresponse()
         return answer.status, answer.read()
     finally:
@@ -112,6 +115,9 @@ class Ours:
     def __init__(self, place, program, ending, profile='default', tables=''):
         self.place, self.program, self.ending, self.controllers = place, program, ending, []
         self.environment = {**os.environ, 'QUORUMFENCE_CONTEXT': str(place / 'operator.toml')}
+        tokens = place / 'tokens'
+        tokens.touch(0o600)
+        tokens.write_text(''.join(f'client-{number} {token}\n' for number, token in enumerate(TOKENS)))
         for number in (1, 2, 3):
             address = f'127.0.0.1:{25869 + number}'
             where = ['--data-dir', f'c{number}', '--listen', address, '--advertise', address, '--profile', profile]
@@ -119,7 +125,7 @@ class Ours:
                 self.run('cluster', 'init', '--name', 'bench', *where)
             else:
                 self.run('controller', 'join', *self.way_in('controller'), *where)
-            keys = f'masakari_listen = "127.0.0.1:{PORTS["quorumfence"]}"\n' if number == 1 else ''
+            keys = f'masakari_listen = "127.0.0.1:{PORTS["quorumfence"]}"\nmasakari_tokens = "{tokens}"\n' if number == 1 else ''
             config = place / f'c{number}/controller.toml'
             config.write_text(keys + config.read_text() + tables)
             self.controllers.append(self.start('controller', f'c{number}'))
@@ -174,7 +180,8 @@ def measure(port, load, seconds):
     what, connections, clients = load
     script = pathlib.Path(__file__).with_name('ask.lua')
     command = ['wrk', '-t1', f'-c{clients}', f'-d{seconds}s', f'--timeout={PATIENCE}s', '-s', script, f'http://127.0.0.1:{port}']
-    printed = subprocess.run([*command, '--', what, connections, str(next(MOMENTS))], check=True, capture_output=True, text=True)
+    command += ['--', what, connections, str(next(MOMENTS)), *TOKENS]
+    printed = subprocess.run(command, check=True, capture_output=True, text=True)
     told = json.loads(printed.stdout.splitlines()[-1])
     # What was under way at the end is done before the other one's turn.
     wait_for(port)
