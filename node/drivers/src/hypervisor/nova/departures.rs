@@ -87,11 +87,14 @@ impl Nova {
             if let Some(due) = due {
                 sleep_until(due).await;
             }
-            match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
+            let why = match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
                 Ok(Ok(rows)) => return Ok(rows),
                 // It may be about the host alone, such as that its service was deleted. If not, the next question fails as well.
-                Ok(Err(_)) | Err(_) => *board.slow_until() = Some(Instant::now() + ALONE),
-            }
+                Ok(Err(error)) => error.in_full(),
+                Err(_) => format!("none came within {} s", PATIENCE.as_secs()),
+            };
+            tracing::warn!(host = %work.host, why, "no list of the host's evacuations; each instance is asked for alone");
+            *board.slow_until() = Some(Instant::now() + ALONE);
         }
         self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&instance_uuid={instance}")).await
     }
