@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, State, Vote, judge, outage, suspects,
+    Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, State, Vote, judge_changes, outage, suspects,
 };
 use quorumfence_raft::{Clock, Leadership, Members, Point, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
@@ -195,11 +195,12 @@ impl<E: Environment> Watch<E> {
                 board.ask(unlisted);
             }
             board.sort_reports(
+                state.cluster().map(|cluster| cluster.applied).unwrap_or_default(),
                 |host, report| differs(state, host, report),
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
-            let verdicts = judge(state, &board.view, now);
+            let verdicts = judge_changes(state, &board.view, self.me, now);
             board.judged = now;
             if let Some(outage) = outage(state, &board.view, now) {
                 board.view.outage = Some(outage);

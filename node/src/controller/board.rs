@@ -27,6 +27,8 @@ pub(crate) struct Board {
     pub(crate) reports: BTreeMap<HostId, Arc<AgentReport>>,
     /// The newest report of each other host that attends. An older one may still be on its way into the log.
     settled: BTreeMap<HostId, Settled>,
+    /// The entry as of which those were compared with the state; `None` when they or `unlisted` have changed since.
+    compared: Option<LogIndex>,
     next_outage_look: Millis,
     /// Hosts that have not listed what they started, as a leader sees it, each with the last entry by which they had.
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
@@ -95,6 +97,7 @@ impl Board {
     /// Takes who must list what is there, and asks whoever has not been asked for so late a list: until it lists, a guest that
     /// was moved there belongs to its old host.
     pub(crate) fn ask(&mut self, unlisted: BTreeMap<HostId, LogIndex>) {
+        self.compared = None;
         let asked = std::mem::replace(&mut self.unlisted, unlisted);
         for (host, since) in &self.unlisted {
             if asked.get(host) < Some(since)
@@ -144,6 +147,7 @@ impl Board {
     /// Takes a host's newest report, which says what the state holds by a list that was made at `listed` in the same boot.
     pub(crate) fn settle(&mut self, host: &HostId, report: Arc<AgentReport>, listed: Option<Millis>) {
         self.reports.remove(host);
+        self.compared = None;
         self.settled.insert(host.clone(), Settled { report, listed });
     }
 
@@ -151,10 +155,11 @@ impl Board {
     /// committed late, and the agent says nothing twice. What anything else changed is not the agent's word, unless it is asked
     /// and has answered before.
     ///
-    /// `listed` says when the state's list of a host was made, if in the boot of this report. `settles` sees each report that
-    /// is put aside.
+    /// The state is that of entry `applied`. `listed` says when its list of a host was made, if in the boot of this report.
+    /// `settles` sees each report that is put aside.
     pub(crate) fn sort_reports(
         &mut self,
+        applied: LogIndex,
         differs: impl Fn(&HostId, &AgentReport) -> bool,
         listed: impl Fn(&HostId, &AgentReport) -> Option<Millis>,
         settles: impl Fn(&mut Arc<AgentReport>),
@@ -163,6 +168,9 @@ impl Board {
             settles(&mut report);
             let listed = listed(&host, &report);
             self.settled.insert(host, Settled { report, listed });
+        }
+        if self.compared.replace(applied) == Some(applied) {
+            return;
         }
         let overtaken = self.settled.extract_if(.., |host, row| {
             let newest = listed(host, &row.report);
@@ -218,9 +226,10 @@ mod tests {
         board.reports.get(&host("a")).map(|report| report.listed.0)
     }
 
-    /// Sorts the reports of a board whose state has a list of this time.
+    /// Sorts the reports of a board whose state has changed, and has a list of this time.
     fn sort(board: &mut Board, differs: bool, listed: u64) -> Option<u64> {
-        board.sort_reports(|_, _| differs, |_, _| Some(Millis(listed)), |_| {});
+        let applied = LogIndex(board.compared.map_or(0, |at| at.0 + 1));
+        board.sort_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
         newest(board)
     }
 
@@ -235,6 +244,26 @@ mod tests {
     }
 
     #[test]
+    fn what_is_put_aside_is_compared_again_only_when_something_has_changed() {
+        let mut board = Board::default();
+        let looks = |board: &mut Board, applied| {
+            let looks = std::cell::Cell::new(0);
+            let listed = |_: &HostId, _: &AgentReport| {
+                looks.set(looks.get() + 1);
+                None
+            };
+            board.sort_reports(LogIndex(applied), |_, _| false, listed, |_| {});
+            looks.get()
+        };
+        board.settle(&host("a"), report(9), None);
+        assert_eq!([7, 7, 8].map(|applied| looks(&mut board, applied)), [1, 0, 1]);
+        board.ask(BTreeMap::new());
+        assert_eq!(looks(&mut board, 8), 1);
+        board.settle(&host("a"), report(10), None);
+        assert_eq!(looks(&mut board, 8), 1);
+    }
+
+    #[test]
     fn what_no_older_list_changed_is_not_said_again() {
         let mut board = Board::default();
         board.settle(&host("a"), report(9), Some(Millis(5)));
@@ -244,7 +273,7 @@ mod tests {
         assert_eq!(sort(&mut board, false, 6), None, "an older one says the same");
         assert_eq!(sort(&mut board, true, 6), None, "and something else changed the state");
         assert_eq!(sort(&mut board, true, 7), Some(9));
-        board.sort_reports(|_, _| false, |_, _| None, |_| {});
+        board.sort_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
         assert_eq!(sort(&mut board, true, 8), Some(9));
     }
 

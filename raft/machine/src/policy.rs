@@ -17,7 +17,9 @@ mod tests;
 mod view;
 
 pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
-pub use liveness::{CALL_AGAIN, CAST_AGAIN, changed_votes, judge, late_after, outage, silence_that_condemns, suspects};
+pub use liveness::{
+    CALL_AGAIN, CAST_AGAIN, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
+};
 pub use quorum::{lost_under, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};

@@ -147,6 +147,11 @@ impl State {
         self.hosts.values()
     }
 
+    /// Returns the names of the hosts in their order. They lie side by side, where rows are far apart.
+    pub(crate) fn host_names(&self) -> impl Iterator<Item = &HostId> {
+        self.hosts.keys()
+    }
+
     /// Returns the segments, by name.
     pub fn segments(&self) -> impl Iterator<Item = &Segment> {
         self.segments.values()

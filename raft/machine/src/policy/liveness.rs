@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use super::quorum::boot_of;
 use crate::state::unclear_since;
 use crate::{
-    ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Settings, Sight,
-    State, Uncertainty, Verdict, Version, View, Vote,
+    BootId, ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Settings,
+    Sight, State, Uncertainty, Verdict, Version, View, Vote,
 };
 
 /// After its controllers can be reached again an agent needs this long at most until it is heard: a pause between two
@@ -28,8 +28,22 @@ const BEATS_MISSED_MIN: u64 = 3;
 /// that most hosts were silent to until a moment ago. A host without a verdict keeps the vote that it has. Whoever watches
 /// notes in `view.outage` what [`outage`] says.
 pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
+    judge_some(state, view, now, |_, _| true)
+}
+
+/// Returns what [`changed_votes`] would leave of [`judge`], without making a vote for each host that is well.
+pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
+    let votes = judge_some(state, view, now, |host, boot| is_news(state, controller, host, Verdict::Alive { boot }));
+    changed_votes(state, controller, votes)
+}
+
+/// Of the hosts that are heard, judges those that are `wanted` in that boot; and all others.
+fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, BootId) -> bool) -> Vec<Vote> {
     let settings = state.settings();
-    let judged = |(host, sight)| judge_host(state, host, sight, &settings, view, now);
+    let judged = |(host, sight)| {
+        let is_wanted = fresh(sight, &settings, now).is_none_or(|beat| wanted(host, beat.boot));
+        is_wanted.then(|| judge_host(state, host, sight, &settings, view, now))?
+    };
     let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
     let hearing = Hearing::of(state, &settings, view, now);
     if hearing.late.len() > hearing.heard {
@@ -57,7 +71,7 @@ pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     let settings = state.settings();
     let Hearing { heard, late } = Hearing::of(state, &settings, view, now);
-    let since = late.iter().copied().max()?;
+    let since = late.iter().copied().max().filter(|_| late.len() > heard)?;
     let beats = view.of_hosts(state).filter_map(|(_, sight)| sight.heartbeat);
     let slack = beats.map(|beat| beat.slack(settings.heartbeat_interval)).max().unwrap_or_default();
     let apart = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slack;
@@ -72,7 +86,7 @@ pub fn late_after(heartbeat_interval: Millis) -> Millis {
 
 /// Returns when a host was heard last, or could have been.
 fn last_heard(view: &View, host: &HostId) -> Millis {
-    view.hosts.get(host).and_then(|sight| sight.heartbeat).map_or(view.since, |beat| beat.at.max(view.since))
+    view.hosts.get(host).map_or(view.since, |sight| view.last_heard(sight))
 }
 
 /// How many hosts are heard, and when those that are late and should be heard were heard last.
@@ -81,6 +95,7 @@ fn last_heard(view: &View, host: &HostId) -> Millis {
 /// was heard first is silent for too long first; the others seem well then, and are not heard any more either. Since
 /// silence lasts three intervals and hosts are at most one apart, all of them are late by then (rule 21).
 struct Hearing {
+    /// Counted no further than there are late ones: all that is asked is who is more.
     heard: usize,
     late: Vec<Millis>,
 }
@@ -98,19 +113,18 @@ impl Hearing {
             });
             host.admitted_boot().is_some() && host.maintenance.is_none() && !has_a_reason
         };
-        let mut hearing = Self { heard: 0, late: Vec::new() };
-        for (host, sight) in view.of_hosts(state).filter(|(host, _)| host.enrolment.is_some()) {
-            let Some(beat) = sight.heartbeat else { continue };
-            let last = beat.at.max(view.since);
-            if now - last <= late_after {
-                hearing.heard += 1;
-            } else if now - last <= late_after + beat.slack(settings.heartbeat_interval) {
-                // Its agent does not know yet that it is wanted more often: nobody can tell whether it can be heard.
-            } else if should_be_heard(host, sight) {
-                hearing.late.push(last);
-            }
-        }
-        hearing
+        let silences = || {
+            view.of_hosts(state)
+                .filter_map(|(host, sight)| Some((host, sight, sight.heartbeat?, view.last_heard(sight))))
+        };
+        // Within its slack an agent does not know yet that it is wanted more often: nobody can tell whether it can be heard.
+        let late: Vec<Millis> = silences()
+            .filter(|(_, _, beat, last)| now - *last > late_after + beat.slack(settings.heartbeat_interval))
+            .filter(|(host, sight, ..)| host.enrolment.is_some() && should_be_heard(host, sight))
+            .map(|(.., last)| last)
+            .collect();
+        let heard = silences().filter(|(host, .., last)| now - *last <= late_after && host.enrolment.is_some());
+        Self { heard: heard.take(late.len()).count(), late }
     }
 }
 
@@ -142,19 +156,18 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
     let settings = state.settings();
     let reported: BTreeSet<&HostId> = state.reported_dead().collect();
     let missing_after = late_after(settings.heartbeat_interval).min(settings.suspect_after);
-    state
-        .hosts()
+    view.of_hosts(state)
+        .filter(|(host, sight)| {
+            let silent_for = now - view.last_heard(sight);
+            silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id))
+        })
+        .map(|(host, _)| host)
         .filter(|host| match host.state {
             HostState::Up { .. } | HostState::Lost { .. } => true,
             HostState::New | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
         })
         .filter(|host| host.maintenance.is_none())
         .filter(|host| host.enrolment.as_ref().is_some_and(|enrolment| !enrolment.levels.is_empty()))
-        .filter(|host| {
-            let heard = view.hosts.get(&host.id).and_then(|sight| sight.heartbeat).map_or(view.since, |beat| beat.at);
-            let suspect_after = if reported.contains(&host.id) { missing_after } else { settings.suspect_after };
-            now - heard.max(view.since) > suspect_after
-        })
         .map(|host| host.id.clone())
         .collect()
 }
@@ -166,25 +179,26 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
 /// verdict that still condemns a host which others do not condemn, or that alone says of a host that it lives: a vote that
 /// nobody repeats counts no more.
 pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) -> Vec<Vote> {
-    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let is_news = |vote: &Vote| {
-        let Some(host) = state.host(&vote.host) else { return true };
-        let Some(cast) = host.votes.get(&controller) else { return true };
-        match vote.verdict {
-            Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.condemns() && cast.verdict != vote.verdict,
-            Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
-            verdict @ Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => {
-                clock.since(cast.clock) >= CAST_AGAIN
-            }
-            verdict if cast.verdict == verdict && condemns_alone(host, verdict) => {
-                clock.since(cast.clock) >= CAST_AGAIN
-            }
-            Verdict::Alive { .. } | Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => {
-                cast.verdict != vote.verdict
-            }
-        }
+    let differs =
+        |vote: &Vote| state.host(&vote.host).is_none_or(|host| is_news(state, controller, host, vote.verdict));
+    votes.into_iter().filter(differs).collect()
+}
+
+fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdict) -> bool {
+    let Some(cast) = host.votes.get(&controller) else { return true };
+    let is_old = || {
+        let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+        clock.since(cast.clock) >= CAST_AGAIN
     };
-    votes.into_iter().filter(is_news).collect()
+    match verdict {
+        Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.condemns() && cast.verdict != verdict,
+        Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
+        Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),
+        _ if cast.verdict == verdict && condemns_alone(host, verdict) => is_old(),
+        Verdict::Alive { .. } | Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => {
+            cast.verdict != verdict
+        }
+    }
 }
 
 /// Returns whether a verdict condemns a host that is not lost.
@@ -194,6 +208,11 @@ fn condemns_alone(host: &Host, verdict: Verdict) -> bool {
         Verdict::Unreachable | Verdict::PoweredOff => true,
         Verdict::CannotTell(_) => false,
     })
+}
+
+/// Returns the heartbeat by which a host counts as alive.
+fn fresh(sight: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
+    sight.heartbeat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
 }
 
 /// Returns the verdict on one host; `None` while patience lasts and nothing can be said.
@@ -213,8 +232,7 @@ fn judge_host(
         power: sight.power.map(|reading| reading.power),
     };
     state.segment(&enrolment.segment)?;
-    let is_fresh = |beat: &Heartbeat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval);
-    if let Some(beat) = sight.heartbeat.filter(is_fresh) {
+    if let Some(beat) = fresh(sight, settings, now) {
         return Some(Vote { host: host.id.clone(), verdict: Verdict::Alive { boot: beat.boot }, evidence });
     }
     let silence_max = silence_max(state, view, &host.id, settings);

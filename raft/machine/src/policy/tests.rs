@@ -10,7 +10,7 @@ mod site;
 use crate::state::tests_rig::{Rig, boot, host, instance};
 use crate::{
     Change, ControllerId, Destination, HostId, Millis, Move, Outage, Parking, Power, PowerReading, Reason, Segment,
-    SegmentId, Settings, Uncertainty, Verdict, View, Vote, changed_votes, decide, judge, suspects,
+    SegmentId, Settings, Uncertainty, Verdict, View, Vote, changed_votes, decide, judge, judge_changes, suspects,
 };
 
 /// A view in which every host of the rig was heard at `ages[n]` before `NOW`.
@@ -25,7 +25,12 @@ fn view(ages: [u64; 3]) -> View {
 }
 
 fn verdicts(rig: &Rig, view: &View) -> Vec<Verdict> {
-    judge(&rig.state, view, NOW).into_iter().map(|vote| vote.verdict).collect()
+    let votes = judge(&rig.state, view, NOW);
+    for controller in [1, 2, 3].map(ControllerId) {
+        let changed = changed_votes(&rig.state, controller, votes.clone());
+        assert_eq!(judge_changes(&rig.state, view, controller, NOW), changed, "the short way comes to the same");
+    }
+    votes.into_iter().map(|vote| vote.verdict).collect()
 }
 
 const fn alive(number: u8) -> Verdict {

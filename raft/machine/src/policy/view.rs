@@ -100,14 +100,20 @@ impl View {
         }
     }
 
-    /// Returns every host of the state with what was seen of it. Both are in the order of their names, so nothing is looked up.
-    pub(crate) fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
+    /// Returns every host of the state with what was seen of it. Both are in the order of their names, so nothing is looked up,
+    /// and no row is read: whoever asks the sight first passes ten thousand hosts that are well without a look at them.
+    pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
         const UNSEEN: Sight = Sight { heartbeat: None, ping: None, health: None, power: None };
         let mut sights = self.hosts.iter().peekable();
-        state.hosts().map(move |host| {
-            while sights.next_if(|(id, _)| **id < host.id).is_some() {}
-            (host, sights.next_if(|(id, _)| **id == host.id).map_or(&UNSEEN, |(_, sight)| sight))
+        state.host_names().zip(state.hosts()).map(move |(name, host)| {
+            while sights.next_if(|(id, _)| *id < name).is_some() {}
+            (host, sights.next_if(|(id, _)| *id == name).map_or(&UNSEEN, |(_, sight)| sight))
         })
+    }
+
+    /// Returns when a host was heard last, or could have been.
+    pub fn last_heard(&self, sight: &Sight) -> Millis {
+        sight.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
     }
 
     /// Returns how much longer than an interval the next heartbeat of a host may take.

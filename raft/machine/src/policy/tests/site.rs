@@ -4,7 +4,7 @@ use super::NOW;
 use crate::state::tests_rig::{Rig, boot, operator};
 use crate::{
     Actor, Change, ClusterTime, Command, ControllerId, HostId, HostState, Joiner, LogIndex, Millis, Reason, Role,
-    Settings, View, WallMillis, changed_votes, decide, judge,
+    Settings, View, WallMillis, decide, judge_changes,
 };
 
 const HOSTS: usize = 10_000;
@@ -24,7 +24,7 @@ fn vote(rig: &mut Rig, silent: usize) -> View {
         view.heard(&host.id, host.agent.as_ref().unwrap().boot, at, Millis(2500));
     }
     for controller in [1, 2, 3].map(ControllerId) {
-        let votes = changed_votes(&rig.state, controller, judge(&rig.state, &view, NOW));
+        let votes = judge_changes(&rig.state, &view, controller, NOW);
         for votes in votes.chunks(1000) {
             assert!(apply(rig, Actor::Controller(controller), Change::Votes { controller, votes: votes.to_vec() }));
         }
