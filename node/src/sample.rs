@@ -27,6 +27,7 @@ pub(crate) const ME: ControllerId = ControllerId(1);
 pub(crate) fn founding(settings: Settings, hosts: &[&str]) -> Vec<Change> {
     let id: JoinTokenId = "t".parse().expect("a good name");
     let secret_hash = [7; 32];
+    let uses = u32::try_from(hosts.len()).expect("tests have few hosts").max(100);
     let mut changes = vec![
         Change::ClusterCreate {
             cluster: ClusterId([1; 16]),
@@ -37,7 +38,7 @@ pub(crate) fn founding(settings: Settings, hosts: &[&str]) -> Vec<Change> {
         },
         Change::Arm { reason: "test".into() },
         Change::SegmentCreate { segment: Segment::default() },
-        Change::JoinTokenCreate { id: id.clone(), secret_hash, role: Role::Agent, life: Millis(60_000), uses: 100 },
+        Change::JoinTokenCreate { id: id.clone(), secret_hash, role: Role::Agent, life: Millis(60_000), uses },
     ];
     for name in hosts {
         let joiner = Joiner::Agent { host: host(name) };
@@ -96,6 +97,12 @@ impl Log {
             log.apply(Actor::Controller(ME), change).expect("the cluster can be founded");
         }
         log
+    }
+
+    /// The same with so many hosts: h0000, h0001 and so on.
+    pub(crate) fn of_many(count: usize) -> Self {
+        let names: Vec<String> = (0..count).map(|number| format!("h{number:04}")).collect();
+        Self::of(&names.iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     pub(crate) fn apply(&mut self, by: Actor, change: Change) -> Result<Reply, quorumfence_machine::Rejected> {

@@ -214,7 +214,7 @@ impl<E: Environment> Watch<E> {
                 .filter_map(|id| Some((state.host(id)?, view.hosts.get(id).and_then(|sight| sight.power))));
             let rank = rank(state, self.me);
             let mut bmc = self.bmc.suspects(&named.collect::<Vec<_>>(), rank, now);
-            bmc.extend(self.bmc.sweep(state.hosts(), rank, now));
+            bmc.extend(self.bmc.sweep(state, rank, now));
             let reach = self.reach.due(state, view, now);
             Judged { votes, bmc, reach, suspects, settings: state.settings() }
         })

@@ -4,14 +4,17 @@
 //! not be fenced is known before it has to be. Reads only; switching is the executor's.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow;
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, read_off_twice};
 use quorumfence_machine::{
-    Enrolment, Host, HostId, HostState, Level, Millis, Outcome, Power, PowerReading, Refusal, SystemUuid, WallMillis,
+    Enrolment, Host, HostId, HostState, Level, Millis, Outcome, Power, PowerReading, Refusal, State, SystemUuid,
+    WallMillis,
 };
 
+use super::go_round;
 use crate::controller::Readiness;
 use crate::environment::Devices;
 
@@ -30,7 +33,7 @@ const PAUSE_AFTER_SWEEP: Millis = Millis(100);
 /// Longest pause between two looks at a host that stays suspect.
 const PAUSE_MAX: Millis = Millis(8000);
 
-/// Between two slow looks at one host.
+/// Between two slow looks at one host, at least. Four begin in a tick at most, so a round of thousands of hosts takes minutes.
 const SWEEP_INTERVAL: Millis = Millis(60_000);
 
 /// Each voter asks this much later than the one before it, so that one BMC serves one session at a time.
@@ -146,6 +149,8 @@ fn power(outcomes: &[Outcome<Power>]) -> Option<Outcome<Power>> {
 pub(crate) struct Plan {
     hosts: BTreeMap<HostId, Turn>,
     in_flight: BTreeMap<HostId, Why>,
+    /// Where the slow schedule goes on.
+    next: Option<HostId>,
 }
 
 #[derive(Debug, Default)]
@@ -186,29 +191,31 @@ impl Plan {
     }
 
     /// Returns the hosts whose turn of the slow schedule came, and marks them as being asked.
-    pub(crate) fn sweep<'a>(&mut self, hosts: impl Iterator<Item = &'a Host>, rank: u64, now: Millis) -> Vec<Ask> {
-        let mut asks = Vec::new();
-        for host in hosts {
+    pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<Ask> {
+        let (mut asks, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
+        self.next = go_round(state, self.next.take(), |host| {
             // A fence in flight has the device to itself, and a lost host is a suspect.
             let is_free = match host.state {
                 HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => host.maintenance.is_none(),
                 HostState::Lost { .. } | HostState::Fencing { .. } => false,
             };
-            let Some(enrolment) = host.enrolment.as_ref().filter(|_| is_free) else { continue };
-            let soon = now + SWEEP_STAGGER.times(rank);
-            if !self.hosts.contains_key(&host.id) {
-                self.hosts.insert(host.id.clone(), Turn { next_sweep: soon, ..Turn::default() });
-            }
-            let Some(turn) = self.hosts.get_mut(&host.id) else { continue };
+            let Some(enrolment) = host.enrolment.as_ref().filter(|_| is_free) else { return ControlFlow::Continue(()) };
+            let turn =
+                self.hosts.entry(host.id.clone()).or_insert_with(|| Turn { next_sweep: soon, ..Turn::default() });
             if turn.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
                 // A person corrected something, and wants to see whether it helped.
                 (turn.asked, turn.next_sweep) = (None, turn.next_sweep.min(soon));
             }
             let is_due = turn.suspect_since.is_none() && now >= turn.next_sweep && now >= turn.not_before;
-            if is_due && self.in_flight.values().filter(|why| **why == Why::Sweep).count() < SWEEPS_MAX {
-                asks.extend(self.ask(host, Why::Sweep, Millis::ZERO, now));
+            if !is_due || self.in_flight.contains_key(&host.id) {
+                return ControlFlow::Continue(());
             }
-        }
+            if self.in_flight.values().filter(|why| **why == Why::Sweep).count() >= SWEEPS_MAX {
+                return ControlFlow::Break(());
+            }
+            asks.extend(self.ask(host, Why::Sweep, Millis::ZERO, now));
+            ControlFlow::Continue(())
+        });
         asks
     }
 

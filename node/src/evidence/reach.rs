@@ -3,14 +3,18 @@
 //! Their answers can only keep a host from being condemned, so they are asked often while heartbeats are late and
 //! seldom otherwise.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 use std::time::Duration;
 
-use quorumfence_machine::{HostId, Millis, Outcome, State, View};
+use quorumfence_machine::{Host, HostId, Millis, Outcome, Sight, State, View};
 
+use super::go_round;
 use crate::environment::Probes;
 
-/// Probes in flight at once.
+/// With so many probes of late hosts in flight no further one is looked at. The slow schedule has as many of its own: a host that
+/// is late and waits for its probe is condemned without it.
 const LOOKS_MAX: usize = 64;
 
 /// Between two looks at a host whose heartbeats arrive.
@@ -27,6 +31,25 @@ const INTERVAL_MIN: Millis = Millis(200);
 pub(crate) enum Channel {
     Ping,
     Health,
+}
+
+/// Why a host is looked at.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Why {
+    /// Its heartbeats are late.
+    Late,
+    /// Its turn came.
+    Sweep,
+}
+
+/// The order in which late hosts are looked at, by their last sign of life. A host that is dark holds its place until the deadline, so
+/// a few dozen of them would leave none for one that lives.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    /// It was not asked in vain since. Who is nearest to being condemned goes first.
+    MayAnswer(Option<Millis>),
+    /// It was. Who lived last goes first: one packet may have been lost.
+    Dark(Reverse<Option<Millis>>),
 }
 
 /// One question to one host.
@@ -74,31 +97,62 @@ impl Seen {
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     asked: BTreeMap<(HostId, Channel), Millis>,
-    in_flight: BTreeSet<(HostId, Channel)>,
+    in_flight: BTreeMap<(HostId, Channel), Why>,
+    /// Where the slow schedule goes on.
+    next: Option<HostId>,
 }
 
 impl Plan {
     /// Returns the looks that are due, and marks them as being made.
     pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<Ask> {
         let half = Millis(state.settings().suspect_after.0 / 2);
+        let late = view.of_hosts(state).filter(|(_, sight)| now - view.last_heard(sight) > half);
+        let mut late: Vec<(Urgency, &Host)> = late.map(|(host, sight)| (self.urgency(host, sight), host)).collect();
+        late.sort_by_key(|(urgency, _)| *urgency);
+        let (mut asks, room) = (Vec::new(), self.room(Why::Late));
+        for (_, host) in late {
+            if asks.len() >= room {
+                break;
+            }
+            asks.extend(self.ask(state, host, Why::Late, now));
+        }
+        let room = asks.len() + self.room(Why::Sweep);
+        self.next = go_round(state, self.next.take(), |host| {
+            if asks.len() >= room {
+                return ControlFlow::Break(());
+            }
+            asks.extend(self.ask(state, host, Why::Sweep, now));
+            ControlFlow::Continue(())
+        });
+        asks
+    }
+
+    fn room(&self, why: Why) -> usize {
+        LOOKS_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == why).count())
+    }
+
+    fn urgency(&self, host: &Host, sight: &Sight) -> Urgency {
+        let lived = sight.heartbeat.map(|beat| beat.at).max(sight.ping).max(sight.health);
+        let asked = self.asked.range((host.id.clone(), Channel::Ping)..=(host.id.clone(), Channel::Health));
+        if asked.map(|(_, at)| *at).max() > lived { Urgency::Dark(Reverse(lived)) } else { Urgency::MayAnswer(lived) }
+    }
+
+    /// Returns the looks at one host that are due, and marks them as being made.
+    fn ask(&mut self, state: &State, host: &Host, why: Why, now: Millis) -> Vec<Ask> {
+        let Some(enrolment) = &host.enrolment else { return Vec::new() };
+        let check = state.segment(&enrolment.segment).map_or(DEADLINE_MAX, |row| row.check_interval).max(INTERVAL_MIN);
+        let interval = match why {
+            Why::Late => check,
+            Why::Sweep => SWEEP_INTERVAL,
+        };
         let mut asks = Vec::new();
-        for host in state.hosts() {
-            let Some(enrolment) = &host.enrolment else { continue };
-            let addresses = [(Channel::Ping, &enrolment.ping), (Channel::Health, &enrolment.health)];
-            for (channel, address) in addresses {
-                let Some(address) = address else { continue };
-                let heard =
-                    view.hosts.get(&host.id).and_then(|sight| sight.heartbeat).map_or(view.since, |beat| beat.at);
-                let check = state.segment(&enrolment.segment).map_or(DEADLINE_MAX, |row| row.check_interval);
-                let check = check.max(INTERVAL_MIN);
-                let interval = if now - heard.max(view.since) > half { check } else { SWEEP_INTERVAL };
-                let key = (host.id.clone(), channel);
-                let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
-                if !is_due || self.in_flight.contains(&key) || self.in_flight.len() >= LOOKS_MAX {
-                    continue;
-                }
-                self.asked.insert(key.clone(), now);
-                self.in_flight.insert(key);
+        for (channel, address) in [(Channel::Ping, &enrolment.ping), (Channel::Health, &enrolment.health)] {
+            let Some(address) = address else { continue };
+            let key = (host.id.clone(), channel);
+            let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
+            if is_due && !self.in_flight.contains_key(&key) {
+                self.in_flight.insert(key.clone(), why);
+                self.asked.insert(key, now);
                 let deadline = check.min(DEADLINE_MAX).into();
                 asks.push(Ask { host: host.id.clone(), channel, address: address.clone(), asked: now, deadline });
             }
@@ -109,5 +163,73 @@ impl Plan {
     /// Takes the end of a look.
     pub(crate) fn ended(&mut self, ask: &Ask) {
         self.in_flight.remove(&(ask.host.clone(), ask.channel));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use quorumfence_machine::{Actor, Change, Enrolment};
+
+    use super::*;
+    use crate::sample::{Log, ME, boot, enrolment, host};
+
+    /// Two hundred hosts with an address to ping; all are heard at `now` but the last.
+    fn site(now: Millis) -> (Log, View) {
+        let (mut log, mut view) = (Log::of_many(200), View::default());
+        for name in log.state.hosts().map(|row| row.id.clone()).collect::<Vec<_>>() {
+            let enrolment = Enrolment { ping: Some("192.0.2.1".into()), ..enrolment(name.as_str(), "secret") };
+            view.heard(&name, boot(1), if name == host("h0199") { Millis::ZERO } else { now }, Millis::ZERO);
+            log.apply(Actor::Controller(ME), Change::HostEnrol { host: name, enrolment }).unwrap();
+        }
+        (log, view)
+    }
+
+    #[test]
+    fn a_host_that_is_late_does_not_wait_for_the_slow_schedule() {
+        let (log, view) = site(Millis(2000));
+        let mut plan = Plan::default();
+        assert_eq!(plan.due(&log.state, &view, Millis::ZERO).len(), LOOKS_MAX, "none is late yet, and none answers");
+        let asked: Vec<HostId> = plan.due(&log.state, &view, Millis(2000)).into_iter().map(|ask| ask.host).collect();
+        assert_eq!(asked, [host("h0199")]);
+    }
+
+    /// All hosts fall silent, and a probe that is not answered takes its whole deadline. Returns the longest time for which one that
+    /// `answers` was without a sign of life, from the fifth second on.
+    fn longest_gap(answers: impl Fn(&HostId) -> bool) -> Millis {
+        let (log, mut view) = site(Millis::ZERO);
+        let (mut plan, mut in_flight, mut longest) = (Plan::default(), Vec::<Ask>::new(), Millis::ZERO);
+        for now in (1500..60_000).step_by(250).map(Millis) {
+            for ask in in_flight.extract_if(.., |ask| answers(&ask.host) || now - ask.asked >= DEADLINE_MAX) {
+                plan.ended(&ask);
+                Seen { outcome: Outcome::Observed(answers(&ask.host)), ask }.enter(&mut view);
+            }
+            in_flight.extend(plan.due(&log.state, &view, now));
+            let living = view.hosts.iter().filter(|(host, _)| answers(host) && now >= Millis(5000));
+            longest = living.map(|(_, sight)| now - sight.ping.unwrap_or_default()).fold(longest, Millis::max);
+        }
+        longest
+    }
+
+    #[test]
+    fn whoever_answers_is_asked_before_its_silence_condemns_it_among_dark_hosts_and_living_ones() {
+        for name in ["h0000", "h0100", "h0199"] {
+            assert!(longest_gap(|id| *id == host(name)) < Millis(3000), "{name}");
+        }
+        assert!(longest_gap(|_| true) < Millis(3000));
+    }
+
+    #[test]
+    fn the_slow_schedule_comes_to_every_host_however_long_a_round_takes() {
+        let (log, view) = site(Millis(1_000_000));
+        let (mut plan, mut asked) = (Plan::default(), BTreeSet::new());
+        for round in 0..4 {
+            for ask in plan.due(&log.state, &view, SWEEP_INTERVAL.times(round)) {
+                plan.ended(&ask);
+                asked.insert(ask.host);
+            }
+        }
+        assert_eq!(asked.len(), 200);
     }
 }

@@ -147,6 +147,11 @@ impl State {
         self.hosts.values()
     }
 
+    /// Returns all hosts by name, beginning with this one or the next, and going on with the first behind the last.
+    pub fn hosts_around(&self, first: &HostId) -> impl Iterator<Item = &Host> + use<'_> {
+        self.hosts.range(first.clone()..).chain(self.hosts.range(..first.clone()))
+    }
+
     /// Returns the names of the hosts in their order. They lie side by side, where rows are far apart.
     pub(crate) fn host_names(&self) -> impl Iterator<Item = &HostId> {
         self.hosts.keys()

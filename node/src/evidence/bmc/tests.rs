@@ -87,7 +87,7 @@ fn sweep_asks_every_host_once_a_minute() {
     let mut plan = Plan::default();
     let mut asked = Vec::new();
     for now in (0..130_000).step_by(1000).map(Millis) {
-        for ask in plan.sweep(log.state.hosts(), 1, now) {
+        for ask in plan.sweep(&log.state, 1, now) {
             asked.push((now.0, ask.host.to_string()));
             plan.ended(&seen(ask, Outcome::Observed(Power::On)), None, now);
         }
@@ -97,11 +97,24 @@ fn sweep_asks_every_host_once_a_minute() {
 }
 
 #[test]
+fn sweep_comes_to_the_last_host_where_a_round_takes_longer_than_a_minute() {
+    let log = Log::of_many(1200);
+    let (mut plan, mut asked) = (Plan::default(), BTreeSet::new());
+    for now in (0..76_000).step_by(250).map(Millis) {
+        for ask in plan.sweep(&log.state, 0, now) {
+            asked.insert(ask.host.clone());
+            plan.ended(&seen(ask, Outcome::Observed(Power::On)), None, now);
+        }
+    }
+    assert_eq!(asked.len(), 1200);
+}
+
+#[test]
 fn devices_that_a_person_corrected_are_looked_at_soon() {
     let mut log = Log::of(&["a"]);
     let mut plan = Plan::default();
     let look = |plan: &mut Plan, log: &Log, now| {
-        let ask = plan.sweep(log.state.hosts(), 1, Millis(now)).pop()?;
+        let ask = plan.sweep(&log.state, 1, Millis(now)).pop()?;
         plan.ended(&seen(ask, Outcome::Refused(Refusal::Credentials)), None, Millis(now));
         Some(now)
     };
