@@ -116,10 +116,8 @@ impl Fleet {
 
     /// Returns what each controller bears in about this time.
     pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
-        // What piled up while hosts were admitted takes long to hand over, and the crews go on meanwhile.
-        self.take_answers().await?;
         let (began, before) = (Instant::now(), self.usages()?);
-        self.take_answers().await?;
+        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
         sleep(lasts).await;
         let (lasts, after) = (began.elapsed(), self.usages()?);
         let borne = |(controller, mut took): (ControllerId, Vec<Duration>)| {
@@ -145,7 +143,10 @@ impl Fleet {
     /// Silences as many hosts at once, and returns how late the quorum missed them.
     pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
         let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
-        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
+        try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
+        let lost = self.history.all_are_lost(group.iter(), bar).await?;
+        // Only now: a heartbeat that was on its way was heard too, a whole interval after the one before.
+        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.last_heard(&group))).await?;
         let majority = self.controllers.ids().len() / 2 + 1;
         let mut due = BTreeMap::new();
         for (host, mut heard) in silenced.into_iter().flatten() {
@@ -157,10 +158,13 @@ impl Fleet {
                     format!("no majority ever heard {host}; the machine is too busy"),
                 ));
             };
-            self.silent.insert(host.clone());
-            due.insert(host, *last + SILENCE_MAX.into());
+            let moment = *last + SILENCE_MAX.into();
+            // One that was lost sooner was condemned while its last heartbeat waited to be read, and counts as one that spoke.
+            if lost[&host] >= moment {
+                self.silent.insert(host.clone());
+            }
+            due.insert(host, moment);
         }
-        let lost = self.history.all_are_lost(due.keys(), bar).await?;
         let mut late: Vec<Duration> =
             due.iter().map(|(host, due)| lost[host].saturating_duration_since(*due)).collect();
         late.sort_unstable();

@@ -52,8 +52,10 @@ impl Recruit {
 #[derive(Serialize, Deserialize)]
 enum Order {
     Attend { controllers: BTreeMap<ControllerId, String>, hosts: Vec<Recruit> },
+    ForgetAnswers,
     TakeAnswers,
     Silence(Vec<HostId>),
+    LastHeard(Vec<HostId>),
 }
 
 /// How long each controller's answers took.
@@ -88,15 +90,25 @@ impl Crew {
         Ok(crew)
     }
 
-    /// Returns how long the answers took since the last call.
+    /// Forgets how long the answers took so far.
+    pub(super) async fn forget_answers(&mut self) -> Result<(), Failure> {
+        self.order(&Order::ForgetAnswers).await
+    }
+
+    /// Returns how long the answers took since they were forgotten.
     pub(super) async fn take_answers(&mut self) -> Result<Took, Failure> {
         self.order(&Order::TakeAnswers).await
     }
 
-    /// Silences those of these hosts that are its own, and returns when each controller heard them last, or a little earlier.
-    pub(super) async fn silence(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
+    /// Silences those of these hosts that are its own.
+    pub(super) async fn silence(&mut self, hosts: &[HostId]) -> Result<(), Failure> {
+        self.order(&Order::Silence(hosts.to_vec())).await
+    }
+
+    /// Returns when each controller heard those of these hosts last that are its own, or a little earlier.
+    pub(super) async fn last_heard(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
         let ordered = Instant::now();
-        let ages: Ages = self.order(&Order::Silence(hosts.to_vec())).await?;
+        let ages: Ages = self.order(&Order::LastHeard(hosts.to_vec())).await?;
         Ok(ages.into_iter().map(|(host, ages)| (host, ages.into_iter().map(|age| ordered - age).collect())).collect())
     }
 
@@ -118,11 +130,19 @@ pub async fn obey() -> Result<(), Failure> {
     while let Some(order) = read(&mut orders).await? {
         match order {
             Order::Attend { controllers, hosts } => write(&mut replies, &agents.attend(&controllers, hosts)?).await?,
+            Order::ForgetAnswers => {
+                agents.answers.values().for_each(|answers| drop(answers.take()));
+                write(&mut replies, &()).await?;
+            }
             Order::TakeAnswers => {
                 let took: Took = agents.answers.iter().map(|(id, answers)| (*id, answers.take())).collect();
                 write(&mut replies, &took).await?;
             }
-            Order::Silence(hosts) => write(&mut replies, &agents.silence(&hosts).await).await?,
+            Order::Silence(hosts) => {
+                agents.among(&hosts).for_each(Host::silence);
+                write(&mut replies, &()).await?;
+            }
+            Order::LastHeard(hosts) => write(&mut replies, &agents.ages(&hosts)).await?,
         }
     }
     Ok(())
@@ -130,8 +150,8 @@ pub async fn obey() -> Result<(), Failure> {
 
 #[derive(Debug, Default)]
 struct Agents {
-    /// Dropping its lines silences a host.
-    attending: BTreeMap<HostId, (Arc<Host>, JoinSet<()>)>,
+    hosts: BTreeMap<HostId, Arc<Host>>,
+    lines: JoinSet<()>,
     answers: BTreeMap<ControllerId, Arc<Answers>>,
 }
 
@@ -142,7 +162,7 @@ impl Agents {
         let interval: Duration = PROFILE.settings().heartbeat_interval.into();
         for (number, Recruit { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
             let identity = Identity::from_pem(&certificate, Secret::new(key), &authority).map_err(failed)?;
-            let (host, mut lines) = (Arc::new(Host::new(id.clone(), identity, instances)), JoinSet::new());
+            let host = Arc::new(Host::new(id.clone(), identity, instances));
             for (controller, address) in controllers {
                 let line = Line {
                     host: Arc::clone(&host),
@@ -152,24 +172,22 @@ impl Agents {
                     // Spread over the interval, as the heartbeats of real hosts are.
                     offset: interval * number / count,
                 };
-                lines.spawn(line.keep(Arc::clone(&dials)));
+                self.lines.spawn(line.keep(Arc::clone(&dials)));
             }
-            self.attending.insert(id, (host, lines));
+            self.hosts.insert(id, host);
         }
         Ok(())
     }
 
-    async fn silence(&mut self, hosts: &[HostId]) -> Ages {
+    fn among(&self, hosts: &[HostId]) -> impl Iterator<Item = &Host> {
+        hosts.iter().filter_map(|host| self.hosts.get(host)).map(Arc::as_ref)
+    }
+
+    fn ages(&self, hosts: &[HostId]) -> Ages {
         let ordered = Instant::now();
-        let mut group: Vec<_> = hosts.iter().filter_map(|host| self.attending.remove(host)).collect();
-        group.iter_mut().for_each(|(_, lines)| lines.abort_all());
-        let mut ages = Ages::new();
-        for (host, mut lines) in group {
-            lines.shutdown().await;
-            let heard = host.heard().into_values().map(|sent| ordered.saturating_duration_since(sent));
-            ages.insert(host.id.clone(), heard.collect());
-        }
-        ages
+        let ages =
+            |host: &Host| host.heard().into_values().map(|sent| ordered.saturating_duration_since(sent)).collect();
+        self.among(hosts).map(|host| (host.id.clone(), ages(host))).collect()
     }
 }
 

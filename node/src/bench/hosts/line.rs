@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::convert::Infallible;
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -28,8 +28,8 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 /// Before a controller is called again.
 const AGAIN: Duration = Duration::from_secs(1);
 
-/// What libvirt tells of a guest with one disk and one network card has about this length.
-const DEFINITION_BYTES: usize = 4096;
+/// What libvirt 9.0 made of a guest with one disk and one network card: 4.3 KB, which compress as real ones do.
+const DEFINITION: &str = include_str!("guest.xml");
 
 const MEMORY_MIB: u64 = 256 * 1024;
 const INSTANCE_MEMORY_MIB: u64 = 2048;
@@ -46,6 +46,7 @@ pub(super) struct Host {
     told: AtomicU64,
     /// When it sent the last heartbeat that each controller answered.
     heard: Mutex<BTreeMap<ControllerId, Instant>>,
+    is_silent: AtomicBool,
     began: Instant,
 }
 
@@ -81,7 +82,16 @@ impl Host {
             as_of: Some(LogIndex::default()),
         }));
         let (told, heard) = (AtomicU64::new(0), Mutex::default());
-        Self { id, boot, identity, list, told, heard, began: Instant::now() }
+        Self { id, boot, identity, list, told, heard, is_silent: AtomicBool::new(false), began: Instant::now() }
+    }
+
+    /// Has it say nothing more. Its lines stay open, as those of a host without power seem to, and answers on their way are noted.
+    pub(super) fn silence(&self) {
+        self.is_silent.store(true, Ordering::SeqCst);
+    }
+
+    fn speaks(&self) -> bool {
+        !self.is_silent.load(Ordering::SeqCst)
     }
 
     /// Returns when the last heartbeat was sent that each controller answered.
@@ -113,7 +123,7 @@ impl Host {
 
 fn instance(host: &HostId, number: u32) -> InstanceReport {
     let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
-    let beginning = format!("<domain type='kvm'><name>{name}</name><uuid>{id}</uuid><description>");
+    let definition = DEFINITION.replace("NAME", &name).replace("UUID", &id.to_string()).into();
     InstanceReport {
         id,
         name,
@@ -121,7 +131,7 @@ fn instance(host: &HostId, number: u32) -> InstanceReport {
         ha_enabled: true,
         priority: 500,
         memory_mib: INSTANCE_MEMORY_MIB,
-        definition: format!("{beginning:.<DEFINITION_BYTES$}</description></domain>").into(),
+        definition,
     }
 }
 
@@ -137,9 +147,9 @@ impl Answers {
 }
 
 impl Line {
-    /// Keeps the line until it is dropped. `dials` limits how many connect at once.
+    /// Keeps the line for as long as its host speaks. `dials` limits how many connect at once.
     pub(super) async fn keep(self, dials: Arc<Semaphore>) {
-        loop {
+        while self.host.speaks() {
             let Err(error) = self.attend(&dials).await;
             tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a line ended");
             sleep(AGAIN).await;
@@ -154,7 +164,8 @@ impl Line {
         let mut list = self.host.list.subscribe();
         list.mark_changed();
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
-        beats.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        // Each keeps its moment in the interval. Otherwise all that one pause of this process held up would beat together ever after.
+        beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut sequence, mut unanswered) = (0, VecDeque::new());
         loop {
             let message = tokio::select! {
@@ -177,7 +188,9 @@ impl Line {
                     AgentMessage::Report(Arc::clone(&list.borrow_and_update()))
                 }
             };
-            frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await?;
+            if self.host.speaks() {
+                frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await?;
+            }
         }
     }
 
