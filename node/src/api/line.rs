@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use quorumfence_machine::{HEARTBEAT_INTERVAL_MAX, HostId, InstanceId, Millis, Version};
+use quorumfence_machine::{HEARTBEAT_INTERVAL_MAX, HostId, InstanceId, Millis};
 use quorumfence_proto::pb::{agent_frame, controller_frame, holder_answer};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::{Clock, ReadError};
@@ -170,9 +170,8 @@ impl<E: Environment> Line<E> {
             self.interval = beat.next_within.min(HEARTBEAT_INTERVAL_MAX).into();
         }
         let Node { controller, cluster_key, .. } = &*self.node;
-        let seals = controller.replica().version() >= Version::SEALS_DEFINITIONS;
         let attendance = self.attendance.get_or_insert_with(|| controller.attend(self.host.clone()));
-        let passed = self.seal.pass(seals.then_some(cluster_key), message);
+        let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.
         let answer = passed.into_iter().fold(None, |_, message| attendance.hear(message));
         Ok(answer.and_then(|answer| self.for_the_wire(answer)))

@@ -18,6 +18,7 @@
 //! | 2 | segments have other methods than `auto`, and rules; hosts are reserved, and Nova is told of their compute services |
 //! | 2 | instances of Nova that crash are restarted |
 //! | 2 | the account of one fencing device is replaced; definitions of instances are sealed |
+//! | 3 | definitions are compressed before they are sealed |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -34,11 +35,13 @@ impl Version {
     /// That of a log which does not say any.
     pub const FIRST: Self = Self(1);
     /// The newest one that this release speaks.
-    pub const NEWEST: Self = Self(2);
+    pub const NEWEST: Self = Self(3);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
     /// From this one on a vote says that its controller runs on the host.
     pub const TELLS_WHERE: Self = Self(2);
+    /// From this one on definitions are compressed before they are sealed.
+    pub const COMPRESSES_DEFINITIONS: Self = Self(3);
 }
 
 impl Default for Version {

@@ -13,49 +13,93 @@ use super::{ClusterKey, Error, FORMAT, NONCE_BYTES, Secret};
 /// What a sealed definition begins with. No XML begins so: a definition that was kept in clear is told apart by it.
 const MARK: &str = "sealed:";
 
-/// Before what the nonce is made of.
-const NONCE_LABEL: &[u8] = b"quorumfence instance definition nonce";
+/// What is sealed of a definition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// Its text.
+    Text,
+    /// The length of its text in four bytes, little-endian, and a block of LZ4.
+    Compressed,
+}
+
+impl Form {
+    /// Returns the first byte of what is sealed so.
+    fn byte(self) -> u8 {
+        match self {
+            Self::Text => FORMAT,
+            Self::Compressed => 2,
+        }
+    }
+
+    /// Returns what its nonces and associated data begin with: neither form opens as the other, and they share no nonce.
+    fn label(self) -> &'static str {
+        match self {
+            Self::Text => "quorumfence instance definition",
+            Self::Compressed => "quorumfence compressed definition",
+        }
+    }
+
+    fn associated_data(self, instance: InstanceId) -> Vec<u8> {
+        format!("{} {instance}", self.label()).into_bytes()
+    }
+}
 
 impl ClusterKey {
     /// Seals the definition of an instance, as text.
     ///
     /// The same definition gives the same text at every controller, so that an agent's list which says what the log says is
-    /// no news. What is sealed tells no more than that: whether two definitions of one instance are the same.
+    /// no news. What is sealed tells no more than that and its length: whether two definitions of one instance are the same.
     pub fn seal_definition(&self, instance: InstanceId, definition: &str) -> String {
-        let nonce = self.definition_nonce(instance, definition);
-        let payload = Payload { msg: definition.as_bytes(), aad: &associated_data(instance) };
-        let sealed = self.cipher().encrypt(XNonce::from_slice(&nonce), payload);
-        let sealed = sealed.expect("a definition came in one message, and the cipher takes 256 GiB");
-        format!("{MARK}{}", STANDARD_NO_PAD.encode([&[FORMAT], &nonce[..], &sealed].concat()))
+        self.seal_as(Form::Text, instance, definition.as_bytes())
+    }
+
+    /// The same, compressed first where that makes it shorter: what libvirt writes shrinks to less than half.
+    ///
+    /// Not with a console's password in it: whoever may write a guest's title and sees how long that makes it could guess the password
+    /// letter by letter (as in CRIME, CVE-2012-4929).
+    pub fn compress_and_seal_definition(&self, instance: InstanceId, definition: &str) -> String {
+        let compressed = Secret::new(lz4_flex::compress_prepend_size(definition.as_bytes()));
+        if definition.contains("passwd=") || compressed.expose().len() >= definition.len() {
+            return self.seal_definition(instance, definition);
+        }
+        self.seal_as(Form::Compressed, instance, compressed.expose())
     }
 
     /// Opens the definition of an instance; one that was kept in clear is returned as it is.
     pub fn open_definition(&self, instance: InstanceId, kept: &str) -> Result<String, Error> {
         let Some(sealed) = kept.strip_prefix(MARK) else { return Ok(kept.into()) };
         let bytes = STANDARD_NO_PAD.decode(sealed).map_err(|_| Error::Format)?;
-        let [FORMAT, rest @ ..] = bytes.as_slice() else { return Err(Error::Format) };
+        let (first, rest) = bytes.split_first().ok_or(Error::Format)?;
+        let form =
+            [Form::Text, Form::Compressed].into_iter().find(|form| form.byte() == *first).ok_or(Error::Format)?;
         let (nonce, sealed) = rest.split_at_checked(NONCE_BYTES).ok_or(Error::Format)?;
-        let payload = Payload { msg: sealed, aad: &associated_data(instance) };
+        let payload = Payload { msg: sealed, aad: &form.associated_data(instance) };
         let opened = self.cipher().decrypt(XNonce::from_slice(nonce), payload).map_err(|_| Error::Closed)?;
-        String::from_utf8(opened).map_err(|error| {
+        let text = match form {
+            Form::Text => opened,
+            // The length can be believed: a controller wrote it.
+            Form::Compressed => {
+                lz4_flex::decompress_size_prepended(Secret::new(opened).expose()).map_err(|_| Error::Format)?
+            }
+        };
+        String::from_utf8(text).map_err(|error| {
             drop(Secret::new(error.into_bytes()));
             Error::Format
         })
     }
 
-    /// Two definitions get one nonce only if they are the same, so none is ever used twice.
-    fn definition_nonce(&self, instance: InstanceId, definition: &str) -> [u8; NONCE_BYTES] {
+    /// The nonce is made of what is sealed, so none serves for two messages, even where two releases compress differently.
+    fn seal_as(&self, form: Form, instance: InstanceId, message: &[u8]) -> String {
         let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
-        mac.update(NONCE_LABEL);
-        mac.update(&instance.0);
-        mac.update(definition.as_bytes());
-        let code: [u8; 32] = mac.finalize().into_bytes().into();
-        code[..NONCE_BYTES].try_into().expect("a code of 32 bytes has 24")
+        for part in [form.label().as_bytes(), b" nonce", &instance.0, message] {
+            mac.update(part);
+        }
+        let nonce = &mac.finalize().into_bytes()[..NONCE_BYTES];
+        let payload = Payload { msg: message, aad: &form.associated_data(instance) };
+        let sealed = self.cipher().encrypt(XNonce::from_slice(nonce), payload);
+        let sealed = sealed.expect("a definition came in one message, and the cipher takes 256 GiB");
+        format!("{MARK}{}", STANDARD_NO_PAD.encode([&[form.byte()], nonce, &sealed].concat()))
     }
-}
-
-fn associated_data(instance: InstanceId) -> Vec<u8> {
-    format!("quorumfence instance definition {instance}").into_bytes()
 }
 
 #[cfg(test)]
@@ -104,6 +148,41 @@ mod tests {
             assert!(key(1).open_definition(VM1, &sealed[..length]).is_err(), "cut to {length} bytes");
         }
         assert_eq!(key(1).open_definition(VM1, "sealed:?"), Err(Error::Format));
+    }
+
+    #[test]
+    fn what_repeats_itself_is_compressed_unless_it_has_a_password_and_nothing_grows() {
+        let long = "<disk/>".repeat(200);
+        let sealed = key(1).compress_and_seal_definition(VM1, &long);
+        assert!(sealed.len() < long.len() / 4, "{sealed}");
+        assert_eq!(key(1).open_definition(VM1, &sealed), Ok(long));
+        assert_eq!(key(1).open_definition(VM2, &sealed), Err(Error::Closed));
+        for as_it_is in ["", "<domain/>", &XML.repeat(20)] {
+            assert_eq!(key(1).compress_and_seal_definition(VM1, as_it_is), key(1).seal_definition(VM1, as_it_is));
+        }
+    }
+
+    #[test]
+    fn neither_form_opens_as_the_other() {
+        let long = "<disk/>".repeat(200);
+        for sealed in [key(1).seal_definition(VM1, &long), key(1).compress_and_seal_definition(VM1, &long)] {
+            let mut bytes = STANDARD_NO_PAD.decode(&sealed[MARK.len()..]).expect("it is base64");
+            bytes[0] ^= Form::Text.byte() ^ Form::Compressed.byte();
+            let other = format!("{MARK}{}", STANDARD_NO_PAD.encode(bytes));
+            assert_eq!(key(1).open_definition(VM1, &other), Err(Error::Closed));
+        }
+    }
+
+    /// The first was opened, and the second made, with the reference implementation of LZ4 and another one of the cipher.
+    #[test]
+    fn the_compressed_form_is_frozen() {
+        let text = "<disk/>".repeat(8);
+        let ours = "sealed:Am2eIvHB+A+SPxYTff2NRYbt70KcKuQBPWTpDfHxRiAsUxXErKSKp/6BHQC/Y+nxneRW1mf2bXqPGB7AL9YW";
+        let theirs = "sealed:AvXPN2yZgFnm5nzyfTR9fNkajDJB4+hARpHKycjilEcFIJVaeuT/2QjaHZGRDY0X84WeR8vFoIJ1BDdqcrw";
+        assert_eq!(key(1).compress_and_seal_definition(VM1, &text), ours);
+        for frozen in [ours, theirs] {
+            assert_eq!(key(1).open_definition(VM1, frozen).as_ref(), Ok(&text));
+        }
     }
 
     /// What is in a log stays readable. Computed with another implementation of both algorithms.

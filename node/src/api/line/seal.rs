@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{Action, AgentReport};
+use quorumfence_machine::{Action, AgentReport, Version};
 
 use crate::agent::{AgentMessage, ControllerMessage};
 
@@ -17,29 +17,31 @@ pub(super) struct Seal {
 }
 
 impl Seal {
-    /// Returns what stands for a message behind this border; `key` is there once definitions are sealed.
-    pub(super) fn pass(&mut self, key: Option<&ClusterKey>, message: AgentMessage) -> Vec<AgentMessage> {
-        match (key, message) {
-            (Some(key), AgentMessage::Report(report)) => {
+    /// Returns what stands for a message behind this border, while `version` is in force.
+    pub(super) fn pass(&mut self, key: &ClusterKey, version: Version, message: AgentMessage) -> Vec<AgentMessage> {
+        match (version >= Version::SEALS_DEFINITIONS, message) {
+            (true, AgentMessage::Report(report)) => {
                 self.in_clear = None;
-                vec![sealed(key, report)]
+                vec![sealed(key, version, report)]
             }
-            (Some(key), other) => {
-                self.in_clear.take().map(|report| sealed(key, report)).into_iter().chain([other]).collect()
+            (true, other) => {
+                self.in_clear.take().map(|report| sealed(key, version, report)).into_iter().chain([other]).collect()
             }
-            (None, AgentMessage::Report(report)) => {
+            (false, AgentMessage::Report(report)) => {
                 self.in_clear = Some(Arc::clone(&report));
                 vec![AgentMessage::Report(report)]
             }
-            (None, other) => vec![other],
+            (false, other) => vec![other],
         }
     }
 }
 
-fn sealed(key: &ClusterKey, report: Arc<AgentReport>) -> AgentMessage {
+fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> AgentMessage {
     let mut report = Arc::unwrap_or_clone(report);
+    let compresses = version >= Version::COMPRESSES_DEFINITIONS;
+    let seal = if compresses { ClusterKey::compress_and_seal_definition } else { ClusterKey::seal_definition };
     for row in &mut report.instances {
-        row.definition = key.seal_definition(row.id, &row.definition).into();
+        row.definition = seal(key, row.id, &row.definition).into();
     }
     AgentMessage::Report(Arc::new(report))
 }
@@ -120,11 +122,20 @@ mod tests {
         };
         let (mut seal, key) = (Seal::default(), key(1));
         let closed = list(&key.seal_definition(vm, "<domain/>"));
-        assert_eq!(seal.pass(None, list("<domain/>")), [list("<domain/>")]);
-        assert_eq!(seal.pass(None, answer()), [answer()]);
-        assert_eq!(seal.pass(Some(&key), answer()), [closed.clone(), answer()]);
-        assert_eq!(seal.pass(Some(&key), answer()), [answer()]);
-        assert_eq!(seal.pass(Some(&key), list("<domain/>")), [closed]);
+        assert_eq!(seal.pass(&key, Version::FIRST, list("<domain/>")), [list("<domain/>")]);
+        assert_eq!(seal.pass(&key, Version::FIRST, answer()), [answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, answer()), [closed.clone(), answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, answer()), [answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, list("<domain/>")), [closed]);
+
+        let long = "<disk/>".repeat(100);
+        let passed = [Version(2), Version(3)].map(|version| seal.pass(&key, version, list(&long)));
+        let forms = [key.seal_definition(vm, &long), key.compress_and_seal_definition(vm, &long)];
+        assert_eq!(
+            passed,
+            forms.map(|form| vec![list(&form)]),
+            "a release of the second version could not open the last"
+        );
     }
 
     #[test]
