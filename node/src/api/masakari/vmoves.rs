@@ -89,9 +89,10 @@ fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<Inst
             let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
             (way.target, way.ended, way.message) = (Some(to.to_string()), Some(record.wall), None);
             way.status = "succeeded";
-        } else if let Event::InstanceStays { instance, why, .. } = &record.event
-            && *why != Stay::NotOptedIn
-        {
+        } else if let Event::InstanceStays { instance, why: Stay::NotOptedIn, .. } = &record.event {
+            // Masakari has no vmove for what nobody asked to move.
+            ways.remove(instance);
+        } else if let Event::InstanceStays { instance, why, .. } = &record.event {
             let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
             (way.ended, way.message, way.status) = (Some(record.wall), Some(why.to_string()), "failed");
         }
