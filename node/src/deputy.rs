@@ -160,7 +160,7 @@ fn carry_out<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) ->
             Work::Start(work) => start::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
             // One controller asks Nova, and that is the leader.
-            Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+            Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
         }
     }
     .boxed()

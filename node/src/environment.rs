@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumfence_drivers::order::{ComputeServices, Evacuator, FenceDevice, Hypervisor, Restarter};
+use quorumfence_drivers::order::{ComputeServices, Consent, Evacuator, FenceDevice, Hypervisor, Restarter};
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -22,7 +22,7 @@ pub trait Environment: quorumfence_raft::Environment {
     /// Looks at hosts from outside.
     type Probes: Probes;
     /// Moves instances that belong to a cloud.
-    type Evacuator: Evacuator + ComputeServices + Restarter;
+    type Evacuator: Evacuator + Consent + ComputeServices + Restarter;
 
     /// Returns 64 random bits. Not for secrets.
     fn random() -> u64;

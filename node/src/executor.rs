@@ -77,6 +77,7 @@ impl Tasks {
             WorkId::Start { .. }
             | WorkId::Stop { .. }
             | WorkId::Survey { .. }
+            | WorkId::Tags { .. }
             | WorkId::Evacuate { .. }
             | WorkId::Service { .. }
             | WorkId::Restart { .. } => !self.running.contains_key(id),

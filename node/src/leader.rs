@@ -348,6 +348,7 @@ fn carry_out<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> 
             Work::Start(work) => start::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
             Work::Survey(work) => evacuate::survey(shared, work).await,
+            Work::Tags(work) => evacuate::read_tags(shared, work).await,
             Work::Evacuate(work) => evacuate::run(shared, work).await,
             Work::Service(work) => service::run(shared, work).await,
             Work::Restart(work) => restart::run(shared, work).await,

@@ -12,6 +12,7 @@ mod records;
 mod rejections;
 mod restarts;
 mod services;
+mod tags;
 
 use std::collections::BTreeSet;
 

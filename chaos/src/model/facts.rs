@@ -114,7 +114,7 @@ impl Facts {
                 // Without autostart there is no stray copy.
                 Work::Stop(_) => {}
                 // The instance is its agent's.
-                Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+                Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
             }
         }
         let permits = state.fences().flat_map(|fence| &fence.permits).map(|permit| (permit.at, permit.ends)).collect();

@@ -31,7 +31,12 @@ impl Undone {
     /// Returns the starts and stops that are overdue at agents which attend this controller, of all that is wanted.
     pub(super) fn orders(&mut self, wanted: Vec<Work>, board: &Board, rank: u64, now: Millis) -> Vec<Work> {
         let attends = |work: &Work| match work {
-            Work::Fence(_) | Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => false,
+            Work::Fence(_)
+            | Work::Survey(_)
+            | Work::Tags(_)
+            | Work::Evacuate(_)
+            | Work::Service(_)
+            | Work::Restart(_) => false,
             Work::Start(start) => board.attending.contains_key(&start.host),
             Work::Stop(stop) => board.attending.contains_key(&stop.host),
         };

@@ -13,9 +13,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, Evacuator, Leave, Sight};
+use quorumfence_drivers::order::{Called, Consent, Evacuator, Leave, Sight};
 use quorumfence_machine::{
-    Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, Outcome, Refusal, Reply, SurveyWork,
+    Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
+    TagsWork, Version,
 };
 use quorumfence_raft::{Clock, Runtime};
 
@@ -25,6 +26,9 @@ use crate::leader;
 
 /// Time for everything that a survey asks. A host has hundreds of instances at most.
 const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Time for the tags of one instance: its own, its image's and its aggregates'.
+const TAGS_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Time for one look.
 pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
@@ -80,7 +84,31 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
         Some(nova) => (None, nova.survey(&work, SURVEY_DEADLINE).await),
         None => (None, Outcome::Refused(Refusal::Unsupported)),
     };
+    let instances = said_in(shared.replica.version(), instances);
     leader::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
+}
+
+/// Returns a survey as a log of this version may hold it. An older release may lead next, and moves what has tags that nobody read.
+fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outcome<Vec<NovaInstance>> {
+    if let Outcome::Observed(instances) = &mut instances
+        && version < Version::READS_TAGS_AGAIN
+    {
+        instances.iter_mut().for_each(|instance| instance.tags_unread = false);
+    }
+    instances
+}
+
+/// Reads the tags that a survey could not, under the rules as they are by then.
+pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: TagsWork) {
+    leader::reach_cluster_time(&shared, work.not_before).await;
+    let rules = shared.replica.read(|state| state.segment_of(&work.host).map(|segment| segment.rules.clone()));
+    let takes_part = match nova(&shared, &work.host).zip(rules) {
+        Some((nova, rules)) => nova.takes_part(&work, &rules, TAGS_DEADLINE).await,
+        None => Outcome::Refused(Refusal::Unsupported),
+    };
+    let TagsWork { token, instance, host, .. } = work;
+    tracing::info!(%host, %instance, %token, ?takes_part, "the tags of an instance were asked for again");
+    leader::report_result(&shared, Change::EvacuationTags { token, instance, takes_part }).await;
 }
 
 /// Returns what came of the call, and of which intent it was; `None` when nobody called.
@@ -226,5 +254,34 @@ async fn follow<E: Environment>(
             Outcome::Refused(_) => REFUSED_PAUSE,
         };
         E::Runtime::sleep(pause).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{InstanceId, NovaState, Token};
+
+    use super::*;
+
+    #[test]
+    fn a_plan_needs_the_version_that_is_in_force_and_no_later_one() {
+        let unread = NovaInstance {
+            id: InstanceId([1; 16]),
+            name: "vm1".into(),
+            state: NovaState::Running,
+            has_local_disk: false,
+            group: None,
+            last_migration: 0,
+            harmless_to: 0,
+            priority: 500,
+            tags_unread: true,
+        };
+        for version in [Version(2), Version(3)] {
+            let instances = said_in(version, Outcome::Observed(vec![unread.clone()]));
+            assert_eq!(
+                Change::EvacuationPlan { token: Token(LogIndex(41)), instances, settled: None }.since(),
+                version
+            );
+        }
     }
 }

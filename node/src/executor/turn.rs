@@ -34,9 +34,13 @@ pub(crate) enum Post {
 pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
     let is_mine = |work: &Work| match work {
         Work::Fence(work) => work.executor == Some(me),
-        Work::Start(_) | Work::Stop(_) | Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {
-            false
-        }
+        Work::Start(_)
+        | Work::Stop(_)
+        | Work::Survey(_)
+        | Work::Tags(_)
+        | Work::Evacuate(_)
+        | Work::Service(_)
+        | Work::Restart(_) => false,
     };
     work.into_iter().filter(|work| !is_mine(work)).collect()
 }
@@ -50,9 +54,13 @@ pub(crate) fn of_deputy(state: &State, me: ControllerId, boot: Option<BootId>) -
     }
     let attempts = state.work().into_iter().filter_map(|work| match work {
         Work::Fence(work) => Some(work),
-        Work::Start(_) | Work::Stop(_) | Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {
-            None
-        }
+        Work::Start(_)
+        | Work::Stop(_)
+        | Work::Survey(_)
+        | Work::Tags(_)
+        | Work::Evacuate(_)
+        | Work::Service(_)
+        | Work::Restart(_) => None,
     });
     let is_under_me = |work: &FenceWork| {
         let fenced = state.fence(&work.token).and_then(|fence| fence.boot);

@@ -148,6 +148,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::RecoveryResult { .. }
         | Change::EvacuationPlan { .. }
         | Change::EvacuationIntent { .. }
+        | Change::EvacuationTags { .. }
         | Change::EvacuationResult { .. } => None,
     }
 }

@@ -85,17 +85,20 @@ fn what_images_and_aggregates_ask_for_is_moved_and_the_controller_takes_its_host
     site.lab.must(&["segment", "recovery", "north", "--ask-images-and-aggregates", "true"]);
     check(&site, &plain, &["it is evacuated", "aggregate cmp-1's metadata evacuable=true"]);
     site.cloud.ask::<()>("trap/fails/os-aggregates");
-    check(&site, &plain, &["it is evacuated", "its host's aggregates, which cannot be read"]);
+    check(&site, &plain, &["it stays", "they are read again", "its host's aggregates, which cannot be read"]);
     site.cloud.ask::<()>("image/no");
     check(&site, &plain, &["it stays", "the image's property evacuable=no"]);
     site.cloud.ask::<()>("trap/fails/images");
-    check(&site, &plain, &["it is evacuated", "its image, which cannot be read"]);
+    check(&site, &plain, &["it stays", "they are read again", "its image, which cannot be read"]);
     site.cloud.ask::<()>("image/yes");
     check(&site, &refusing, &["it stays", "metadata HA_Enabled=no"]);
 
+    // The survey cannot read the image, so it is read again for each server.
+    site.cloud.ask::<()>("trap/fails/images");
     site.fail_first_host();
     let moved: BTreeSet<String> = site.recovered().into_values().flat_map(|guests| guests.into_keys()).collect();
     assert_eq!(moved, [plain, first].into());
+    assert_eq!(site.cloud.ask::<u32>("trapped"), 3);
 
     site.boot_first_host();
     site.wait_for_event("host cmp-1 is on probation");

@@ -209,6 +209,11 @@ impl From<Change> for pb::Change {
                 instance: instance.map(|instance| instance.0.into()),
                 life_ms: life.0,
             }),
+            Change::EvacuationTags { token, instance, takes_part } => Kind::EvacuationTags(change::EvacuationTags {
+                token: token.0.0,
+                instance: instance.0.into(),
+                takes_part: Some(takes_part.into()),
+            }),
             Change::EvacuationResult { token, instance, intent, outcome, is_settled } => {
                 Kind::EvacuationResult(change::EvacuationResult {
                     token: token.0.0,
@@ -338,6 +343,11 @@ impl TryFrom<pb::Change> for Change {
                 token: Token(LogIndex(token)),
                 instance: optional_uuid(instance, "evacuation_intent.instance")?.map(InstanceId),
                 life: Millis(life_ms),
+            },
+            Kind::EvacuationTags(change::EvacuationTags { token, instance, takes_part }) => Self::EvacuationTags {
+                token: Token(LogIndex(token)),
+                instance: InstanceId(uuid(instance, "evacuation_tags.instance")?),
+                takes_part: required(takes_part, "evacuation_tags.takes_part")?,
             },
             Kind::EvacuationResult(change::EvacuationResult { token, instance, intent, outcome, is_settled }) => {
                 Self::EvacuationResult {

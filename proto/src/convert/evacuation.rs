@@ -18,24 +18,36 @@ outcome!(
     |seen| pb::nova_outcome::Instances { instances: seen.into_iter().map(Into::into).collect() },
     |read| list(read.instances, "observed.instances")?
 );
+outcome!(bool, ConsentOutcome, consent_outcome, |seen| seen, |read| read);
 outcome!(Ending, EndingOutcome, ending_outcome, |seen| seen.into(), |read| required(Some(read), "observed")?);
 
 impl From<NovaInstance> for pb::NovaInstance {
     fn from(instance: NovaInstance) -> Self {
-        let NovaInstance { id, name, state, has_local_disk, group, last_migration, harmless_to, priority } = instance;
+        let NovaInstance { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread } =
+            instance;
         let (id, state) = (id.0.into(), pb::NovaState::from(state).into());
-        Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority: priority.into() }
+        let priority = priority.into();
+        Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread }
     }
 }
 
 impl TryFrom<pb::NovaInstance> for NovaInstance {
     type Error = Error;
     fn try_from(message: pb::NovaInstance) -> Result<Self, Error> {
-        let pb::NovaInstance { id, name, state, has_local_disk, group, last_migration, harmless_to, priority } =
-            message;
+        let pb::NovaInstance {
+            id,
+            name,
+            state,
+            has_local_disk,
+            group,
+            last_migration,
+            harmless_to,
+            priority,
+            tags_unread,
+        } = message;
         let (id, state) = (InstanceId(uuid(id, "id")?), number::<pb::NovaState, _>(state, "state")?);
         let priority = u16::try_from(priority).unwrap_or(u16::MAX);
-        Ok(Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority })
+        Ok(Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread })
     }
 }
 
@@ -94,6 +106,7 @@ impl From<Stay> for pb::Stay {
             Stay::Resized => Kind::Resized(pb::Unit {}),
             Stay::Shelved => Kind::Shelved(pb::Unit {}),
             Stay::NoReservedHost => Kind::NoReservedHost(pb::Unit {}),
+            Stay::TagsUnread => Kind::TagsUnread(pb::Unit {}),
         };
         Self { kind: Some(kind) }
     }
@@ -123,6 +136,7 @@ impl TryFrom<pb::Stay> for Stay {
             Kind::Resized(pb::Unit {}) => Self::Resized,
             Kind::Shelved(pb::Unit {}) => Self::Shelved,
             Kind::NoReservedHost(pb::Unit {}) => Self::NoReservedHost,
+            Kind::TagsUnread(pb::Unit {}) => Self::TagsUnread,
         })
     }
 }
@@ -177,7 +191,7 @@ impl TryFrom<pb::Evacuation> for Evacuation {
 
 impl From<Evacuee> for pb::Evacuee {
     fn from(row: Evacuee) -> Self {
-        let Evacuee { instance, stage, failures, not_before, quiet_from, told, route } = row;
+        let Evacuee { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = row;
         Self {
             instance: Some(instance.into()),
             stage: Some(stage.into()),
@@ -187,6 +201,7 @@ impl From<Evacuee> for pb::Evacuee {
             told: told.map(Into::into),
             to: route.to.map(Into::into),
             tried: route.tried.into_iter().map(|way| way.map_or_else(String::new, Into::into)).collect(),
+            is_wanted,
         }
     }
 }
@@ -194,7 +209,8 @@ impl From<Evacuee> for pb::Evacuee {
 impl TryFrom<pb::Evacuee> for Evacuee {
     type Error = Error;
     fn try_from(message: pb::Evacuee) -> Result<Self, Error> {
-        let pb::Evacuee { instance, stage, failures, not_before_ms, quiet_from_ms, told, to, tried } = message;
+        let pb::Evacuee { instance, stage, failures, not_before_ms, quiet_from_ms, told, to, tried, is_wanted } =
+            message;
         let way = |host: String| (!host.is_empty()).then(|| name(host, "tried")).transpose();
         let tried = sorted(tried, "tried")?.into_iter().map(way).collect::<Result<_, _>>()?;
         Ok(Self {
@@ -205,6 +221,7 @@ impl TryFrom<pb::Evacuee> for Evacuee {
             quiet_from: ClusterTime(quiet_from_ms),
             told: optional(told, "told")?,
             route: Route { to: to.map(|host| name(host, "to")).transpose()?, tried },
+            is_wanted,
         })
     }
 }

@@ -55,6 +55,7 @@ names!(Change, CHANGE_NAMES, change_name, {
     EvacuationPlan => "evacuation_plan",
     EvacuationIntent => "evacuation_intent",
     EvacuationResult => "evacuation_result",
+    EvacuationTags => "evacuation_tags",
 });
 
 pub(crate) fn changes() -> Vec<(String, Change)> {
@@ -101,6 +102,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend([Change::DisarmFor { reason: "new switches".into(), lasts: Millis(7_200_000) }, Change::Rearm]);
     let rules = Some(Rules { ask_images_and_aggregates: true, ..Rules::default() });
     changes.push(Change::SegmentRecovery { segment: segment_id(), method: None, rules });
+    changes.extend(super::tags::changes());
     named(changes, change_name)
 }
 

@@ -36,6 +36,7 @@ pub(super) fn instances() -> [NovaInstance; 5] {
         last_migration: if state == NovaState::Other { 0 } else { 41 },
         harmless_to: if state == NovaState::Running { 40 } else { 0 },
         priority: if state == NovaState::Stopped { 500 } else { 900 },
+        tags_unread: false,
     })
 }
 
@@ -98,6 +99,8 @@ pub(crate) fn stays() -> [Stay; 13] {
             Stay::NoAnswer => 12,
             // Among the samples of services.
             Stay::NotOptedIn | Stay::Broken | Stay::Paused | Stay::Resized | Stay::Shelved | Stay::NoReservedHost => 13,
+            // Among the samples of tags.
+            Stay::TagsUnread => 14,
         };
         assert_eq!(place, at);
     }
@@ -154,6 +157,7 @@ pub(super) fn records() -> Vec<Record> {
         quiet_from: ClusterTime(96_000),
         told: (instance.state == NovaState::Running).then_some(Stay::NoHost),
         route: Route::default(),
+        is_wanted: false,
     };
     let asked = Evacuation {
         fence: TOKEN,

@@ -92,6 +92,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::authorities::events());
     events.extend(super::services::events());
     events.extend([Event::RearmPlanned { after: Millis(7_200_000) }, Event::Rearmed]);
+    events.extend(super::tags::events());
     named(events, event_name)
 }
 

@@ -87,6 +87,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::authorities::records());
     records.extend(super::services::records(&hosts()[0]));
     records.extend(super::restarts::records(&notifications()[0]));
+    records.extend(super::tags::records());
     named(records, record_name)
 }
 

@@ -1,6 +1,7 @@
 //! Commands: wishes to change the replicated state. Nothing else enters the log.
 
 mod authority;
+mod join;
 mod vote;
 mod words;
 
@@ -9,11 +10,12 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
+pub use self::join::{CertificatesEnd, Joiner, Role};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     BootId, ClusterId, ClusterTime, ControllerId, Ending, HostId, InstanceId, InstanceState, JoinTokenId, Label,
-    LogIndex, Millis, Notice, NovaInstance, Outcome, PersonId, RecoveryMethod, Refusal, RequestId, RestartStep, Rules,
-    Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
+    LogIndex, Millis, Notice, NovaInstance, Outcome, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment,
+    SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
 };
 
 /// A wish to change the replicated state, with who asked and when.
@@ -326,52 +328,14 @@ pub enum Change {
         /// Whether no call can arrive any more under this intent: Nova answered the one call, or it was never sent.
         is_settled: bool,
     },
-}
-
-/// What a join token admits.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Role {
-    /// A controller node.
-    Controller,
-    /// A host's agent.
-    Agent,
-    /// A person who may change everything.
-    Operator,
-    /// A person who may look at everything and change nothing.
-    ReadOnly,
-}
-
-/// What becomes of certificates that were signed so far.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum CertificatesEnd {
-    /// Nobody lets their bearer in.
-    Refused,
-    /// Their bearer gets another one at once. They stay good until they end, so that nobody misses a heartbeat.
-    Renewed,
-}
-
-/// Who joins with a token.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Joiner {
-    /// A controller that listens at an address, `host:port`.
-    Controller {
-        /// Where its peers reach it.
-        address: String,
-    },
-    /// The agent of a host.
-    Agent {
-        /// The host.
-        host: HostId,
-    },
-    /// A person who may change everything.
-    Operator {
-        /// What stands in the history.
-        name: PersonId,
-    },
-    /// A person who may only look.
-    Reader {
-        /// How others call them.
-        name: PersonId,
+    /// What the tags of an instance say that could not be read for the plan.
+    EvacuationTags {
+        /// The fence that it rests on.
+        token: Token,
+        /// The instance.
+        instance: InstanceId,
+        /// Whether they ask to move it.
+        takes_part: Outcome<bool>,
     },
 }
 

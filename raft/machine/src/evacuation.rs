@@ -1,13 +1,14 @@
 //! Instances that belong to OpenStack Nova: what it says about them, and what becomes of them when their host is fenced.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
 use crate::{HostId, InstanceId, Refusal};
 
 /// One instance as Nova lists it on a host.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NovaInstance {
     /// Nova's UUID of it.
     pub id: InstanceId,
@@ -25,6 +26,20 @@ pub struct NovaInstance {
     pub harmless_to: u64,
     /// What is higher is moved first.
     pub priority: u16,
+    /// Whether its image or its host's aggregates say if it takes part, and could not be read.
+    #[serde(default)]
+    pub tags_unread: bool,
+}
+
+/// That its tags were read leaves no trace: a release that knows no others comes to the same digest.
+impl Hash for NovaInstance {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread } = self;
+        (id, name, state, has_local_disk, group, last_migration, harmless_to, priority).hash(hasher);
+        if *tags_unread {
+            tags_unread.hash(hasher);
+        }
+    }
 }
 
 /// What an instance does, as far as its evacuation has to give it back.
@@ -112,6 +127,8 @@ pub enum Stay {
     Shelved,
     /// Its segment has no reserved host, and its method allows no other; tried again.
     NoReservedHost,
+    /// Its image or its host's aggregates say whether it takes part, and cannot be read; tried again.
+    TagsUnread,
 }
 
 impl Stay {
@@ -136,7 +153,8 @@ impl Stay {
             | Self::Refused(_)
             | Self::HostSpeaks
             | Self::NoAnswer
-            | Self::NoReservedHost => true,
+            | Self::NoReservedHost
+            | Self::TagsUnread => true,
         }
     }
 }
@@ -160,6 +178,7 @@ impl fmt::Display for Stay {
             Self::Resized => f.pad("its resize is not confirmed, and the host that it came from holds a copy"),
             Self::Shelved => f.pad("it is shelved, so it did not run"),
             Self::NoReservedHost => f.pad("no reserved host can take it; 'quorumfence host reserve' names one"),
+            Self::TagsUnread => f.pad("its image or aggregates decide on it, and cannot be read; they are read again"),
             Self::HostSpeaks => f.pad("nova-compute speaks on its host, where it may run; it is looked at again"),
             Self::Released => f.pad("its host was taken out of its segment before it was moved"),
             Self::WouldStart => f.pad("it was stopped, Nova found no host for it, and would start it at the next try"),

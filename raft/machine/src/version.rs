@@ -19,13 +19,14 @@
 //! | 2 | instances of Nova that crash are restarted |
 //! | 2 | the account of one fencing device is replaced; definitions of instances are sealed |
 //! | 3 | definitions are compressed before they are sealed |
+//! | 3 | an instance of Nova whose tags could not be read waits until they are |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Joiner, Label, RecoveryMethod, Role, Uncertainty, Verdict, Vote};
+use crate::{Change, Joiner, Label, Outcome, RecoveryMethod, Role, Uncertainty, Verdict, Vote};
 
 /// A cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -42,6 +43,8 @@ impl Version {
     pub const TELLS_WHERE: Self = Self(2);
     /// From this one on definitions are compressed before they are sealed.
     pub const COMPRESSES_DEFINITIONS: Self = Self(3);
+    /// From this one on tags that could not be read are asked for again.
+    pub const READS_TAGS_AGAIN: Self = Self(3);
 }
 
 impl Default for Version {
@@ -71,6 +74,10 @@ impl Change {
         let tells_where = |vote: &Vote| vote.verdict == Verdict::CannotTell(Uncertainty::RunsThere);
         match self {
             Self::Votes { votes, .. } if votes.iter().any(tells_where) => Version::TELLS_WHERE,
+            Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {
+                Version::READS_TAGS_AGAIN
+            }
+            Self::EvacuationTags { .. } => Version::READS_TAGS_AGAIN,
             Self::SegmentCreate { segment } if segment.label != Label::default() => Version(2),
             Self::SegmentCreate { segment } if segment.platform.is_nova() => Version(2),
             Self::SegmentCreate { segment } if segment.method != RecoveryMethod::Auto => Version(2),

@@ -18,6 +18,8 @@ pub enum Work {
     Stop(StopWork),
     /// Have Nova list what it has on a fenced host, and take the host for down.
     Survey(SurveyWork),
+    /// Read the tags of an instance that the survey could not.
+    Tags(TagsWork),
     /// Have Nova move an instance away from a fenced host.
     Evacuate(EvacuateWork),
     /// Tell Nova what the compute service of a host that is up is to be.
@@ -90,6 +92,19 @@ pub struct SurveyWork {
     pub not_before: ClusterTime,
 }
 
+/// Find out whether an instance is to be moved.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct TagsWork {
+    /// The fence.
+    pub token: Token,
+    /// The instance.
+    pub instance: InstanceId,
+    /// The host that it would leave.
+    pub host: HostId,
+    /// Not before this.
+    pub not_before: ClusterTime,
+}
+
 /// Evacuate an instance.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct EvacuateWork {
@@ -156,6 +171,8 @@ pub enum WorkId {
     Stop { instance: InstanceId, host: HostId, boot: BootId },
     /// One fenced host.
     Survey { token: Token },
+    /// The tags of one instance of it.
+    Tags { token: Token, instance: InstanceId },
     /// One instance of it.
     Evacuate { token: Token, instance: InstanceId },
     /// One compute service, whatever it is to be: a call that is under way is heard to its end.
@@ -174,6 +191,7 @@ impl Work {
             Self::Service(work) => WorkId::Service { host: work.host.clone() },
             Self::Restart(work) => WorkId::Restart { notification: work.notification },
             Self::Survey(work) => WorkId::Survey { token: work.token },
+            Self::Tags(work) => WorkId::Tags { token: work.token, instance: work.instance },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },
         }
     }

@@ -223,12 +223,14 @@ impl Nova {
     pub(super) fn survey(&self, SurveyWork { host, rules, .. }: &SurveyWork) -> Outcome<Vec<NovaInstance>> {
         let database = self.database();
         let there = database.servers.iter().filter(|(_, server)| server.host == *host);
+        // Its images and aggregates are too slow for a survey, and answer whoever asks for one alone.
+        let tags_unread = rules.ask_images_and_aggregates && !rules.evacuate_all_instances;
         let instance = |(id, server): (&InstanceId, &Server)| NovaInstance {
             id: *id,
             name: server.domain.name.clone(),
             state: if database.is_broken(*id) {
                 NovaState::Other
-            } else if rules.evacuate_all_instances || server.domain.ha_enabled {
+            } else if tags_unread || rules.evacuate_all_instances || server.domain.ha_enabled {
                 NovaState::Running
             } else {
                 NovaState::NotOptedIn
@@ -238,8 +240,14 @@ impl Nova {
             last_migration: database.last_ended(*id),
             harmless_to: 0,
             priority: server.domain.priority,
+            tags_unread,
         };
         Outcome::Observed(there.map(instance).collect())
+    }
+
+    pub(super) fn takes_part(&self, instance: InstanceId, rules: &Rules) -> Outcome<bool> {
+        let is_tagged = self.database().servers.get(&instance).is_none_or(|server| server.domain.ha_enabled);
+        Outcome::Observed(rules.evacuate_all_instances || is_tagged)
     }
 
     pub(super) fn look(&self, work: &EvacuateWork) -> Outcome<Sight> {

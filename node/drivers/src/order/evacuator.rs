@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, ServiceState,
-    ServiceWork, SurveyWork,
+    Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, Rules, ServiceState,
+    ServiceWork, SurveyWork, TagsWork,
 };
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
@@ -49,6 +49,20 @@ pub trait Evacuator: Send + Sync + 'static {
 
     /// Returns when a host's compute service spoke last, in words that differ whenever the moment does.
     fn heard(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
+}
+
+/// The same cloud, as far as owners say there which instances are to be moved.
+pub trait Consent: Send + Sync + 'static {
+    /// Reads whether an instance's tags ask for its evacuation under these rules. Changes nothing.
+    ///
+    /// It MUST return within the deadline, and MUST NOT say yes or no where the tag that decides could not be read. Nothing speaks
+    /// against one that was deleted or is elsewhere by now: a look tells that.
+    fn takes_part(
+        &self,
+        work: &TagsWork,
+        rules: &Rules,
+        deadline: Duration,
+    ) -> impl Future<Output = Outcome<bool>> + Send;
 }
 
 /// The same cloud, as far as it is told which living hosts take instances.

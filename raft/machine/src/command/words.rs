@@ -101,6 +101,9 @@ impl fmt::Display for Change {
             Self::EvacuationIntent { token, instance: Some(instance), .. } => {
                 write!(f, "evacuate {instance}, token {token}")
             }
+            Self::EvacuationTags { token, instance, takes_part } => {
+                write!(f, "tags of {instance}, token {token}: {}", seen(takes_part, "read"))
+            }
             Self::EvacuationResult { token, instance, outcome, .. } => {
                 write!(f, "result of evacuating {instance}, token {token}: {}", seen(outcome, "ended"))
             }

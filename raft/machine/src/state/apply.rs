@@ -181,6 +181,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             evacuation::plan(state, at, *token, instances, *settled)
         }
         Change::EvacuationIntent { token, instance, life } => evacuation::intend(state, at, *token, *instance, *life),
+        Change::EvacuationTags { token, instance, takes_part } => {
+            evacuation::tags_read(state, *token, *instance, takes_part)
+        }
         Change::EvacuationResult { token, instance, intent, outcome, is_settled } => {
             let told = evacuation::Told { instance: *instance, intent: *intent, outcome, is_settled: *is_settled };
             evacuation::result(state, *token, told)

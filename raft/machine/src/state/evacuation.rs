@@ -10,16 +10,19 @@
 //! left to a person.
 
 mod route;
+mod tags;
 mod teller;
 mod turn;
 
 use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
 pub use self::route::Route;
 use self::route::Ways;
 pub(super) use self::route::{ENABLE_FAILURES_MAX, replace};
+pub(super) use self::tags::tags_read;
 pub use self::teller::Teller;
 use self::turn::next;
 pub(super) use self::turn::work;
@@ -56,7 +59,7 @@ pub struct Evacuation {
     pub failures: u32,
     /// Why it did not the last time.
     pub trouble: Option<Outcome<()>>,
-    /// It is not asked again before this. Once it has said, and where the method has a reserve: when it did.
+    /// It is not asked again before this. Once it has said, and where instances may wait for a reserve or for tags: when it did.
     pub not_before: ClusterTime,
     /// Nova may still be told until then that the host is down.
     pub quiet_from: ClusterTime,
@@ -67,7 +70,7 @@ pub struct Evacuation {
 }
 
 /// One instance of a fenced host.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evacuee {
     /// What Nova said of it before anything was done.
     pub instance: NovaInstance,
@@ -84,6 +87,20 @@ pub struct Evacuee {
     /// Where it is sent, and where it was sent in vain.
     #[serde(default)]
     pub route: Route,
+    /// Whether its tags were read after the plan, and ask to move it.
+    #[serde(default)]
+    pub is_wanted: bool,
+}
+
+/// What needed no second reading leaves no trace: a release that knows none comes to the same digest.
+impl Hash for Evacuee {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = self;
+        (instance, stage, failures, not_before, quiet_from, told, route).hash(state);
+        if *is_wanted {
+            is_wanted.hash(state);
+        }
+    }
 }
 
 /// How far an instance's evacuation is.
@@ -120,7 +137,8 @@ impl Evacuee {
             EvacuationStage::Stays(why) => Some(why),
             EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
         };
-        Self { instance: instance.clone(), stage, failures: 0, not_before, quiet_from, told, route: Route::default() }
+        let (instance, route) = (instance.clone(), Route::default());
+        Self { instance, stage, failures: 0, not_before, quiet_from, told, route, is_wanted: false }
     }
 
     /// Returns the intent whose outcome is not known.
@@ -153,7 +171,7 @@ impl Evacuee {
     /// often, to be tried again slowly. Returns whether that is news.
     fn failed(&mut self, why: Stay, settings: &Settings, clock: ClusterTime) -> bool {
         self.failures += 1;
-        let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer);
+        let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::TagsUnread);
         let is_parked = !may_pass || self.failures >= settings.max_restart_attempts;
         let pause = if is_parked { settings.human_retry_pause } else { settings.retry_pause };
         self.not_before = clock.after(doubled(pause, self.failures - 1));
@@ -295,7 +313,7 @@ pub(super) fn plan(
         Outcome::Observed(instances) => {
             row.evacuees = instances.iter().map(|instance| (instance.id, Evacuee::of(instance, platform))).collect();
             (row.planned_at, row.trouble) = (Some(at), None);
-            if has_reserve {
+            if has_reserve || instances.iter().any(|instance| instance.tags_unread) {
                 row.not_before = clock;
             }
             if std::mem::take(&mut row.teller).is(settled) {

@@ -109,6 +109,7 @@ impl State {
             | Work::Start(_)
             | Work::Fence(_)
             | Work::Survey(_)
+            | Work::Tags(_)
             | Work::Evacuate(_)
             | Work::Service(_)
             | Work::Restart(_) => None,

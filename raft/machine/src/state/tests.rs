@@ -26,6 +26,7 @@ mod segment;
 mod service;
 mod settings;
 mod settled;
+mod tags;
 mod told;
 mod version;
 mod vote;

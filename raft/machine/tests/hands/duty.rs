@@ -79,7 +79,7 @@ impl Life {
                 Work::Start(work) => self.start(&work),
                 Work::Stop(work) => self.stop(&work),
                 // Here the instances are the agents'.
-                Work::Survey(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+                Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
             }
         }
     }

@@ -23,7 +23,7 @@ kinds! {
     ReasonGive SegmentSwitch DisarmFor Rearm
 ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
     SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
-    EvacuationResult SegmentRecovery HostService InstanceRestart
+    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart
 }
 
 kinds! {

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, ComputeServices, Condition, Evacuator, Leave, Restarter, Sight};
+use quorumfence_drivers::order::{Called, ComputeServices, Condition, Consent, Evacuator, Leave, Restarter, Sight};
 use quorumfence_machine::{
-    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, RestartWork, ServiceState, ServiceWork,
-    SurveyWork,
+    ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, RestartWork, Rules, ServiceState, ServiceWork,
+    SurveyWork, TagsWork,
 };
 
 use super::super::nova::Nova;
@@ -102,6 +102,13 @@ impl Evacuator for SimNova {
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let host = host.clone();
         self.ask("heard", deadline, move |nova| nova.heard(&host)).await
+    }
+}
+
+impl Consent for SimNova {
+    async fn takes_part(&self, work: &TagsWork, rules: &Rules, deadline: Duration) -> Outcome<bool> {
+        let (instance, rules) = (work.instance, rules.clone());
+        self.ask("tags", deadline, move |nova| nova.takes_part(instance, &rules)).await
     }
 }
 

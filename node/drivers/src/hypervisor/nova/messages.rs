@@ -270,6 +270,9 @@ pub(super) struct Server {
     /// What its image and its host's aggregates say of it, where they were asked.
     #[serde(skip)]
     pub(super) surroundings: Option<Decided<Option<NovaState>>>,
+    /// Whether they were asked in vain, where they decide.
+    #[serde(skip)]
+    pub(super) tags_unread: bool,
 }
 
 #[derive(Debug, Clone, Deserialize)]

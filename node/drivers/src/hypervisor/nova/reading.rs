@@ -29,6 +29,7 @@ pub(super) fn instance<'a>(
         last_migration: before.max().unwrap_or(0),
         harmless_to: 0,
         priority: tags::priority(&server.metadata, rules).value,
+        tags_unread: server.tags_unread,
     })
 }
 

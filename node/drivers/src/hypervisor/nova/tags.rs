@@ -3,18 +3,20 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorumfence_machine::{NovaState, Rules};
-use tokio::time::{Instant, timeout_at};
+use quorumfence_machine::{Doubt, NovaState, Outcome, Rules, TagsWork};
+use tokio::time::{Instant, timeout, timeout_at};
 
-use super::Nova;
-use super::messages::{Aggregate, Aggregates, Evacuable, Image, OneImage, Server};
+use super::messages::{Aggregate, Aggregates, Evacuable, Image, OneImage, OneServer, Server};
 use super::session::Error;
+use super::{Nova, told};
+use crate::order::Consent;
 
 /// The last version of Nova's API that tells what Glance knows of an image. A server shows only the properties that Nova understands.
 const WITH_IMAGES: &str = "compute 2.35";
 
-/// Time for the aggregates and all images of one host together; the rest of a survey needs its own.
-const SURROUNDINGS_PATIENCE: Duration = Duration::from_secs(15);
+/// Time for the list of aggregates, and for all images of one host together; the rest of a survey needs its own.
+const AGGREGATES_PATIENCE: Duration = Duration::from_secs(10);
+const IMAGES_PATIENCE: Duration = Duration::from_secs(15);
 
 /// Where nothing is said.
 const USUAL: u16 = 500;
@@ -35,38 +37,62 @@ pub(super) struct Decided<T> {
     pub(super) by: String,
 }
 
+impl Consent for Nova {
+    async fn takes_part(&self, work: &TagsWork, rules: &Rules, deadline: Duration) -> Outcome<bool> {
+        let read = async {
+            let mut alone = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
+                Ok(OneServer { server }) => match &server.host {
+                    Some(host) if host.eq_ignore_ascii_case(work.host.as_str()) => [server],
+                    Some(_) => return Ok(Some(true)),
+                    None => return Err(Error::CellDown),
+                },
+                Err(error) if error.is_not_found() => return Ok(Some(true)),
+                Err(error) => return Err(error),
+            };
+            self.ask_surroundings(&mut alone, rules).await;
+            let [server] = &alone;
+            Ok((!server.tags_unread).then(|| exclusion(server, rules).value.is_none()))
+        };
+        match told("read tags", &work.host, timeout(deadline, read).await) {
+            Outcome::Observed(said) => said.map_or(Outcome::Unknown(Doubt::Unreachable), Outcome::Observed),
+            Outcome::Refused(refusal) => Outcome::Refused(refusal),
+            Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
+        }
+    }
+}
+
 impl Nova {
     /// Notes what images and aggregates say of those servers of which no nearer tag decides, where the rules ask for that. Returns why
     /// something could not be read, if so.
     ///
-    /// A server of which they cannot be asked is moved. Passed over in a plan it would stay for good; and to wait would let one tenant
-    /// stop the recovery of all, as Nova answers 500 for an image with certain properties.
+    /// What cannot be read fails no survey: Nova answers 500 for an image with certain properties, so one tenant could stop the
+    /// recovery of all. Aggregates have their own time for the same reason.
     pub(super) async fn ask_surroundings(&self, servers: &mut [Server], rules: &Rules) -> Option<String> {
         let is_open = |server: &&mut Server| nearer(&server.metadata, &server.flavor.extra_specs, rules).is_none();
         let open: Vec<&mut Server> = servers.iter_mut().filter(is_open).collect();
         if open.is_empty() || !rules.ask_images_and_aggregates {
             return None;
         }
-        let (until, mut trouble) = (Instant::now() + SURROUNDINGS_PATIENCE, None);
-        let listed = self.session.get::<Aggregates>("/os-aggregates");
-        let aggregates = in_time("the list of aggregates", listed, until, &mut trouble).await;
-        let unread = |what: &str| Some(Decided { value: None, by: format!("{what}, which cannot be read") });
-        let mut images = BTreeMap::new();
+        let (listed, mut trouble) = (self.session.get::<Aggregates>("/os-aggregates"), None);
+        let aggregates =
+            in_time("the list of aggregates", listed, Instant::now() + AGGREGATES_PATIENCE, &mut trouble).await;
+        let (until, mut images) = (Instant::now() + IMAGES_PATIENCE, BTreeMap::new());
         for server in open {
+            let mut said = Ok(None);
             if let Image::Some { id } = &server.image {
                 if !images.contains_key(id) {
                     let tags = in_time(&format!("image {id}"), self.image(id), until, &mut trouble).await;
-                    let said =
-                        tags.map_or_else(|| unread("its image"), |tags| evacuable("the image's property", &tags));
-                    images.insert(id.clone(), said);
+                    images.insert(id.clone(), tags);
                 }
-                server.surroundings.clone_from(&images[id]);
+                said = images[id].as_ref().map(|tags| evacuable("the image's property", tags)).ok_or("its image");
             }
-            let last = match &aggregates {
-                Some(Aggregates { aggregates }) => decided_by_aggregates(server, aggregates),
-                None => unread("its host's aggregates"),
-            };
-            server.surroundings = server.surroundings.take().or(last);
+            if said == Ok(None) {
+                let listed = aggregates.as_ref().ok_or("its host's aggregates");
+                said = listed.map(|listed| decided_by_aggregates(server, &listed.aggregates));
+            }
+            server.tags_unread = said.is_err();
+            server.surroundings =
+                said.unwrap_or_else(|what| Some(Decided { value: None, by: format!("{what}, which cannot be read") }));
         }
         trouble
     }
@@ -91,9 +117,9 @@ async fn in_time<T>(
     let why = match timeout_at(until, read).await {
         Ok(Ok(read)) => return Some(read),
         Ok(Err(error)) => error.in_full(),
-        Err(_) => "the time for images and aggregates is over".into(),
+        Err(_) => "no answer came in time".into(),
     };
-    tracing::warn!(what, why, "tags cannot be read, so the servers that they would decide on are taken for evacuable");
+    tracing::warn!(what, why, "tags cannot be read, so nobody knows whether the servers that they decide on take part");
     trouble.get_or_insert_with(|| format!("{what}: {why}"));
     None
 }

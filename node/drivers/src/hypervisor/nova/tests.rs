@@ -5,6 +5,7 @@ use super::*;
 
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
+mod consent;
 mod sharing;
 mod troubles;
 
@@ -41,6 +42,7 @@ pub(super) fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Se
         fault: None,
         tenant_id: String::new(),
         surroundings: None,
+        tags_unread: false,
     }
 }
 

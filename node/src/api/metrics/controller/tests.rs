@@ -273,6 +273,7 @@ fn what_nova_leaves_on_a_host_is_counted_until_that_is_back() {
                 last_migration: 0,
                 harmless_to: 0,
                 priority: 500,
+                tags_unread: false,
             };
             (id, Evacuee::of(&instance, Platform::Nova))
         });

@@ -173,7 +173,7 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 impl HostRow {
     fn of(host: &ComputeHost, platform: Platform) -> Self {
         let fate = |instance: &NovaInstance| {
-            let why = Evacuee::of(instance, platform).stays()?;
+            let why = Evacuee::would_stay(instance, platform)?;
             Some(Staying { server: instance.id, name: instance.name.clone(), why: why.to_string() })
         };
         let stays: Vec<Staying> = host.instances.iter().filter_map(fate).collect();
@@ -204,6 +204,7 @@ mod tests {
             last_migration: 0,
             harmless_to: 0,
             priority: 500,
+            tags_unread: false,
         }
     }
 

@@ -81,7 +81,7 @@ async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, 
     let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(untold)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
     Ok(Fate {
-        stays: switched_off.or_else(|| Evacuee::of(&instance, segment.platform).stays().map(|why| why.to_string())),
+        stays: switched_off.or_else(|| Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string())),
         name: instance.name,
         host,
         segment: segment.id,

@@ -107,7 +107,7 @@ fn need(state: &State, row: &Evacuation) -> Option<Need> {
         return None;
     }
     let ways = Ways::of(state, &row.host);
-    let mut due = row.evacuees.values().filter(|evacuee| evacuee.is_due());
+    let mut due = row.evacuees.values().filter(|evacuee| evacuee.wants_a_way());
     if ways.0.is_empty() {
         return due.any(|evacuee| evacuee.stays() != Some(Stay::NoReservedHost)).then_some(Need::Parking);
     }
@@ -133,7 +133,7 @@ pub(in crate::state) fn replace(state: &mut State, at: LogIndex, dead: &HostId) 
         Some(Need::Parking) => {
             let evacuees = state.evacuations.get_mut(&token).into_iter().flat_map(|row| row.evacuees.values_mut());
             let mut events = Vec::new();
-            for evacuee in evacuees.filter(|evacuee| evacuee.is_due() && evacuee.stays() != Some(why)) {
+            for evacuee in evacuees.filter(|evacuee| evacuee.wants_a_way() && evacuee.stays() != Some(why)) {
                 (evacuee.stage, evacuee.told) = (EvacuationStage::Stays(why), Some(why));
                 events.push(Event::InstanceStays { instance: evacuee.instance.id, host: dead.clone(), token, why });
             }

@@ -3,13 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Evacuation, Evacuee, Ways, has_reserve, may_begin, may_look};
+use super::{Evacuation, Evacuee, Ways, has_reserve, may_begin, may_look, tags};
 use crate::{ClusterTime, EvacuateWork, Millis, NovaState, State, SurveyWork, Token, Work};
 
 /// Evacuations in flight at once, over all hosts. Nova carries them out one after the other on each target, so more only wait there.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// No machine boots and starts its guests within this time. Whoever waited longer for a reserved host first listens for the dead one.
+/// No machine boots and starts its guests within this time. Whoever waited longer for a reserved host or for tags first listens for the dead one.
 const PLAN_IS_FRESH: Millis = Millis(30_000);
 
 /// Returns what Nova is to be asked now.
@@ -29,7 +29,7 @@ pub(in crate::state) fn work(state: &State) -> Vec<Work> {
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let evacuations = next(state).map(|(row, evacuee)| {
         let intent = evacuee.intent();
-        let is_late = has_reserve(state, row) && clock.since(row.not_before) > PLAN_IS_FRESH;
+        let is_late = (evacuee.is_wanted || has_reserve(state, row)) && clock.since(row.not_before) > PLAN_IS_FRESH;
         let not_before = evacuee.not_before.max(evacuee.quiet_from);
         Work::Evacuate(EvacuateWork {
             token: row.fence,
@@ -45,7 +45,7 @@ pub(in crate::state) fn work(state: &State) -> Vec<Work> {
             intent,
         })
     });
-    surveys.chain(evacuations).collect()
+    surveys.chain(tags::work(state)).chain(evacuations).collect()
 }
 
 /// Returns the instances whose turn it is: those that were begun, and as many others as there is room for, one of each server group.
@@ -59,7 +59,7 @@ pub(super) fn next(state: &State) -> impl Iterator<Item = (&Evacuation, &Evacuee
     let open: BTreeMap<Token, Ways<'_>> = open.map(|row| (row.fence, Ways::of(state, &row.host))).collect();
     let has_way = |row: &Evacuation, evacuee: &Evacuee| open.get(&row.fence).is_some_and(|ways| ways.is_open(evacuee));
     let mut due: Vec<(&Evacuation, &Evacuee)> =
-        all().filter(|(row, evacuee)| evacuee.is_due() && has_way(row, evacuee)).collect();
+        all().filter(|(row, evacuee)| evacuee.wants_a_way() && has_way(row, evacuee)).collect();
     due.sort_by_key(|(_, evacuee)| {
         let instance = &evacuee.instance;
         (evacuee.not_before.max(evacuee.quiet_from), Reverse(instance.priority), instance.id)

@@ -40,6 +40,7 @@ pub(super) fn running(number: u8) -> NovaInstance {
         last_migration: 0,
         harmless_to: 0,
         priority: 500,
+        tags_unread: false,
     }
 }
 

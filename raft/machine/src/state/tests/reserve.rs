@@ -256,3 +256,17 @@ fn a_host_of_libvirt_that_stood_in_and_started_nothing_is_reserved_again() {
     lead(&mut rig);
     assert_eq!(back(&mut rig, 11), ["host host4 is reserved"]);
 }
+
+#[test]
+fn the_reserve_is_neither_consumed_nor_missed_for_tags_that_nobody_read() {
+    for has_reserve in [true, false] {
+        let mut rig = site(cloud(Platform::Nova), ReservedHost);
+        if !has_reserve {
+            [3, 4].into_iter().for_each(|number| drop(said(&mut rig, step(number, ServiceStep::Unreserve))));
+        }
+        let token = planned(&mut rig, 1, vec![NovaInstance { tags_unread: true, ..running(1) }]);
+        assert_eq!(decided(&rig), []);
+        rig.ok(Change::EvacuationTags { token, instance: instance(1), takes_part: Outcome::Observed(true) });
+        assert_eq!(decided(&rig), [step(1, ServiceStep::Replace)]);
+    }
+}

@@ -1,0 +1,70 @@
+//! Instances of which the survey could not read whether they take part.
+//!
+//! What could not be read is neither a yes nor a no. Such an instance gets no intent, and takes nobody's place among those in flight,
+//! until its tags were read by themselves.
+
+use std::cmp::Reverse;
+
+use super::{EvacuationStage, Evacuee, and_finished, may_begin};
+use crate::state::apply::Effect;
+use crate::{
+    ClusterTime, Event, InstanceId, NovaInstance, Outcome, Platform, Rejected, Reply, State, Stay, TagsWork, Token,
+    Work,
+};
+
+/// Instances whose tags are read at once, over all hosts: a Glance that is slow is not helped by more.
+const READS_MAX: usize = 8;
+
+impl Evacuee {
+    /// Returns why an instance would stay if its host were fenced now, and Nova went on answering as it did.
+    pub fn would_stay(instance: &NovaInstance, platform: Platform) -> Option<Stay> {
+        Self::of(instance, platform).stays().or(instance.tags_unread.then_some(Stay::TagsUnread))
+    }
+
+    /// Returns whether it is due and known to take part: for no other one is Nova called, or a reserved host consumed.
+    pub(super) fn wants_a_way(&self) -> bool {
+        self.is_due() && !self.waits_for_tags()
+    }
+
+    /// Returns whether it would be moved, if only somebody knew what its tags say.
+    fn waits_for_tags(&self) -> bool {
+        self.instance.tags_unread && !self.is_wanted && self.is_due()
+    }
+}
+
+/// Returns the tags that are to be read, those first that were asked for longest ago.
+pub(super) fn work(state: &State) -> impl Iterator<Item = Work> {
+    let open = state.evacuations.values().filter(|row| may_begin(state, row));
+    let all = open.flat_map(|row| row.evacuees.values().map(move |evacuee| (row, evacuee)));
+    let mut waiting: Vec<_> = all.filter(|(_, evacuee)| evacuee.waits_for_tags()).collect();
+    waiting.sort_by_key(|(_, evacuee)| (evacuee.not_before, Reverse(evacuee.instance.priority), evacuee.instance.id));
+    waiting.into_iter().take(READS_MAX).map(|(row, evacuee)| {
+        let (token, instance, host) = (row.fence, evacuee.instance.id, row.host.clone());
+        Work::Tags(TagsWork { token, instance, host, not_before: evacuee.not_before })
+    })
+}
+
+/// Takes what an instance's tags say. After a yes it is as one of the plan that was never tried; a no is for good.
+pub(in crate::state) fn tags_read(
+    state: &mut State,
+    token: Token,
+    id: InstanceId,
+    takes_part: &Outcome<bool>,
+) -> Effect {
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    let settings = state.settings();
+    let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
+    let evacuee = row.evacuees.get_mut(&id).filter(|row| row.waits_for_tags()).ok_or(Rejected::NoAssignment(id))?;
+    let why = match takes_part {
+        Outcome::Observed(true) => {
+            (evacuee.is_wanted, evacuee.stage, evacuee.told) = (true, EvacuationStage::Waiting, None);
+            (evacuee.failures, evacuee.not_before) = (0, ClusterTime::default());
+            return Ok((Reply::Done, Vec::new()));
+        }
+        Outcome::Observed(false) => Stay::NotOptedIn,
+        Outcome::Refused(_) | Outcome::Unknown(_) => Stay::TagsUnread,
+    };
+    let is_news = evacuee.failed(why, &settings, clock);
+    let stays = Event::InstanceStays { instance: id, host: row.host.clone(), token, why };
+    Ok((Reply::Done, if is_news { and_finished(state, token, stays) } else { Vec::new() }))
+}
