@@ -196,7 +196,7 @@ mod tests {
     }
 
     /// All hosts fall silent, and a probe that is not answered takes its whole deadline. Returns the longest time for which one that
-    /// `answers` was without a sign of life, from the fifth second on.
+    /// `answers` was without a sign of life, from the fifth second on: the first round of so many takes longer than silence may.
     fn longest_gap(answers: impl Fn(&HostId) -> bool) -> Millis {
         let (log, mut view) = site(Millis::ZERO);
         let (mut plan, mut in_flight, mut longest) = (Plan::default(), Vec::<Ask>::new(), Millis::ZERO);
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_answers_is_asked_before_its_silence_condemns_it_among_dark_hosts_and_living_ones() {
+    fn once_all_were_asked_whoever_answers_is_asked_again_before_its_silence_condemns_it() {
         for name in ["h0000", "h0100", "h0199"] {
             assert!(longest_gap(|id| *id == host(name)) < Millis(3000), "{name}");
         }
