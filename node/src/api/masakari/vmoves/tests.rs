@@ -1,11 +1,11 @@
 use quorumfence_machine::{
-    Actor, Change, Evidence, Move, Notice, NoticeKind, OffSeen, Outcome, Parking, Refusal, Reply, Settings, Token,
-    Verdict, Vote,
+    Actor, Change, Evidence, Move, Notice, NoticeKind, NovaInstance, NovaState, OffSeen, Outcome, Parking, Platform,
+    Refusal, Reply, Settings, Token, Verdict, Vote,
 };
 
 use super::super::workflow;
 use super::*;
-use crate::sample::{Log, ME, boot, host, instance, report};
+use crate::sample::{Log, ME, boot, founding, host, instance, report};
 
 const VM: InstanceId = InstanceId([1; 16]);
 
@@ -16,11 +16,17 @@ struct Recovery {
 }
 
 impl Recovery {
-    fn begun() -> Self {
+    fn begun(platform: Platform) -> Self {
         use quorumfence_machine::InstanceState::Running;
-        let names = ["a", "b"];
-        let mut log = Log::of(&names);
-        log.report("a", report(1, (1..=3).map(|number| instance(number, Running)).collect()));
+        let (names, mut log) = (["a", "b"], Log::default());
+        for mut change in founding(Settings::default(), &names) {
+            if let Change::SegmentCreate { segment } = &mut change {
+                segment.platform = platform;
+            }
+            log.apply(Actor::Controller(ME), change).expect("the cluster can be founded");
+        }
+        let listed = (1..=3).filter(|_| platform == Platform::Libvirt).map(|number| instance(number, Running));
+        log.report("a", report(1, listed.collect()));
         log.report("b", report(2, Vec::new()));
         let vote = |name, verdict| Vote { host: host(name), verdict, evidence: Evidence::default() };
         log.vote((1..).zip(names).map(|(number, name)| vote(name, Verdict::Alive { boot: boot(number) })).collect());
@@ -74,7 +80,7 @@ impl Recovery {
 
 #[test]
 fn every_instance_of_a_dead_host_has_its_way_and_its_end() {
-    let mut recovery = Recovery::begun();
+    let mut recovery = Recovery::begun(Platform::Libvirt);
     assert_eq!(recovery.ways(), vec![("pending", None, None); 3]);
     let to_b = || Destination::Host { host: host("b"), boot: boot(2) };
     let start = recovery.plan(|number| Some(if number == 3 { Destination::Parked(Parking::NoRoom) } else { to_b() }));
@@ -92,4 +98,27 @@ fn every_instance_of_a_dead_host_has_its_way_and_its_end() {
     let steps = recovery.steps();
     assert!(steps.starts_with("[{\"name\":\"FenceHost\",\"progress\":1.0,\"state\":\"SUCCESS\""), "{steps}");
     assert!(steps.contains("{\"name\":\"StartInstances\",\"progress\":0.0,\"state\":\"RUNNING\""), "{steps}");
+}
+
+#[test]
+fn a_server_that_nobody_asked_to_move_has_no_vmove() {
+    let mut recovery = Recovery::begun(Platform::NovaSharedDisks);
+    let server = |(number, state)| NovaInstance {
+        id: InstanceId([number; 16]),
+        name: format!("vm{number}"),
+        state,
+        has_local_disk: false,
+        group: None,
+        last_migration: 0,
+        harmless_to: 0,
+        priority: 500,
+        tags_unread: false,
+    };
+    let servers = (1..).zip([NovaState::Running, NovaState::NotOptedIn, NovaState::Paused]).map(server).collect();
+    recovery.done(Change::EvacuationPlan {
+        token: recovery.fence,
+        instances: Outcome::Observed(servers),
+        settled: None,
+    });
+    assert_eq!(recovery.ways(), [("pending", None, None), ("failed", None, Some(Stay::Paused.to_string()))]);
 }
