@@ -93,7 +93,13 @@ fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outco
     if let Outcome::Observed(instances) = &mut instances
         && version < Version::READS_TAGS_AGAIN
     {
-        instances.iter_mut().for_each(|instance| instance.tags_unread = false);
+        for instance in instances.iter_mut().filter(|instance| instance.tags_unread) {
+            instance.tags_unread = false;
+            tracing::warn!(
+                instance = %instance.id,
+                "its tags could not be read, and it is moved whatever they say; after 'quorumfence cluster upgrade' they would be read again"
+            );
+        }
     }
     instances
 }
