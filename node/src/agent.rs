@@ -29,7 +29,7 @@ use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
 
 use self::keeper::{Errands, Unkept};
-pub(crate) use self::links::BACK_OFF_MAX;
+pub(crate) use self::links::{BACK_OFF_MAX, BEATS_LOST};
 pub use self::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 use self::orders::Job;
 use crate::environment::{AgentEnvironment, Stop};

@@ -23,7 +23,7 @@ const LINE_MAX: usize = 256;
 const INTERVAL_FIRST: Millis = Millis(1000);
 
 /// Heartbeats without an acknowledgement before a line counts as dead, and the shortest time for it.
-const BEATS_LOST: u64 = 3;
+pub(crate) const BEATS_LOST: u64 = 3;
 const SILENCE_MIN: Millis = Millis(2000);
 
 /// First pause before a controller is called again; it doubles up to the longest. Each has jitter, so that the agents

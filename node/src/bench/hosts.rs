@@ -41,6 +41,12 @@ const SILENCE_MAX: Millis = Millis(3000);
 /// Files that a process has open besides its connections to agents.
 const OTHER_FILES: usize = 500;
 
+/// What is waited for is given up when nothing of it happened for so long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Between two looks at what is waited for.
+const POLL: Duration = Duration::from_millis(50);
+
 /// How many hosts and instances there are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Size {
@@ -57,8 +63,10 @@ pub struct Fleet {
     crews: Vec<Crew>,
     history: History,
     controllers: Controllers,
+    context: Context,
     speaking: Vec<HostId>,
-    silent: BTreeSet<HostId>,
+    /// Those that were lost only when they had been silenced for long enough.
+    rightly_lost: BTreeSet<HostId>,
 }
 
 /// What one controller bore.
@@ -80,17 +88,28 @@ pub struct Borne {
     pub p99: Duration,
 }
 
-/// How late the quorum called silent hosts lost, after a majority had not heard them for as long as it must.
+/// How late the quorum called silent hosts lost, after they had not spoken to a majority for as long as it waits.
+///
+/// There are no times when all of them were lost too soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Missed {
     /// How many fell silent at once.
     pub hosts: usize,
     /// Half of them were lost no later.
-    pub p50: Duration,
+    pub p50: Option<Duration>,
     /// All but one in a hundred were lost no later.
-    pub p99: Duration,
+    pub p99: Option<Duration>,
     /// None was lost later.
-    pub max: Duration,
+    pub max: Option<Duration>,
+}
+
+/// Hosts that were called lost before they had been silenced for long enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WronglyLost {
+    /// How many.
+    pub hosts: usize,
+    /// Of those, how many had an agent that this machine once kept from speaking for that long: no controller could know better.
+    pub held_up: usize,
 }
 
 impl Fleet {
@@ -111,7 +130,7 @@ impl Fleet {
             crews.push(Crew::start(program, context.controllers.clone(), some).await?);
         }
         history.all_are_admitted(size.hosts.into(), &bar("hosts are admitted")).await?;
-        Ok(Self { crews, history, controllers, speaking, silent: BTreeSet::new() })
+        Ok(Self { crews, history, controllers, context, speaking, rightly_lost: BTreeSet::new() })
     }
 
     /// Returns what each controller bears in about this time.
@@ -140,41 +159,55 @@ impl Fleet {
         self.take_answers().await?.into_iter().map(borne).collect()
     }
 
+    /// Stops all controllers for this time, and returns how long after it every agent has an answer from each.
+    pub async fn pause(&mut self, lasts: Duration, bar: &ProgressBar) -> Result<Duration, Failure> {
+        self.controllers.freeze()?;
+        sleep(lasts).await;
+        let went_on = Instant::now();
+        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
+        self.controllers.thaw()?;
+        self.history.follow_anew(admission::reach(&self.context).await?.1).await?;
+        let answered = async || Ok(try_join_all(self.crews.iter_mut().map(Crew::answered)).await?.into_iter().sum());
+        reach("answered", self.speaking.len() as u64, bar, answered).await?;
+        Ok(went_on.elapsed())
+    }
+
     /// Silences as many hosts at once, and returns how late the quorum missed them.
     pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
         let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
+        let lost_before = self.history.ever_lost();
         try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
         let lost = self.history.all_are_lost(group.iter(), bar).await?;
-        // Only now: a heartbeat that was on its way was heard too, a whole interval after the one before.
-        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.last_heard(&group))).await?;
+        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.last_spoke(&group))).await?;
         let majority = self.controllers.ids().len() / 2 + 1;
-        let mut due = BTreeMap::new();
-        for (host, mut heard) in silenced.into_iter().flatten() {
-            heard.sort_unstable();
-            // A majority has not heard the host since then.
-            let Some(last) = heard.get(majority - 1) else {
+        let mut late = Vec::new();
+        for (host, mut spoke) in silenced.into_iter().flatten() {
+            spoke.sort_unstable();
+            // It has not spoken to a majority since then.
+            let Some(last) = spoke.get(majority - 1) else {
                 return Err(Failure::new(
                     Exit::Failed,
-                    format!("no majority ever heard {host}; the machine is too busy"),
+                    format!("{host} never spoke to a majority; the machine is too busy"),
                 ));
             };
-            let moment = *last + SILENCE_MAX.into();
             // One that was lost sooner was condemned while its last heartbeat waited to be read, and counts as one that spoke.
-            if lost[&host] >= moment {
-                self.silent.insert(host.clone());
+            let Some(after) = lost[&host].checked_duration_since(*last + SILENCE_MAX.into()) else { continue };
+            late.push(after);
+            if !lost_before.contains(&host) {
+                self.rightly_lost.insert(host);
             }
-            due.insert(host, moment);
         }
-        let mut late: Vec<Duration> =
-            due.iter().map(|(host, due)| lost[host].saturating_duration_since(*due)).collect();
         late.sort_unstable();
-        let rank = |percent| at_most(&late, percent).unwrap_or_default();
-        Ok(Missed { hosts: late.len(), p50: rank(50), p99: rank(99), max: rank(100) })
+        let rank = |percent| at_most(&late, percent);
+        Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
     }
 
     /// Returns how many hosts were ever called lost while they spoke.
-    pub fn wrongly_lost(&self) -> usize {
-        self.history.ever_lost().difference(&self.silent).count()
+    pub async fn wrongly_lost(&mut self) -> Result<WronglyLost, Failure> {
+        let wrong = &self.history.ever_lost() - &self.rightly_lost;
+        let held_up = try_join_all(self.crews.iter_mut().map(Crew::held_up)).await?;
+        let held_up = held_up.iter().flatten().filter(|host| wrong.contains(host)).count();
+        Ok(WronglyLost { hosts: wrong.len(), held_up })
     }
 
     async fn take_answers(&mut self) -> Result<Took, Failure> {
@@ -193,6 +226,31 @@ impl Fleet {
             usage.map(|usage| (id, usage)).ok_or_else(|| Failure::new(Exit::Failed, format!("{id} has ended")))
         };
         self.controllers.ids().into_iter().map(of).collect()
+    }
+}
+
+/// Waits until so many hosts are counted, for as long as they become more.
+async fn reach(
+    what: &str,
+    wanted: u64,
+    bar: &ProgressBar,
+    mut count: impl AsyncFnMut() -> Result<u64, Failure>,
+) -> Result<(), Failure> {
+    let (mut reached, mut since) = (0, Instant::now());
+    loop {
+        let now = count().await?;
+        if now > reached {
+            (reached, since) = (now, Instant::now());
+        }
+        bar.set_position(reached);
+        if now >= wanted {
+            return Ok(());
+        }
+        if since.elapsed() > PATIENCE {
+            let message = format!("{now} of {wanted} hosts are {what}, and no more were for {} s", PATIENCE.as_secs());
+            return Err(Failure::new(Exit::TimedOut, message));
+        }
+        sleep(POLL).await;
     }
 }
 

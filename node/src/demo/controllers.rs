@@ -9,6 +9,7 @@ use quorumfence_machine::ControllerId;
 
 use super::bootstrap;
 use super::console::Console;
+use super::daemon::Daemon;
 use super::place::{Leftovers, Place, remove_leftovers};
 use super::processes::{Processes, free_addresses};
 use super::shell::Shell;
@@ -68,7 +69,7 @@ impl Controllers {
 
     /// Returns the process of a controller; `None` while it has none.
     pub fn process(&self, id: ControllerId) -> Option<u32> {
-        self.seats.processes.get(id).map(super::daemon::Daemon::id)
+        self.seats.processes.get(id).map(Daemon::id)
     }
 
     /// Returns all controllers.
@@ -79,6 +80,20 @@ impl Controllers {
     /// Kills a controller without a farewell, if it runs.
     pub fn kill(&mut self, id: ControllerId) {
         self.seats.processes.kill(id);
+    }
+
+    /// Stops all controllers where they stand.
+    pub fn freeze(&self) -> Result<(), Failure> {
+        self.daemons().try_for_each(Daemon::freeze)
+    }
+
+    /// Lets them go on.
+    pub fn thaw(&self) -> Result<(), Failure> {
+        self.daemons().try_for_each(Daemon::thaw)
+    }
+
+    fn daemons(&self) -> impl Iterator<Item = &Daemon> {
+        self.seats.addresses.keys().filter_map(|id| self.seats.processes.get(*id))
     }
 
     /// Starts a controller from its disk, and waits until it listens.

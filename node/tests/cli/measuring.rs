@@ -37,6 +37,14 @@ fn simulated_hosts_are_heard_and_missed_by_controllers_of_their_own() {
 }
 
 #[test]
+fn the_measurement_goes_on_after_a_pause_of_all_controllers() {
+    let rows =
+        Lab::empty().items(&["bench", "hosts", "--hosts", "40", "--lasts", "2s", "--pause", "6s", "--lose", "1"]);
+    let measured = &rows[0];
+    assert!(measured["backAfterUs"].is_u64() && measured["silenced"][0]["lateMaxUs"].is_u64(), "{measured}");
+}
+
+#[test]
 fn controllers_are_not_made_to_take_themselves_for_cut_off() {
     let refused = "error: 3 of 4 hosts would be silent in the end. Controllers that hear less than half of the hosts take \
                    themselves for cut off and call nobody lost; give --lose less, or --hosts more\n";

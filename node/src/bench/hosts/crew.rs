@@ -11,13 +11,15 @@ use std::time::Duration;
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{ControllerId, HostId};
 use quorumfence_raft::Peer;
+use rustix::process::setpriority_process;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::unix::pipe;
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
+use tokio::runtime::Builder;
 use tokio::sync::Semaphore;
-use tokio::task::JoinSet;
+use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use super::PROFILE;
@@ -28,8 +30,11 @@ use crate::cluster::identity::Identity;
 /// Hosts of one crew: their lines to three controllers fit below a limit of 16,384 open files.
 pub(super) const HOSTS_MAX: usize = 5000;
 
-/// Connections that are opened at once: a TLS handshake costs more than a hundred heartbeats.
+/// Connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
 const DIALS_MAX: usize = 16;
+
+/// The niceness of a crew, where it may have it: three times the share of one of the controllers' threads.
+const PRIORITY: i32 = -5;
 
 /// A host that has joined. Its key opens nothing but the controllers of this measurement.
 #[derive(Serialize, Deserialize)]
@@ -54,14 +59,16 @@ enum Order {
     Attend { controllers: BTreeMap<ControllerId, String>, hosts: Vec<Recruit> },
     ForgetAnswers,
     TakeAnswers,
+    Answered,
     Silence(Vec<HostId>),
-    LastHeard(Vec<HostId>),
+    LastSpoke(Vec<HostId>),
+    HeldUp,
 }
 
 /// How long each controller's answers took.
 pub(super) type Took = BTreeMap<ControllerId, Vec<Duration>>;
 
-/// For each host, how long before the order it sent the last heartbeat that each controller answered.
+/// For each host, how long before the order it sent the last heartbeat to each controller.
 type Ages = BTreeMap<HostId, Vec<Duration>>;
 
 /// The process of a crew. It ends with this, or with this program.
@@ -81,8 +88,6 @@ impl Crew {
     ) -> Result<Self, Failure> {
         let mut command = Command::new(program);
         command.args(["bench", "agents"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        // A second thread would spend more on waking the first than it takes off it.
-        command.env("TOKIO_WORKER_THREADS", "1");
         let mut process = command.spawn().map_err(failed)?;
         let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
         let mut crew = Self { orders, replies: BufReader::new(replies), _process: process };
@@ -100,16 +105,26 @@ impl Crew {
         self.order(&Order::TakeAnswers).await
     }
 
+    /// Returns how many of its hosts have had an answer from every controller since the answers were forgotten.
+    pub(super) async fn answered(&mut self) -> Result<u64, Failure> {
+        self.order(&Order::Answered).await
+    }
+
     /// Silences those of these hosts that are its own.
     pub(super) async fn silence(&mut self, hosts: &[HostId]) -> Result<(), Failure> {
         self.order(&Order::Silence(hosts.to_vec())).await
     }
 
-    /// Returns when each controller heard those of these hosts last that are its own, or a little earlier.
-    pub(super) async fn last_heard(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
+    /// Returns when those of these hosts that are its own spoke last to each controller, or a little earlier.
+    pub(super) async fn last_spoke(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
         let ordered = Instant::now();
-        let ages: Ages = self.order(&Order::LastHeard(hosts.to_vec())).await?;
+        let ages: Ages = self.order(&Order::LastSpoke(hosts.to_vec())).await?;
         Ok(ages.into_iter().map(|(host, ages)| (host, ages.into_iter().map(|age| ordered - age).collect())).collect())
+    }
+
+    /// Returns its hosts that it ever kept silent by lack of processor time, for so long that they could be condemned.
+    pub(super) async fn held_up(&mut self) -> Result<Vec<HostId>, Failure> {
+        self.order(&Order::HeldUp).await
     }
 
     async fn order<T: DeserializeOwned>(&mut self, order: &Order) -> Result<T, Failure> {
@@ -121,6 +136,18 @@ impl Crew {
 
 /// Is a crew: obeys what comes on standard input.
 pub async fn obey() -> Result<(), Failure> {
+    let played = spawn_blocking(|| {
+        // Real agents wait for no controller's processor. On Linux a priority is of the thread that sets it.
+        if let Err(error) = setpriority_process(None, PRIORITY) {
+            tracing::debug!(%error, "where the processor is short, the simulated agents are late too");
+        }
+        // This scheduler takes tasks in their order. The other one lets some of thousands wait for seconds.
+        Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(play())
+    });
+    played.await.map_err(failed)?
+}
+
+async fn play() -> Result<(), Failure> {
     let alone = |error: std::io::Error| {
         Failure::new(Exit::Usage, "this is a part of 'quorumfence bench hosts'; run that").because(Some(&error))
     };
@@ -132,17 +159,23 @@ pub async fn obey() -> Result<(), Failure> {
             Order::Attend { controllers, hosts } => write(&mut replies, &agents.attend(&controllers, hosts)?).await?,
             Order::ForgetAnswers => {
                 agents.answers.values().for_each(|answers| drop(answers.take()));
+                agents.forgot = Some(Instant::now());
                 write(&mut replies, &()).await?;
             }
             Order::TakeAnswers => {
                 let took: Took = agents.answers.iter().map(|(id, answers)| (*id, answers.take())).collect();
                 write(&mut replies, &took).await?;
             }
+            Order::Answered => write(&mut replies, &agents.answered()).await?,
             Order::Silence(hosts) => {
                 agents.among(&hosts).for_each(Host::silence);
                 write(&mut replies, &()).await?;
             }
-            Order::LastHeard(hosts) => write(&mut replies, &agents.ages(&hosts)).await?,
+            Order::LastSpoke(hosts) => write(&mut replies, &agents.ages(&hosts)).await?,
+            Order::HeldUp => {
+                let held_up = agents.hosts.values().filter(|host| host.was_held_up());
+                write(&mut replies, &held_up.map(|host| &host.id).collect::<Vec<_>>()).await?;
+            }
         }
     }
     Ok(())
@@ -153,11 +186,13 @@ struct Agents {
     hosts: BTreeMap<HostId, Arc<Host>>,
     lines: JoinSet<()>,
     answers: BTreeMap<ControllerId, Arc<Answers>>,
+    /// When the answers were forgotten last.
+    forgot: Option<Instant>,
 }
 
 impl Agents {
     fn attend(&mut self, controllers: &BTreeMap<ControllerId, String>, hosts: Vec<Recruit>) -> Result<(), Failure> {
-        let dials = Arc::new(Semaphore::new(DIALS_MAX));
+        let dials: BTreeMap<_, _> = controllers.keys().map(|id| (id, Arc::new(Semaphore::new(DIALS_MAX)))).collect();
         let count = u32::try_from(hosts.len()).expect("the hosts were counted in 32 bits");
         let interval: Duration = PROFILE.settings().heartbeat_interval.into();
         for (number, Recruit { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
@@ -172,11 +207,15 @@ impl Agents {
                     // Spread over the interval, as the heartbeats of real hosts are.
                     offset: interval * number / count,
                 };
-                self.lines.spawn(line.keep(Arc::clone(&dials)));
+                self.lines.spawn(line.keep(Arc::clone(&dials[controller])));
             }
             self.hosts.insert(id, host);
         }
         Ok(())
+    }
+
+    fn answered(&self) -> usize {
+        self.hosts.values().filter(|host| host.answered_since(self.forgot) == self.answers.len()).count()
     }
 
     fn among(&self, hosts: &[HostId]) -> impl Iterator<Item = &Host> {
@@ -186,7 +225,7 @@ impl Agents {
     fn ages(&self, hosts: &[HostId]) -> Ages {
         let ordered = Instant::now();
         let ages =
-            |host: &Host| host.heard().into_values().map(|sent| ordered.saturating_duration_since(sent)).collect();
+            |host: &Host| host.spoke().into_values().map(|sent| ordered.saturating_duration_since(sent)).collect();
         self.among(hosts).map(|host| (host.id.clone(), ages(host))).collect()
     }
 }

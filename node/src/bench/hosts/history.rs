@@ -2,28 +2,23 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::time::Duration;
 
 use indicatif::ProgressBar;
 use quorumfence_machine::{Event, EventRecord, HostId};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
 use crate::cli::{Exit, Failure};
 
-/// What is waited for is given up when nothing of it happened for so long.
-const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Between two looks at what was told.
-const POLL: Duration = Duration::from_millis(50);
-
 /// What was told so far.
 #[derive(Debug, Default)]
 struct Told {
+    /// The number of the next event.
+    next: u64,
     admitted: u64,
     /// The hosts that are lost, and when that was told.
     lost: BTreeMap<HostId, Instant>,
@@ -40,12 +35,18 @@ pub(super) struct History {
 impl History {
     /// Begins with the first event that is kept.
     pub(super) async fn follow(controller: Channel) -> Result<Self, Failure> {
-        let request = pb::EventListRequest { from: 0, follow: true };
+        let mut history = Self { told: Arc::default(), follower: JoinSet::new() };
+        history.follow_anew(controller).await?;
+        Ok(history)
+    }
+
+    /// Goes on over another connection.
+    pub(super) async fn follow_anew(&mut self, controller: Channel) -> Result<(), Failure> {
+        self.follower.shutdown().await;
+        let request = pb::EventListRequest { from: lock(&self.told).next, follow: true };
         let rows = ClusterClient::new(controller).event_list(request).await?.into_inner();
-        let told = Arc::<Mutex<Told>>::default();
-        let mut follower = JoinSet::new();
-        follower.spawn(listen(rows, Arc::clone(&told)));
-        Ok(Self { told, follower })
+        self.follower.spawn(listen(rows, Arc::clone(&self.told)));
+        Ok(())
     }
 
     /// Waits until so many hosts were admitted.
@@ -76,38 +77,24 @@ impl History {
         bar: &ProgressBar,
         count: impl Fn(&Told) -> u64,
     ) -> Result<(), Failure> {
-        let (mut reached, mut since) = (0, Instant::now());
-        loop {
-            let now = count(&lock(&self.told));
-            if now != reached {
-                (reached, since) = (now, Instant::now());
-            }
-            bar.set_position(reached);
-            if reached >= wanted {
-                return Ok(());
-            }
-            if self.follower.try_join_next().is_some() {
-                return Err(Failure::new(Exit::Failed, "the controller that told of the hosts ended"));
-            }
-            if since.elapsed() > PATIENCE {
-                let message =
-                    format!("{reached} of {wanted} hosts are {what}, and no other was for {} s", PATIENCE.as_secs());
-                return Err(Failure::new(Exit::TimedOut, message));
-            }
-            sleep(POLL).await;
-        }
+        let count = async || match self.follower.try_join_next() {
+            Some(_) => Err(Failure::new(Exit::Failed, "the controller that told of the hosts ended")),
+            None => Ok(count(&lock(&self.told))),
+        };
+        super::reach(what, wanted, bar, count).await
     }
 }
 
 async fn listen(mut rows: Streaming<pb::EventRecord>, told: Arc<Mutex<Told>>) {
     while let Ok(Some(row)) = rows.message().await {
         let Ok(record) = EventRecord::try_from(row) else { return };
-        lock(&told).hear(record.event);
+        lock(&told).hear(record);
     }
 }
 
 impl Told {
-    fn hear(&mut self, event: Event) {
+    fn hear(&mut self, EventRecord { sequence, event, .. }: EventRecord) {
+        self.next = sequence + 1;
         if let Event::HostAdmitted { .. } = event {
             self.admitted += 1;
         } else if let Event::HostLost { host, .. } = event {

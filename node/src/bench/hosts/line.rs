@@ -13,10 +13,12 @@ use quorumfence_machine::{
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::{agent_frame, controller_frame};
 use quorumfence_raft::Peer;
+use tokio::io::AsyncWrite;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
 
-use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, LEASE};
+use super::SILENCE_MAX;
+use crate::agent::{Ack, AgentMessage, BEATS_LOST, Beat, ControllerMessage, LEASE};
 use crate::cli::client::request_id;
 use crate::cluster::identity::Identity;
 use crate::frames::Frames;
@@ -44,9 +46,12 @@ pub(super) struct Host {
     list: watch::Sender<Arc<AgentReport>>,
     /// The last entry that it was told of.
     told: AtomicU64,
-    /// When it sent the last heartbeat that each controller answered.
-    heard: Mutex<BTreeMap<ControllerId, Instant>>,
+    /// When it sent the last heartbeat to each controller.
+    spoke: Mutex<BTreeMap<ControllerId, Instant>>,
+    /// When each answered last.
+    answered: Mutex<BTreeMap<ControllerId, Instant>>,
     is_silent: AtomicBool,
+    was_held_up: AtomicBool,
     began: Instant,
 }
 
@@ -62,7 +67,7 @@ pub(super) struct Line {
     pub(super) answers: Arc<Answers>,
     /// Between two heartbeats.
     pub(super) interval: Duration,
-    /// Before the first.
+    /// Between the first and the second.
     pub(super) offset: Duration,
 }
 
@@ -81,11 +86,11 @@ impl Host {
             listed: Millis::ZERO,
             as_of: Some(LogIndex::default()),
         }));
-        let (told, heard) = (AtomicU64::new(0), Mutex::default());
-        Self { id, boot, identity, list, told, heard, is_silent: AtomicBool::new(false), began: Instant::now() }
+        let (told, spoke, answered, is_silent, was_held_up) = Default::default();
+        Self { id, boot, identity, list, told, spoke, answered, is_silent, was_held_up, began: Instant::now() }
     }
 
-    /// Has it say nothing more. Its lines stay open, as those of a host without power seem to, and answers on their way are noted.
+    /// Has it say nothing more. Its lines stay open, as those of a host without power seem to.
     pub(super) fn silence(&self) {
         self.is_silent.store(true, Ordering::SeqCst);
     }
@@ -94,13 +99,19 @@ impl Host {
         !self.is_silent.load(Ordering::SeqCst)
     }
 
-    /// Returns when the last heartbeat was sent that each controller answered.
-    pub(super) fn heard(&self) -> BTreeMap<ControllerId, Instant> {
-        self.by_controller().clone()
+    /// Returns whether the process that plays it ever came to a heartbeat so late that the silence could condemn it.
+    pub(super) fn was_held_up(&self) -> bool {
+        self.was_held_up.load(Ordering::SeqCst)
     }
 
-    fn by_controller(&self) -> MutexGuard<'_, BTreeMap<ControllerId, Instant>> {
-        self.heard.lock().expect("nothing panics while it notes an answer")
+    /// Returns when it sent the last heartbeat to each controller.
+    pub(super) fn spoke(&self) -> BTreeMap<ControllerId, Instant> {
+        lock(&self.spoke).clone()
+    }
+
+    /// Returns how many controllers have answered it after this moment.
+    pub(super) fn answered_since(&self, moment: Option<Instant>) -> usize {
+        lock(&self.answered).values().filter(|at| Some(**at) > moment).count()
     }
 
     fn clock(&self) -> Millis {
@@ -138,11 +149,7 @@ fn instance(host: &HostId, number: u32) -> InstanceReport {
 impl Answers {
     /// Returns what was noted since the last call.
     pub(super) fn take(&self) -> Vec<Duration> {
-        std::mem::take(&mut *self.noted())
-    }
-
-    fn noted(&self) -> MutexGuard<'_, Vec<Duration>> {
-        self.0.lock().expect("nothing panics while it notes an answer")
+        std::mem::take(&mut *lock(&self.0))
     }
 }
 
@@ -166,7 +173,8 @@ impl Line {
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
         // Each keeps its moment in the interval. Otherwise all that one pause of this process held up would beat together ever after.
         beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        let (mut sequence, mut unanswered) = (0, VecDeque::new());
+        let (mut sequence, mut unanswered) = (1, VecDeque::from([(1, Instant::now())]));
+        self.say(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
         loop {
             let message = tokio::select! {
                 biased;
@@ -178,7 +186,14 @@ impl Line {
                     }
                     continue;
                 }
-                _ = beats.tick() => {
+                due = beats.tick(), if self.host.speaks() => {
+                    if self.interval + due.elapsed() > Duration::from(SILENCE_MAX) {
+                        self.host.was_held_up.store(true, Ordering::SeqCst);
+                    }
+                    // As a real agent does, so that a controller which is behind gets the handshakes on top.
+                    if unanswered.len() as u64 >= BEATS_LOST {
+                        return Err(io::Error::new(io::ErrorKind::TimedOut, "no acknowledgement"));
+                    }
                     sequence += 1;
                     unanswered.push_back((sequence, Instant::now()));
                     AgentMessage::Beat(self.beat(sequence))
@@ -188,10 +203,18 @@ impl Line {
                     AgentMessage::Report(Arc::clone(&list.borrow_and_update()))
                 }
             };
-            if self.host.speaks() {
-                frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await?;
-            }
+            self.say(&mut frames, message).await?;
         }
+    }
+
+    async fn say(&self, frames: &mut Frames<impl AsyncWrite + Unpin>, message: AgentMessage) -> io::Result<()> {
+        if !self.host.speaks() {
+            return Ok(());
+        }
+        if let AgentMessage::Beat(_) = message {
+            lock(&self.host.spoke).insert(self.controller.id, Instant::now());
+        }
+        frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await
     }
 
     fn beat(&self, sequence: u64) -> Beat {
@@ -211,9 +234,13 @@ impl Line {
     /// Notes how long an answer took. One that only asks for a list says again what was answered before.
     fn answered(&self, ack: &Ack, unanswered: &mut VecDeque<(u64, Instant)>) {
         while let Some((_, sent)) = unanswered.pop_front_if(|(sequence, _)| *sequence <= ack.sequence) {
-            self.answers.noted().push(sent.elapsed());
-            self.host.by_controller().insert(self.controller.id, sent);
+            lock(&self.answers.0).push(sent.elapsed());
+            lock(&self.host.answered).insert(self.controller.id, Instant::now());
         }
         self.host.hear(ack);
     }
+}
+
+fn lock<T>(noted: &Mutex<T>) -> MutexGuard<'_, T> {
+    noted.lock().expect("nothing panics while it notes a time")
 }

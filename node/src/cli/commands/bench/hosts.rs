@@ -22,6 +22,9 @@ pub struct Args {
     /// How long the controllers are watched while all hosts speak.
     #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "30s")]
     lasts: Duration,
+    /// After that, stop all controllers for this time: from 4s on, all agents hang up and call again.
+    #[arg(long, value_name = "TIME", value_parser = duration::parse)]
+    pause: Option<Duration>,
     /// How many hosts fall silent at once, as a number or a share; one measurement for each.
     #[arg(long, value_name = "COUNT|PERCENT%", value_delimiter = ',', default_value = "1,10%,30%")]
     lose: Vec<Share>,
@@ -65,9 +68,13 @@ struct Measured {
     hosts: u32,
     instances: u32,
     controllers: Vec<Controller>,
+    /// From the end of the pause until every agent had an answer from each controller.
+    back_after_us: Option<u128>,
     silenced: Vec<Silenced>,
     /// Hosts that spoke and were called lost all the same.
     wrongly_lost: usize,
+    /// Those of them whose agent this machine had once kept from speaking.
+    held_up: usize,
 }
 
 #[derive(Debug, Serialize)]
@@ -86,9 +93,9 @@ struct Controller {
 #[serde(rename_all = "camelCase")]
 struct Silenced {
     hosts: usize,
-    late_p50_us: u128,
-    late_p99_us: u128,
-    late_max_us: u128,
+    late_p50_us: Option<u128>,
+    late_p99_us: Option<u128>,
+    late_max_us: Option<u128>,
 }
 
 impl Printed for Measured {
@@ -110,16 +117,23 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let program = std::env::current_exe().map_err(|error| Failure::of(Exit::Failed, &error))?;
     let mut fleet = Fleet::raise(&program, size, |step| progress(step, size.hosts.into())).await?;
     let borne = fleet.bear(args.lasts).await?;
+    let back_after = match args.pause {
+        Some(lasts) => Some(fleet.pause(lasts, &progress("hosts are answered", size.hosts.into())).await?),
+        None => None,
+    };
     let mut missed = Vec::new();
     for group in groups {
         missed.push(fleet.lose(group as usize, &progress("hosts are lost", group.into())).await?);
     }
+    let wrongly_lost = fleet.wrongly_lost().await?;
     let measured = Measured {
         hosts: size.hosts,
         instances: size.instances,
         controllers: borne.iter().map(Into::into).collect(),
+        back_after_us: back_after.map(|time| time.as_micros()),
         silenced: missed.iter().map(Into::into).collect(),
-        wrongly_lost: fleet.wrongly_lost(),
+        wrongly_lost: wrongly_lost.hosts,
+        held_up: wrongly_lost.held_up,
     };
     output::print(globals.output, &[measured], |rows| rows.iter().map(text).collect())
 }
@@ -142,9 +156,9 @@ impl From<&Missed> for Silenced {
     fn from(missed: &Missed) -> Self {
         Self {
             hosts: missed.hosts,
-            late_p50_us: missed.p50.as_micros(),
-            late_p99_us: missed.p99.as_micros(),
-            late_max_us: missed.max.as_micros(),
+            late_p50_us: missed.p50.map(|late| late.as_micros()),
+            late_p99_us: missed.p99.map(|late| late.as_micros()),
+            late_max_us: missed.max.map(|late| late.as_micros()),
         }
     }
 }
@@ -163,14 +177,22 @@ fn text(measured: &Measured) -> String {
     });
     let columns = ["CONTROLLER", "CORES", "MEMORY", "PEAK", "HEARTBEATS/S", "ANSWER P50", "P99"];
     let controllers = output::table(&columns, controllers.collect(), "no controller was measured");
-    let silenced = measured.silenced.iter().map(|row| {
-        vec![row.hosts.to_string(), millis(row.late_p50_us), millis(row.late_p99_us), millis(row.late_max_us)]
-    });
+    let late = |micros: Option<u128>| micros.map_or_else(|| "too soon".into(), millis);
+    let silenced = measured
+        .silenced
+        .iter()
+        .map(|row| vec![row.hosts.to_string(), late(row.late_p50_us), late(row.late_p99_us), late(row.late_max_us)]);
     let silenced =
         output::table(&["SILENT HOSTS", "LOST LATE BY P50", "P99", "MOST"], silenced.collect(), "no host was silenced");
-    let Measured { hosts, instances, wrongly_lost, .. } = measured;
+    let Measured { hosts, instances, wrongly_lost, held_up, .. } = measured;
+    let back = |micros| format!("all agents were answered again {} after the pause\n\n", millis(micros));
+    let back = measured.back_after_us.map(back).unwrap_or_default();
+    let why = match held_up {
+        0 => String::new(),
+        _ => format!("; this machine is too busy, and had kept the agents of {held_up} of them from speaking"),
+    };
     format!(
-        "{hosts} hosts with {instances} instances\n\n{controllers}\n{silenced}\n{wrongly_lost} hosts were called lost while they spoke\n"
+        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{wrongly_lost} hosts were called lost while they spoke{why}\n"
     )
 }
 
