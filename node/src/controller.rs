@@ -11,6 +11,7 @@
 //! nothing is lost when one of their steps is.
 
 mod attendance;
+mod backlog;
 mod board;
 mod foresight;
 mod inventory;
@@ -31,7 +32,8 @@ use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
 
 pub use self::attendance::Attendance;
-pub(crate) use self::board::{Board, Errand, Question, share_definitions};
+pub use self::backlog::Backlog;
+pub(crate) use self::board::{Board, Errand, HungUp, Question, share_definitions};
 pub use self::foresight::Foresight;
 pub(crate) use self::inventory::{differs, listed_in};
 use self::moment::Moments;
@@ -163,8 +165,8 @@ impl<E: Environment> Controller<E> {
     }
 
     /// Gives a host's agent its place, which an earlier line of the host loses. `host` MUST come from the agent's certificate.
-    pub fn attend(&self, host: HostId) -> Attendance<E> {
-        Attendance::begin(Arc::clone(&self.shared), host)
+    pub fn attend(&self, host: HostId, backlog: Backlog) -> Attendance<E> {
+        Attendance::begin(Arc::clone(&self.shared), host, backlog)
     }
 
     /// Returns who may run an instance and which of its copies are to be stopped, confirmed by a quorum.

@@ -8,6 +8,7 @@
 //! proposal failed or has no known outcome is simply proposed again.
 
 mod ballot;
+mod behind;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,12 +17,14 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, State, Vote, judge_changes, outage, suspects,
+    Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, Sight, State, Vote, judge_changes, outage,
+    suspects,
 };
 use quorumfence_raft::{Clock, Leadership, Members, Point, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
 
 use self::ballot::Ballot;
+use self::behind::Behind;
 use crate::agent::Controllers;
 use crate::controller::{Kind, Mark, Shared, differs, listed_in, share_definitions};
 use crate::environment::Environment;
@@ -90,6 +93,7 @@ struct Watch<E: Environment> {
     shared: Arc<Shared<E>>,
     me: ControllerId,
     ballot: Ballot,
+    behind: Behind,
     casts: FuturesUnordered<BoxFuture<'static, Cast>>,
     bmc: bmc::Plan,
     bmc_looks: FuturesUnordered<BoxFuture<'static, bmc::Seen>>,
@@ -124,6 +128,7 @@ impl<E: Environment> Watch<E> {
         Self {
             me: shared.replica.id(),
             ballot: Ballot::default(),
+            behind: Behind::default(),
             casts: FuturesUnordered::new(),
             bmc: bmc::Plan::default(),
             bmc_looks: FuturesUnordered::new(),
@@ -200,7 +205,13 @@ impl<E: Environment> Watch<E> {
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
-            let verdicts = judge_changes(state, &board.view, self.me, now);
+            let mut verdicts = judge_changes(state, &board.view, self.me, now);
+            let is_unprobed =
+                |id: &HostId, sight: &Sight| state.host(id).is_some_and(|host| self.reach.may_answer(host, sight));
+            // What was cast is not taken back for a crowd that came later: the controllers might never agree at one time.
+            let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
+            let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
+            self.behind.withhold(uncast, &mut board, is_unprobed, now);
             board.judged = now;
             if let Some(outage) = outage(state, &board.view, now) {
                 board.view.outage = Some(outage);

@@ -19,6 +19,7 @@ mod rate;
 pub(crate) mod renewal;
 mod secured;
 mod service;
+mod socket;
 mod stalls;
 pub mod testimony;
 pub(crate) mod traces;

@@ -6,10 +6,12 @@ mod pace;
 mod seal;
 
 use std::convert::Infallible;
-use std::future::pending;
+use std::future::{pending, poll_fn};
 use std::io;
+use std::mem::take;
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -28,7 +30,7 @@ use super::Node;
 use crate::agent::{AgentMessage, ControllerMessage};
 use crate::cluster::identity::Peer;
 use crate::cluster::presented::Presented;
-use crate::controller::Attendance;
+use crate::controller::{Attendance, Backlog};
 use crate::environment::Environment;
 use crate::frames::{Frames, message};
 
@@ -60,8 +62,16 @@ enum Ended {
     Unseated,
 }
 
-/// Serves a line until it ends.
-pub(crate) async fn serve<E: Environment, S>(node: Arc<Node<E>>, presented: Presented, stream: Box<S>)
+impl Ended {
+    /// Returns whether the other end closed the line, and not this one for its silence.
+    fn is_by_the_agent(&self) -> bool {
+        use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+        matches!(self, Self::Broken(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe))
+    }
+}
+
+/// Serves a line until it ends. `unread` looks at what `stream` has not taken from the kernel yet.
+pub(crate) async fn serve<E: Environment, S>(node: Arc<Node<E>>, presented: Presented, stream: Box<S>, unread: Backlog)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
@@ -69,9 +79,12 @@ where
     // What happens once is boxed: a task keeps the room of its largest step for as long as it lives.
     let ended = match admit(&node, presented).boxed().await {
         Ok(host) => {
-            let mut line = Line::new(node, host);
+            let mut line = Line::new(node, host, unread);
             let Err(ended) = line.talk(&mut frames).await;
             line.tell_of(&ended);
+            if let Some(attendance) = line.attendance.take().filter(|_| ended.is_by_the_agent()) {
+                attendance.hang_up();
+            }
             ended
         }
         Err(ended) => ended,
@@ -112,6 +125,10 @@ struct Line<E: Environment> {
     host: HostId,
     /// From its first message on. Who only asks does not take the place of the host's other line.
     attendance: Option<Attendance<E>>,
+    /// Until it attends.
+    backlog: Backlog,
+    /// Whether it may hold a message that is not heard yet: always but while it waits for more to arrive.
+    is_busy: Arc<AtomicBool>,
     questions: FuturesUnordered<BoxFuture<'static, pb::HolderAnswer>>,
     pace: Pace,
     seal: Seal,
@@ -120,9 +137,13 @@ struct Line<E: Environment> {
 }
 
 impl<E: Environment> Line<E> {
-    fn new(node: Arc<Node<E>>, host: HostId) -> Self {
+    fn new(node: Arc<Node<E>>, host: HostId, unread: Backlog) -> Self {
+        let is_busy = Arc::new(AtomicBool::new(true));
+        let busy = Arc::clone(&is_busy);
+        // In this order, which is the way that a heartbeat takes.
+        let backlog = Backlog::new(move || unread.waits() || busy.load(Ordering::SeqCst));
         let (questions, pace, seal) = Default::default();
-        Self { node, host, attendance: None, questions, pace, seal, interval: Duration::ZERO }
+        Self { node, host, attendance: None, backlog, is_busy, questions, pace, seal, interval: Duration::ZERO }
     }
 
     async fn talk<S: AsyncRead + AsyncWrite + Unpin>(&mut self, frames: &mut Frames<S>) -> Result<Infallible, Ended> {
@@ -132,7 +153,7 @@ impl<E: Environment> Line<E> {
                 biased;
                 errand = errand(self.attendance.as_mut()) => self.for_the_wire(errand.ok_or(Ended::Unseated)?),
                 Some(answer) = self.questions.next() => Some(controller_frame::Kind::Answer(answer)),
-                frame = frames.receive::<pb::AgentFrame>() => {
+                frame = receive(frames, &self.is_busy) => {
                     let said = self.hear(frame?).await?;
                     silence.as_mut().reset(Instant::now() + self.interval + PATIENCE);
                     said
@@ -170,7 +191,8 @@ impl<E: Environment> Line<E> {
             self.interval = beat.next_within.min(HEARTBEAT_INTERVAL_MAX).into();
         }
         let Node { controller, cluster_key, .. } = &*self.node;
-        let attendance = self.attendance.get_or_insert_with(|| controller.attend(self.host.clone()));
+        let attendance =
+            self.attendance.get_or_insert_with(|| controller.attend(self.host.clone(), take(&mut self.backlog)));
         let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.
         let answer = passed.into_iter().fold(None, |_, message| attendance.hear(message));
@@ -217,6 +239,18 @@ impl<E: Environment> Line<E> {
             }
         }
     }
+}
+
+/// Returns the next frame. The line is busy from before its bytes leave the kernel.
+async fn receive<S: AsyncRead + Unpin>(frames: &mut Frames<S>, is_busy: &AtomicBool) -> io::Result<pb::AgentFrame> {
+    let mut next = pin!(frames.receive());
+    poll_fn(|cx| {
+        is_busy.store(true, Ordering::SeqCst);
+        let polled = next.as_mut().poll(cx);
+        is_busy.store(polled.is_ready(), Ordering::SeqCst);
+        polled
+    })
+    .await
 }
 
 async fn errand<E: Environment>(attendance: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {

@@ -5,13 +5,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use quorumfence_machine::{AgentReport, Answer, BootId, HostId, LogIndex, Millis, State, late_after, outage};
+use quorumfence_machine::{
+    AgentReport, Answer, BootId, CALL_AGAIN, HostId, LogIndex, Millis, State, late_after, outage,
+};
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
-use super::Shared;
-use super::board::{Errand, Question, share_definitions};
-use super::inventory;
+use super::board::{Errand, HungUp, Question, share_definitions};
+use super::{Backlog, Shared, inventory};
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 use crate::environment::Environment;
 
@@ -27,6 +28,8 @@ pub struct Attendance<E: Environment> {
     told: Option<Arc<Controllers>>,
     /// Its last heartbeat.
     last: Option<Beat>,
+    /// When it was last seen to have waited: a heartbeat was read after a gap on this line that made its host suspect.
+    overdue: Option<Millis>,
 }
 
 impl<E: Environment> Drop for Attendance<E> {
@@ -53,10 +56,13 @@ struct Facts {
 }
 
 impl<E: Environment> Attendance<E> {
-    pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId) -> Self {
+    pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId, backlog: Backlog) -> Self {
         let (sender, errands) = mpsc::channel(ERRANDS_MAX);
-        let number = shared.board().sit(&host, sender);
-        Self { shared, host, number, errands, told: None, last: None }
+        // Who was kept waiting may have given this call up as well, before a word of it was read.
+        let was_kept_waiting = shared.board().hung_up.get(&host).is_some_and(|hung_up| hung_up.was_kept_waiting);
+        let overdue = was_kept_waiting.then(|| shared.clock.now());
+        let number = shared.board().sit(&host, sender, backlog);
+        Self { shared, host, number, errands, told: None, last: None, overdue }
     }
 
     /// Waits for what the agent is told without having said anything. Nothing is lost when the future is dropped.
@@ -85,6 +91,16 @@ impl<E: Environment> Attendance<E> {
         None
     }
 
+    /// Ends it because the agent has closed its line.
+    pub fn hang_up(self) {
+        let now = self.shared.clock.now();
+        let mut board = self.shared.board();
+        if board.is_seated(&self.host, self.number) {
+            let was_kept_waiting = self.overdue.is_some_and(|overdue| now - overdue <= CALL_AGAIN);
+            board.hung_up.insert(self.host.clone(), HungUp { at: now, was_kept_waiting });
+        }
+    }
+
     fn beat(&mut self, beat: Beat) -> Ack {
         // What it has applied is looked at first: the state is at least as new.
         let applied = *self.shared.replica.applied().borrow();
@@ -111,6 +127,7 @@ impl<E: Environment> Attendance<E> {
         };
         if is_news {
             self.shared.news.notify_one();
+            self.overdue = self.last.map(|_| at).or(self.overdue);
         }
         self.last = Some(beat);
         self.answer_beat(&beat, &facts, applied)

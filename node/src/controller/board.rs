@@ -8,7 +8,7 @@ use quorumfence_machine::{
 };
 use tokio::sync::mpsc;
 
-use super::{Noticed, Readiness};
+use super::{Backlog, Noticed, Readiness};
 use crate::agent::Controllers;
 
 /// Between two looks for an outage of this controller's network when hosts that were late are heard again: each counts all.
@@ -23,6 +23,8 @@ pub(crate) struct Board {
     pub(crate) judged: Millis,
     /// The agents that attend it.
     pub(crate) attending: BTreeMap<HostId, Presence>,
+    /// Hosts whose agent closed its line a short time ago and has not called since. One that loses its power closes nothing.
+    pub(crate) hung_up: BTreeMap<HostId, HungUp>,
     /// The newest report of each host that the state does not hold yet.
     pub(crate) reports: BTreeMap<HostId, Arc<AgentReport>>,
     /// The newest report of each other host that attends. An older one may still be on its way into the log.
@@ -50,9 +52,18 @@ pub(crate) struct Board {
 pub(crate) struct Presence {
     pub(crate) seat: u64,
     pub(crate) errands: mpsc::Sender<Errand>,
+    pub(crate) backlog: Backlog,
     pub(crate) lease_left: Millis,
     pub(crate) laboratory: bool,
     pub(crate) autostarts: u32,
+}
+
+/// How an agent closed its line.
+#[derive(Debug)]
+pub(crate) struct HungUp {
+    pub(crate) at: Millis,
+    /// Just before, a heartbeat was read so late that the agent will have given up on the answer.
+    pub(crate) was_kept_waiting: bool,
 }
 
 /// What an agent is told without having said anything.
@@ -82,15 +93,27 @@ pub(crate) struct Question {
 
 impl Board {
     /// Gives a host's agent a seat. Its former seat, if any, ends with its channel of errands.
-    pub(crate) fn sit(&mut self, host: &HostId, errands: mpsc::Sender<Errand>) -> u64 {
+    pub(crate) fn sit(&mut self, host: &HostId, errands: mpsc::Sender<Errand>, backlog: Backlog) -> u64 {
         self.seats += 1;
+        self.hung_up.remove(host);
         // What it said over the former line may be old by now; it reports first thing.
         self.drop_report(host);
         if !self.closed {
-            let presence =
-                Presence { seat: self.seats, errands, lease_left: Millis::ZERO, laboratory: false, autostarts: 0 };
+            let presence = Presence {
+                seat: self.seats,
+                errands,
+                backlog,
+                lease_left: Millis::ZERO,
+                laboratory: false,
+                autostarts: 0,
+            };
             self.attending.insert(host.clone(), presence);
         }
+        self.seats
+    }
+
+    /// Returns the seat that was given last. They are numbered from 1 on.
+    pub(crate) fn newest_seat(&self) -> u64 {
         self.seats
     }
 
@@ -295,12 +318,12 @@ mod tests {
     fn what_an_agent_said_over_a_former_line_is_not_taken_out_again() {
         for leaves in [false, true] {
             let mut board = Board::default();
-            let seat = board.sit(&host("a"), mpsc::channel(1).0);
+            let seat = board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
             board.settle(&host("a"), report(9), None);
             if leaves {
                 board.leave(&host("a"), seat);
             } else {
-                board.sit(&host("a"), mpsc::channel(1).0);
+                board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
             }
             assert_eq!(sort(&mut board, true, 1), None);
         }

@@ -54,6 +54,8 @@ pub struct Noticed {
     pub leader_changes: u64,
     /// Between two heartbeats of one boot, of all hosts.
     pub heartbeat_gaps: Durations,
+    /// How often a host was silent for too long and was not condemned, because it may have been waiting for this controller.
+    pub verdicts_withheld: u64,
 }
 
 /// How long things took.

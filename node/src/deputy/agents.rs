@@ -97,6 +97,7 @@ mod tests {
     use tokio::sync::mpsc;
 
     use super::*;
+    use crate::controller::Backlog;
     use crate::sample::{Log, boot, host, report};
 
     fn stop(name: &str) -> Work {
@@ -107,7 +108,7 @@ mod tests {
     #[test]
     fn an_order_is_overdue_when_the_leader_had_its_time_and_only_where_the_agent_attends() {
         let mut board = Board::default();
-        board.sit(&host("a"), mpsc::channel(1).0);
+        board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
         let mut undone = Undone::default();
         let mut at = |now: u64, wanted: &[Work]| undone.orders(wanted.to_vec(), &board, 1, Millis(now));
         let both = [stop("a"), stop("b")];

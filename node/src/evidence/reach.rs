@@ -13,8 +13,8 @@ use quorumfence_machine::{Host, HostId, Millis, Outcome, Sight, State, View};
 use super::go_round;
 use crate::environment::Probes;
 
-/// With so many probes of late hosts in flight no further one is looked at. The slow schedule has as many of its own: a host that
-/// is late and waits for its probe is condemned without it.
+/// With so many probes of late hosts in flight no further one is looked at. The slow schedule has as many of its own: the
+/// verdict on a host that is late waits for its probe.
 const LOOKS_MAX: usize = 64;
 
 /// Between two looks at a host whose heartbeats arrive.
@@ -46,7 +46,7 @@ enum Why {
 /// a few dozen of them would leave none for one that lives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// It was not asked in vain since. Who is nearest to being condemned goes first.
+    /// It was not asked in vain at every address since. Who is nearest to being condemned goes first.
     MayAnswer(Option<Millis>),
     /// It was. Who lived last goes first: one packet may have been lost.
     Dark(Reverse<Option<Millis>>),
@@ -98,6 +98,8 @@ impl Seen {
 pub(crate) struct Plan {
     asked: BTreeMap<(HostId, Channel), Millis>,
     in_flight: BTreeMap<(HostId, Channel), Why>,
+    /// When the last look that has ended began.
+    ended: BTreeMap<(HostId, Channel), Millis>,
     /// Where the slow schedule goes on.
     next: Option<HostId>,
 }
@@ -127,14 +129,20 @@ impl Plan {
         asks
     }
 
+    /// Returns whether a host has an address at which it was not asked in vain since its last sign of life. Until then nobody knows
+    /// that more than its agent is gone (rule 25).
+    pub(crate) fn may_answer(&self, host: &Host, sight: &Sight) -> bool {
+        addresses(host).any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= lived(sight))
+    }
+
     fn room(&self, why: Why) -> usize {
         LOOKS_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == why).count())
     }
 
     fn urgency(&self, host: &Host, sight: &Sight) -> Urgency {
-        let lived = sight.heartbeat.map(|beat| beat.at).max(sight.ping).max(sight.health);
-        let asked = self.asked.range((host.id.clone(), Channel::Ping)..=(host.id.clone(), Channel::Health));
-        if asked.map(|(_, at)| *at).max() > lived { Urgency::Dark(Reverse(lived)) } else { Urgency::MayAnswer(lived) }
+        let lived = lived(sight);
+        let asked = addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied());
+        if asked.min().flatten() > lived { Urgency::Dark(Reverse(lived)) } else { Urgency::MayAnswer(lived) }
     }
 
     /// Returns the looks at one host that are due, and marks them as being made.
@@ -146,8 +154,7 @@ impl Plan {
             Why::Sweep => SWEEP_INTERVAL,
         };
         let mut asks = Vec::new();
-        for (channel, address) in [(Channel::Ping, &enrolment.ping), (Channel::Health, &enrolment.health)] {
-            let Some(address) = address else { continue };
+        for (channel, address) in addresses(host) {
             let key = (host.id.clone(), channel);
             let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
             if is_due && !self.in_flight.contains_key(&key) {
@@ -162,8 +169,20 @@ impl Plan {
 
     /// Takes the end of a look.
     pub(crate) fn ended(&mut self, ask: &Ask) {
-        self.in_flight.remove(&(ask.host.clone(), ask.channel));
+        let key = (ask.host.clone(), ask.channel);
+        self.in_flight.remove(&key);
+        self.ended.insert(key, ask.asked);
     }
+}
+
+fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
+    let both = host.enrolment.iter().flat_map(|row| [(Channel::Ping, &row.ping), (Channel::Health, &row.health)]);
+    both.filter_map(|(channel, address)| Some((channel, address.as_ref()?)))
+}
+
+/// Returns a host's last sign of life.
+fn lived(sight: &Sight) -> Option<Millis> {
+    sight.heartbeat.map(|beat| beat.at).max(sight.ping).max(sight.health)
 }
 
 #[cfg(test)]
@@ -218,6 +237,30 @@ mod tests {
             assert!(longest_gap(|id| *id == host(name)) < Millis(3000), "{name}");
         }
         assert!(longest_gap(|_| true) < Millis(3000));
+    }
+
+    #[test]
+    fn a_host_may_answer_until_a_probe_that_began_after_its_last_heartbeat_has_ended() {
+        let (log, view) = site(Millis::ZERO);
+        let mut plan = Plan::default();
+        let open = |plan: &Plan| view.of_hosts(&log.state).filter(|(host, sight)| plan.may_answer(host, sight)).count();
+        plan.due(&log.state, &view, Millis::ZERO).iter().for_each(|ask| plan.ended(ask));
+        assert_eq!(open(&plan), 200, "those were asked while they spoke");
+        let asks = plan.due(&log.state, &view, Millis(2000));
+        assert_eq!(open(&plan), 200, "an answer may be on its way");
+        asks.iter().for_each(|ask| plan.ended(ask));
+        assert_eq!(open(&plan), 200 - asks.len());
+        for now in [3000, 4000] {
+            plan.due(&log.state, &view, Millis(now)).iter().for_each(|ask| plan.ended(ask));
+        }
+        assert_eq!(open(&plan), 0);
+    }
+
+    #[test]
+    fn a_host_without_an_address_is_not_waited_for() {
+        let log = Log::of(&["a"]);
+        let host = log.state.host(&host("a")).expect("it is enrolled");
+        assert!(!Plan::default().may_answer(host, &Sight::default()));
     }
 
     #[test]

@@ -32,10 +32,12 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 
 use super::crowd::{Crowd, Number};
 use super::rate::Rates;
+use super::socket::Socket;
 use crate::api::grpc::Faces;
 use crate::cluster::identity::Peer;
 use crate::cluster::presented::Presented;
 use crate::cluster::register::Register;
+use crate::controller::Backlog;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
 /// outage pass through here one after the other.
@@ -180,7 +182,7 @@ impl Door {
         }
         let exit = Arc::new(Exit::default());
         let number = self.inside().enter(from, Arc::clone(&exit));
-        Visit { stream, from, number, exit, door: self.clone() }
+        Visit { stream: Socket::new(stream), from, number, exit, door: self.clone() }
     }
 
     /// Returns the turn of a request and how long it waits for it, or why it has none.
@@ -353,7 +355,7 @@ impl Exit {
 /// One connection. Its place is free when it is dropped.
 #[derive(Debug)]
 pub(super) struct Visit {
-    stream: TcpStream,
+    stream: Socket,
     from: SocketAddr,
     number: Number,
     exit: Arc<Exit>,
@@ -361,6 +363,10 @@ pub(super) struct Visit {
 }
 
 impl Visit {
+    pub(super) fn backlog(&self) -> Backlog {
+        self.stream.backlog()
+    }
+
     fn stay(&self, cx: &Context<'_>) -> io::Result<()> {
         self.exit.visit.register(cx.waker());
         if self.exit.is_shown.load(Ordering::SeqCst) { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }

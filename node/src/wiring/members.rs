@@ -50,7 +50,8 @@ pub(super) fn serve<E: Environment>(
         }
         let presented = connection.connect_info();
         door.note_line(&presented);
-        lines.spawn(line::serve(Arc::clone(&node), presented, Box::new(connection)));
+        let backlog = connection.below().backlog();
+        lines.spawn(line::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
         ready(Ok(None))
     });
     let answer = service_fn(move |request| {

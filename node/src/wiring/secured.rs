@@ -38,6 +38,11 @@ impl<C> Secured<C> {
         Self { stream, cut, is_cut: false }
     }
 
+    /// Returns the connection under the TLS.
+    pub(super) fn below(&self) -> &C {
+        self.stream.get_ref().0
+    }
+
     /// Returns whether the other end asked for an agent's line, and not for gRPC.
     pub(super) fn is_line(&self) -> bool {
         self.stream.get_ref().1.alpn_protocol() == Some(frames::PROTOCOL)

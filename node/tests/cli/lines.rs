@@ -152,6 +152,37 @@ async fn a_line_is_cut_ten_seconds_after_its_next_heartbeat_was_due() {
     assert!(began.elapsed() >= Duration::from_secs(11), "{:?}", began.elapsed());
 }
 
+/// What an agent says beyond its share waits in its connection, as everything does at a controller that is starved.
+#[tokio::test]
+async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_before_it_could_call_again() {
+    let (lab, address, agent) = lab_with_an_agent();
+    lab.must(&["segment", "create", "default", "--check-interval", "1s", "--failure-threshold", "3"]);
+    lab.must(&["host", "enrol", "host1", "--segment", "default"]);
+    let mut bytes = Vec::new();
+    let mut frames = Frames::new(&mut bytes);
+    // Ten seconds of attention are given in advance, and the second half takes ten more.
+    for kind in [Some(beat(1))].into_iter().chain(vec![None; 4000]).chain([Some(beat(2))]) {
+        frames.send(pb::AgentFrame { kind }).await.expect("there is room");
+    }
+    let mut stream =
+        open_line(&agent, &Peer { id: ControllerId(1), address: address.clone() }, LIMIT).await.expect("it runs");
+    stream.write_all(&bytes).await.and(stream.flush().await).expect("it reads");
+    let mut line = Line(Frames::new(stream));
+    assert_eq!([line.hear().await, line.hear().await], ["heard 1", "heard 2"]);
+    let (log, vote) = (std::fs::read_to_string(lab.path("c1.log")).expect("it logs"), "votes: host1 unreachable");
+    assert!(!log.contains(vote) && log.contains("may only be waiting for this controller"), "{log}");
+    assert!(log.contains("votes: host1 cannot tell (this controller is cut off)"), "{log}");
+    // As an agent does that got no answer, twice. Its next call would wait too.
+    // Whether the controller says farewell or not, it has seen the end by then.
+    drop(line.0.close().await);
+    let mut line = Line::open(&agent, &address).await;
+    assert_eq!(line.say(beat(1)).await, "heard 1");
+    let hung_up = Instant::now();
+    drop(line);
+    lab.eventually(&["event", "list"], |ran| ran.out.contains(vote));
+    assert!(hung_up.elapsed() >= Duration::from_secs(15), "{:?}", hung_up.elapsed());
+}
+
 #[tokio::test]
 async fn an_agent_gives_a_line_up_on_which_nothing_gets_through_for_ten_seconds() {
     let (_lab, address, agent) = lab_with_an_agent();

@@ -11,7 +11,7 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 37] = [
+pub(crate) const CONTROLLER: [&str; 38] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -33,6 +33,7 @@ pub(crate) const CONTROLLER: [&str; 37] = [
     "quorumfence_host_suspicion",
     "quorumfence_heartbeat_age_seconds",
     "quorumfence_heartbeat_gap_seconds",
+    "quorumfence_verdicts_withheld_total",
     "quorumfence_bmc_reachable",
     "quorumfence_bmc_last_verified_timestamp_seconds",
     "quorumfence_fences_open",

@@ -332,6 +332,12 @@ const METRICS: &[Metric<Reading>] = &[
         read: |reading, samples| histogram(&reading.noticed.heartbeat_gaps, samples),
     },
     Metric {
+        name: "quorumfence_verdicts_withheld_total",
+        kind: Kind::Counter,
+        help: "How often a silent host was not condemned because its heartbeats, calls or probes waited for this controller.",
+        read: |reading, samples| samples.value(reading.noticed.verdicts_withheld),
+    },
+    Metric {
         name: "quorumfence_bmc_reachable",
         kind: Kind::Gauge,
         help: "1 where every fencing device of some level answered this controller's last slow look, once a minute.",

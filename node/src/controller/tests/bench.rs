@@ -17,7 +17,7 @@ use quorumfence_raft::{
 use tokio::sync::{Notify, mpsc};
 
 use crate::agent::{self, Agent, AgentMessage, ControllerMessage, Controllers, LEASE};
-use crate::controller::{Controller, Setup};
+use crate::controller::{Backlog, Controller, Setup};
 use crate::environment::{AgentEnvironment, Devices, Environment, Link, LinkError, Probes};
 use crate::sample::{ME, boot, founding, host};
 
@@ -256,7 +256,7 @@ impl Link for Direct {
         mut outbound: mpsc::Receiver<AgentMessage>,
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
-        let mut attendance = self.controller.attend(self.host.clone());
+        let mut attendance = self.controller.attend(self.host.clone(), Backlog::default());
         loop {
             let said = tokio::select! {
                 biased;

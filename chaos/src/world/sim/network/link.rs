@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{BootId, Doubt, Holding, HostId, InstanceId, Outcome};
 use quorumfence_node::agent::{AgentMessage, ControllerMessage};
+use quorumfence_node::controller::Backlog;
 use quorumfence_node::environment::{Link, LinkError};
 use quorumfence_raft::Peer;
 use tokio::sync::{Notify, mpsc};
@@ -62,7 +63,7 @@ impl Link for SimLink {
         let (to_agent, said) = mpsc::channel(LINE_MAX);
         let host = self.host.clone();
         node.spawn(async move {
-            let mut attendance = attended.attend(host);
+            let mut attendance = attended.attend(host, Backlog::default());
             while let Some(answer) = tokio::select! {
                 biased;
                 errand = attendance.errand() => errand.map(Some),
