@@ -41,6 +41,9 @@ tests:
         values: 1x300
       - series: quorumfence_raft_leader_changes_total{job="lab", instance="c1"}
         values: 0x290 3x10
+      # The whole site called again, once.
+      - series: quorumfence_verdicts_withheld_total{job="lab", instance="c1"}
+        values: 0x290 900x10
       - series: quorumfence_recovery_vms{job="lab", instance="c1", result="waiting"}
         values: 0x300
       - series: quorumfence_recovery_vms{job="lab", instance="c1", result="stays"}
@@ -135,6 +138,8 @@ tests:
     input_series:
       - series: quorumfence_raft_leader_changes_total{job="lab", instance="c1"}
         values: 0+1x300
+      - series: quorumfence_verdicts_withheld_total{job="lab", instance="c1"}
+        values: 0+1x300
       - series: quorumfence_recovery_vms{job="lab", instance="c1", result="starting"}
         values: 1x300
       - series: quorumfence_recovery_vms{job="lab", instance="c1", result="stays"}
@@ -150,6 +155,8 @@ tests:
         eval_time: 4h
         exp_samples:
           - labels: '{alertname="QuorumfenceCapacityNPlus1Lost"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceControllerBehind"}'
             value: 1
           - labels: '{alertname="QuorumfenceInstancesStay"}'
             value: 1

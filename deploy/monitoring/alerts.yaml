@@ -112,6 +112,15 @@ groups:
           summary: "Leadership changes again and again, and each time the wait for a silent host begins anew."
           action: "Look for controllers that restart, and at their disks and network; raft_profile 'fast' needs quick ones."
 
+      - alert: QuorumfenceControllerBehind
+        expr: increase(quorumfence_verdicts_withheld_total[5m]) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Hosts keep waiting for {{ $labels.instance }}, so it cannot tell which are dead; a fence may come minutes late."
+          action: Give it more processor time, or find out why agents lose their connections; its log has the numbers.
+
       - alert: QuorumfenceRecoverySlow
         expr: max by (job) (sum without (result) (quorumfence_recovery_vms{result=~"waiting|starting"})) > 0
         for: 10m
