@@ -25,7 +25,9 @@ impl Socket {
         lock(&self.0).local_addr()
     }
 
-    /// Returns a look at what is not read yet. It asks the kernel, and not the runtime: one that is behind does not know yet what has arrived.
+    /// Returns a look at what is not read yet.
+    ///
+    /// It asks the kernel, and not the runtime: one that is behind does not know yet what has arrived.
     pub(super) fn backlog(&self) -> Backlog {
         let stream = Arc::downgrade(&self.0);
         Backlog::new(move || {

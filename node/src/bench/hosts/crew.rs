@@ -11,7 +11,6 @@ use std::time::Duration;
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{ControllerId, HostId};
 use quorumfence_raft::Peer;
-use rustix::process::setpriority_process;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -32,9 +31,6 @@ pub(super) const HOSTS_MAX: usize = 5000;
 
 /// Connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
 const DIALS_MAX: usize = 16;
-
-/// The niceness of a crew, where it may have it: three times the share of one of the controllers' threads.
-const PRIORITY: i32 = -5;
 
 /// A host that has joined. Its key opens nothing but the controllers of this measurement.
 #[derive(Serialize, Deserialize)]
@@ -136,14 +132,9 @@ impl Crew {
 
 /// Is a crew: obeys what comes on standard input.
 pub async fn obey() -> Result<(), Failure> {
-    let played = spawn_blocking(|| {
-        // Real agents wait for no controller's processor. On Linux a priority is of the thread that sets it.
-        if let Err(error) = setpriority_process(None, PRIORITY) {
-            tracing::debug!(%error, "where the processor is short, the simulated agents are late too");
-        }
-        // This scheduler takes tasks in their order. The other one lets some of thousands wait for seconds.
-        Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(play())
-    });
+    // This scheduler takes tasks in their order. The other one lets some of thousands wait for seconds.
+    let played =
+        spawn_blocking(|| Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(play()));
     played.await.map_err(failed)?
 }
 
