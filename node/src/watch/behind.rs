@@ -28,7 +28,7 @@ const EXCUSED: Millis = CALL_AGAIN.times(3);
 /// calls a second with a tenth of a core. Hosts are counted and not calls, so that a few agents cannot hold a verdict back.
 const CROWD: usize = 32;
 
-/// Ten thousand agents are through in a minute on two cores. Whoever calls for longer calls again and again, and must not keep a
+/// Ten thousand agents take minutes on two cores that bear them too. Whoever calls for longer calls again and again, and must not keep a
 /// dead host from being condemned for ever.
 const CROWD_LASTS_MAX: Millis = Millis(300_000);
 
