@@ -6,6 +6,7 @@
 mod client;
 mod connection;
 mod name;
+mod replication;
 mod server;
 
 use std::future::Future;

@@ -40,6 +40,7 @@ use quorumfence_proto::pb::renewal_server::RenewalServer;
 use quorumfence_proto::pb::timing_server::TimingServer;
 use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, JOIN_MESSAGE_BYTES_MAX};
 use quorumfence_raft::raft_service;
+use tokio::sync::watch;
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
@@ -67,8 +68,9 @@ pub struct Faces {
 }
 
 impl Faces {
-    /// Returns the services of this controller.
-    pub fn of<E: Environment>(node: &Arc<Node<E>>) -> Self {
+    /// Returns the services of this controller. `closed` says when it stops.
+    pub fn of<E: Environment>(node: &Arc<Node<E>>, closed: watch::Receiver<bool>) -> Self {
+        let raft = raft_service(node.controller.replica().clone(), closed);
         let cluster = ClusterServer::new(cluster::Face::new(Arc::clone(node)))
             .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(CLUSTER_REPLY_BYTES_MAX);
@@ -79,7 +81,7 @@ impl Faces {
             .build_v1()
             .expect("the build made these descriptions");
         let faces = vec![
-            face(InterceptedService::new(raft_service(node.controller.replica().clone()), with_certificates)),
+            face(InterceptedService::new(raft, with_certificates)),
             face(cluster),
             face(join),
             face(RenewalServer::new(renewal::Face::new(Arc::clone(node)))),

@@ -37,7 +37,7 @@ pub(super) fn serve<E: Environment>(
 ) -> Result<JoinSet<Result<(), tonic::transport::Error>>, identity::Error> {
     let door = Door::new(Arc::clone(&node.register));
     let incoming = Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?;
-    let behind = Arc::new((door.clone(), Faces::of(node)));
+    let behind = Arc::new((door.clone(), Faces::of(node, closed.clone())));
     let (node, mut lines) = (Arc::clone(node), JoinSet::new());
     let calls = incoming.try_filter_map(move |connection| {
         while let Some(ended) = lines.try_join_next() {

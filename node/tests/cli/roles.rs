@@ -46,6 +46,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Raft/PreVote",
             "fencing.v1.Raft/Propose",
             "fencing.v1.Raft/ReadIndex",
+            "fencing.v1.Raft/Replicate",
             "fencing.v1.Raft/Speaks",
             "fencing.v1.Raft/TransferLeader",
             "fencing.v1.Raft/Vote",

@@ -323,13 +323,14 @@ const STATUS: &str = "/fencing.v1.Cluster/Status";
 const STRANGERS_METHODS: [&str; 4] =
     ["/fencing.v1.Join/Join", "/fencing.v1.Join/Authority", STATUS, "/fencing.v1.Raft/AppendEntries"];
 
-const METHODS: [&str; 8] = [
+const METHODS: [&str; 9] = [
     "/fencing.v1.Join/Join",
     "/fencing.v1.Cluster/HostEnrol",
     "/fencing.v1.Cluster/SettingsSet",
     "/fencing.v1.Cluster/Explain",
     "/fencing.v1.Cluster/SegmentCreate",
     "/fencing.v1.Raft/AppendEntries",
+    "/fencing.v1.Raft/Replicate",
     "/fencing.v1.Raft/Vote",
     "/fencing.v1.Renewal/Renew",
 ];

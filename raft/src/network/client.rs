@@ -13,10 +13,12 @@ use quorumfence_machine::{ControllerId, Version};
 use quorumfence_proto::pb::raft_client::RaftClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, SNAPSHOT_CHUNK_BYTES, pb};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 use tonic::{Code, ConnectError, Status};
 
+use super::replication::Appends;
 use super::{Lane, Request, Response, Sent, SnapshotTransfer, Transport, name};
 use crate::codec::peer_from_pb;
 use crate::error::chain;
@@ -69,13 +71,22 @@ pub struct CredentialsError(#[from] tonic::transport::Error);
 #[derive(Clone)]
 pub struct Grpc {
     dialled: Arc<Mutex<Dialled>>,
+    /// Serves the connections, whoever happens to need one first.
+    runtime: Handle,
     /// The last snapshot for each peer; its sender lives as long as the call.
     snapshots: Arc<Mutex<BTreeMap<ControllerId, watch::Receiver<Sent>>>>,
 }
 
 struct Dialled {
     tls: ClientTlsConfig,
-    channels: BTreeMap<(Peer, Lane), Channel>,
+    ways: BTreeMap<(Peer, Lane), Way>,
+}
+
+/// One lane to one peer.
+#[derive(Clone)]
+struct Way {
+    client: RaftClient<Channel>,
+    appends: Arc<Appends>,
 }
 
 impl fmt::Debug for Grpc {
@@ -85,16 +96,16 @@ impl fmt::Debug for Grpc {
 }
 
 impl Grpc {
-    /// Makes a transport; nothing is dialled yet.
+    /// Makes a transport; nothing is dialled yet. Must be called inside the tokio runtime that is to serve its connections.
     pub fn new(credentials: &Credentials) -> Result<Self, CredentialsError> {
-        let dialled = Dialled { tls: credentials.tls()?, channels: BTreeMap::new() };
-        Ok(Self { dialled: Arc::new(Mutex::new(dialled)), snapshots: Arc::default() })
+        let dialled = Dialled { tls: credentials.tls()?, ways: BTreeMap::new() };
+        Ok(Self { dialled: Arc::new(Mutex::new(dialled)), runtime: Handle::current(), snapshots: Arc::default() })
     }
 
     /// Dials with other credentials from the next call on. Calls that are under way end as they began.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), CredentialsError> {
         let tls = credentials.tls()?;
-        *self.dialled() = Dialled { tls, channels: BTreeMap::new() };
+        *self.dialled() = Dialled { tls, ways: BTreeMap::new() };
         Ok(())
     }
 
@@ -106,34 +117,32 @@ impl Grpc {
         self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn client(&self, peer: &Peer, lane: Lane) -> Result<RaftClient<Channel>, CallError> {
+    fn way(&self, peer: &Peer, lane: Lane) -> Result<Way, CallError> {
         let mut dialled = self.dialled();
         let place = (peer.clone(), lane);
-        let channel = match dialled.channels.get(&place) {
-            Some(channel) => channel.clone(),
-            None => {
-                let channel = dial(peer, &dialled.tls).map_err(|error| CallError::Unreachable(chain(&error)))?;
-                dialled.channels.retain(|(known, known_lane), _| known.id != peer.id || *known_lane != lane);
-                dialled.channels.insert(place, channel.clone());
-                channel
-            }
-        };
-        Ok(RaftClient::new(channel)
+        if let Some(way) = dialled.ways.get(&place) {
+            return Ok(way.clone());
+        }
+        let _inside = self.runtime.enter();
+        let channel = dial(peer, &dialled.tls).map_err(|error| CallError::Unreachable(chain(&error)))?;
+        let client = RaftClient::new(channel)
             .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX))
+            .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX);
+        let way = Way { client, appends: Arc::default() };
+        dialled.ways.retain(|(known, known_lane), _| known.id != peer.id || *known_lane != lane);
+        dialled.ways.insert(place, way.clone());
+        Ok(way)
     }
 
     async fn send(
         &self,
-        mut client: RaftClient<Channel>,
+        Way { mut client, appends }: Way,
         to: ControllerId,
         request: Request,
         deadline: Duration,
     ) -> Result<Response, Status> {
         Ok(match request {
-            Request::AppendEntries(message) => {
-                Response::AppendEntries(client.append_entries(timed(message, deadline)).await?.into_inner())
-            }
+            Request::AppendEntries(message) => Response::AppendEntries(appends.send(&mut client, message).await?),
             Request::Vote(message) => Response::Vote(client.vote(timed(message, deadline)).await?.into_inner()),
             Request::PreVote(message) => {
                 Response::PreVote(client.pre_vote(timed(message, deadline)).await?.into_inner())
@@ -175,8 +184,8 @@ fn dial(peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, tonic::transport:
 
 impl Transport for Grpc {
     async fn call(&self, peer: &Peer, lane: Lane, request: Request, deadline: Duration) -> Result<Response, CallError> {
-        let client = self.client(peer, lane)?;
-        match tokio::time::timeout(deadline, self.send(client, peer.id, request, deadline)).await {
+        let way = self.way(peer, lane)?;
+        match tokio::time::timeout(deadline, self.send(way, peer.id, request, deadline)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => not_leader(&status).map_or_else(|| Err(call_error(&status)), Ok),
             Err(_) => Err(CallError::TimedOut),

@@ -2,9 +2,12 @@
 
 use std::fmt;
 
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb::raft_server::{Raft, RaftServer};
 use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, pb};
+use tokio::sync::watch;
 use tonic::{Code, Status, Streaming};
 
 use super::{Request, Response, SNAPSHOT_BYTES_MAX, SnapshotTransfer, controller_in_certificate};
@@ -14,9 +17,10 @@ use crate::{Environment, HandleError, Replica};
 /// Returns the service that hands requests of other controllers to the replica.
 ///
 /// The connection must be TLS with a client certificate that was checked against the cluster's CA; a peer without a
-/// controller's certificate is refused at every method.
-pub fn raft_service<E: Environment>(replica: Replica<E>) -> RaftServer<Receiver<E>> {
-    RaftServer::new(Receiver { replica })
+/// controller's certificate is refused at every method. Streams of appends never end by themselves, and a server that
+/// waits for its requests would wait for ever: they end when `closed` says so or its sender is gone.
+pub fn raft_service<E: Environment>(replica: Replica<E>, closed: watch::Receiver<bool>) -> RaftServer<Receiver<E>> {
+    RaftServer::new(Receiver { replica, closed })
         .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
         .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX)
 }
@@ -24,6 +28,7 @@ pub fn raft_service<E: Environment>(replica: Replica<E>) -> RaftServer<Receiver<
 /// Takes requests off the wire. Made by [`raft_service`].
 pub struct Receiver<E: Environment> {
     replica: Replica<E>,
+    closed: watch::Receiver<bool>,
 }
 
 impl<E: Environment> fmt::Debug for Receiver<E> {
@@ -42,6 +47,20 @@ impl<E: Environment> Receiver<E> {
             Err(error) => Err(status(&error)),
         }
     }
+}
+
+/// Answers the next request of a stream; `None` when the leader has no more.
+async fn next_reply<E: Environment>(
+    replica: &Replica<E>,
+    from: ControllerId,
+    requests: &mut Streaming<pb::AppendEntriesRequest>,
+) -> Result<Option<pb::AppendEntriesReply>, Status> {
+    let Some(request) = requests.message().await? else { return Ok(None) };
+    let response = replica.handle(from, Request::AppendEntries(request)).boxed().await;
+    let Response::AppendEntries(reply) = response.map_err(|error| status(&error))? else {
+        return Err(Status::internal(ANOTHER_KIND));
+    };
+    Ok(Some(reply))
 }
 
 const ANOTHER_KIND: &str = "the replica's answer is of another kind than the request";
@@ -63,6 +82,23 @@ impl<E: Environment> Raft for Receiver<E> {
         request: tonic::Request<pb::AppendEntriesRequest>,
     ) -> Result<tonic::Response<pb::AppendEntriesReply>, Status> {
         answer!(self, request, AppendEntries)
+    }
+
+    type ReplicateStream = BoxStream<'static, Result<pb::AppendEntriesReply, Status>>;
+
+    async fn replicate(
+        &self,
+        request: tonic::Request<Streaming<pb::AppendEntriesRequest>>,
+    ) -> Result<tonic::Response<Self::ReplicateStream>, Status> {
+        let from = sender(&request)?;
+        let open = (self.replica.clone(), request.into_inner());
+        let replies = stream::try_unfold(open, move |(replica, mut requests)| async move {
+            let reply = next_reply(&replica, from, &mut requests).await?;
+            Ok(reply.map(|reply| (reply, (replica, requests))))
+        });
+        let mut closed = self.closed.clone();
+        let closed = async move { closed.wait_for(|closed| *closed).await.is_ok() };
+        Ok(tonic::Response::new(replies.take_until(closed).boxed()))
     }
 
     async fn vote(&self, request: tonic::Request<pb::VoteRequest>) -> Result<tonic::Response<pb::VoteReply>, Status> {

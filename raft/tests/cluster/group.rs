@@ -1,11 +1,12 @@
 //! A group of replicas, each with its own port, folder and certificate.
 
 use std::collections::BTreeMap;
-use std::future::Future;
+use std::future::{Future, poll_fn};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{
@@ -17,10 +18,14 @@ use quorumfence_raft::{
 };
 use tempfile::TempDir;
 use tokio::net::TcpListener;
-use tokio::sync::oneshot;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::body::Body;
+use tonic::codegen::{Body as _, http};
+use tonic::service::Routes;
 use tonic::transport::{Certificate, Server, ServerTlsConfig};
+use tower::{ServiceExt, service_fn};
 
 use crate::certificates::Authority;
 use crate::witness::Heard;
@@ -84,6 +89,29 @@ impl Transport for Lossy {
     }
 }
 
+/// What a node's port knows of streams of appends.
+#[derive(Default)]
+pub(crate) struct Streams {
+    /// How many it was asked for.
+    pub(crate) asked: AtomicU32,
+    /// Whether it has no such method, as an older release.
+    pub(crate) are_unknown: AtomicBool,
+}
+
+impl Streams {
+    /// Where they are unknown, that is said only after the first request has come: it must not wait for an answer.
+    async fn pass(&self, mut request: http::Request<Body>) -> http::Request<Body> {
+        if request.uri().path().ends_with("/Replicate") {
+            self.asked.fetch_add(1, Ordering::SeqCst);
+            if self.are_unknown.load(Ordering::SeqCst) {
+                poll_fn(|cx| Pin::new(request.body_mut()).poll_frame(cx)).await.unwrap().unwrap();
+                *request.uri_mut() = http::Uri::from_static("/fencing.v1.Raft/Unknown");
+            }
+        }
+        request
+    }
+}
+
 pub(crate) type Member = Replica<Production>;
 
 pub(crate) struct Running {
@@ -92,7 +120,8 @@ pub(crate) struct Running {
     pub(crate) faults: Arc<Faults>,
     /// What its witness heard since its start.
     pub(crate) heard: Arc<Heard>,
-    stop: oneshot::Sender<()>,
+    pub(crate) streams: Arc<Streams>,
+    stop: watch::Sender<bool>,
     server: JoinSet<()>,
 }
 
@@ -174,14 +203,19 @@ impl Group {
         })
         .await
         .unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let router = server(credentials, &self.authority).add_service(raft_service(replica.clone()));
+        let ((stop, mut stopped), streams) = (watch::channel(false), Arc::new(Streams::default()));
+        let (port, routes) = (Arc::clone(&streams), Routes::new(raft_service(replica.clone(), stopped.clone())));
+        let answer = service_fn(move |request| {
+            let (port, routes) = (Arc::clone(&port), routes.clone());
+            async move { routes.oneshot(port.pass(request).await).await }
+        });
+        let router = server(credentials, &self.authority);
         let mut server = JoinSet::new();
         server.spawn(async move {
-            let stopped = async { stopped.await.unwrap_or_default() };
-            router.serve_with_incoming_shutdown(TcpListenerStream::new(listener), stopped).await.unwrap();
+            let stopped = async { stopped.changed().await.unwrap_or_default() };
+            router.serve_with_incoming_shutdown(answer, TcpListenerStream::new(listener), stopped).await.unwrap();
         });
-        self.running.insert(id, Running { replica, faults, heard, stop, server });
+        self.running.insert(id, Running { replica, faults, heard, streams, stop, server });
     }
 
     /// Stops a node in order and lets go of its database.
@@ -189,7 +223,7 @@ impl Group {
         let Running { replica, stop, mut server, .. } = self.running.remove(&id).unwrap();
         replica.shutdown().await;
         drop(replica);
-        stop.send(()).unwrap();
+        stop.send(true).unwrap();
         tokio::time::timeout(DEADLINE, server.join_next()).await.unwrap().unwrap().unwrap();
     }
 

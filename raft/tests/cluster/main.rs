@@ -12,6 +12,7 @@ mod identity;
 mod membership;
 mod offline;
 mod reads;
+mod replication;
 mod restart;
 mod restore;
 mod snapshot;
