@@ -258,11 +258,16 @@ pub(super) async fn create<E: Environment>(
     let kind = subject.notice(&payload)?;
     let unknown = || Fault::bad(format!("Host with name {hostname} could not be found."));
     let host: HostId = hostname.parse().map_err(|_| unknown())?;
-    let known = desk.look(|state| {
+    let in_maintenance = |state: &quorumfence_machine::State| {
         let row = state.host(&host).filter(|row| row.segment().is_some())?;
         Some(row.maintenance.is_some())
-    });
-    if known.await?.ok_or_else(unknown)? {
+    };
+    // Only a refusal needs a quorum's word. A leader has all that was acknowledged; one that is none any more and does not know it
+    // lets a report through at worst, about which the machine judges by the state in which it is applied.
+    let replica = desk.node.controller.replica();
+    let leads = replica.leadership().borrow().lead_term.is_some();
+    let is_welcome = leads && replica.read(in_maintenance) == Some(false);
+    if !is_welcome && desk.look(in_maintenance).await?.ok_or_else(unknown)? {
         return Err(Fault::conflict(format!(
             "Notification received from host {hostname} of type '{subject}' is ignored as the host is already under maintenance."
         )));
@@ -282,7 +287,7 @@ pub(super) async fn create<E: Environment>(
         row.map(|row| Report::of(state, row))
     };
     // A state that has it is fresh enough to tell of it, and a leader's has.
-    let report = match desk.node.controller.replica().read(taken_in) {
+    let report = match replica.read(taken_in) {
         Some(report) => Some(report),
         None => desk.look(taken_in).await?,
     };
