@@ -191,6 +191,18 @@ impl<E: Environment> Controller<E> {
         now - self.shared.board().judged
     }
 
+    /// Notes that the thread which takes the agents' calls has its turn. Whoever has such a thread MUST say so several times a second.
+    pub(crate) fn note_listening(&self) {
+        let now = self.shared.clock.now();
+        self.shared.board().listened = Some(now);
+    }
+
+    /// Returns how long ago that was.
+    pub(crate) fn deaf(&self) -> Millis {
+        let now = self.shared.clock.now();
+        self.shared.board().listened.map_or(Millis::ZERO, |at| now - at)
+    }
+
     /// Returns what the events that were applied since the start add up to.
     pub fn tally(&self) -> Tally {
         self.shared.tally().clone()

@@ -1,6 +1,7 @@
 //! What production runs on: the only place that names the system's clock, network, database and devices together.
 
 pub mod agent;
+mod apart;
 pub mod controller;
 mod crowd;
 mod devices;

@@ -21,6 +21,8 @@ pub(crate) struct Board {
     pub(crate) view: View,
     /// When the hosts were judged by it last.
     pub(crate) judged: Millis,
+    /// When the thread that takes the agents' calls last had its turn; `None` where no such thread exists.
+    pub(crate) listened: Option<Millis>,
     /// The agents that attend it.
     pub(crate) attending: BTreeMap<HostId, Presence>,
     /// Hosts whose agent closed its line a short time ago and has not called since. One that loses its power closes nothing.

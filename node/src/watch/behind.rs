@@ -11,7 +11,7 @@
 //! | that is still to be probed | until it was |
 //! | whose agent was kept waiting and hung up | [`EXCUSED`] |
 //! | whose agent hung up as one of a crowd | [`CROWD_LASTS_MAX`] |
-//! | without a line, while a crowd calls | until the crowd is through, and [`CROWD_LASTS_MAX`] at most |
+//! | without a line, while a crowd calls or calls are taken late | until that is over, and [`CROWD_LASTS_MAX`] at most |
 //!
 //! A host that loses its power leaves a line that is open and empty. Until that is cut, ten seconds later, no crowd excuses it.
 
@@ -32,6 +32,9 @@ const CROWD: usize = 32;
 /// dead host from being condemned for ever.
 const CROWD_LASTS_MAX: Millis = Millis(300_000);
 
+/// A call needs four turns of the thread that takes it, and an agent gives it up after two seconds.
+const TURN_MAX: Millis = Millis(500);
+
 /// Between two log lines about it.
 const TELL_AGAIN: Millis = Millis(60_000);
 
@@ -40,7 +43,9 @@ const TELL_AGAIN: Millis = Millis(60_000);
 pub(super) struct Behind {
     /// Hosts that called a short time ago, and when.
     callers: BTreeMap<HostId, Millis>,
-    /// Since when they have been a crowd.
+    /// When the thread that takes calls was last seen to be late. No caller is seen then.
+    late: Option<Millis>,
+    /// Since when they have been a crowd, or it has been late.
     crowded: Option<Millis>,
     /// Hosts that hung up in a crowd and have not called since, and when. At a controller that is starved each may give its call up
     /// before its turn, so that none is seen to call.
@@ -94,7 +99,11 @@ impl Behind {
                 self.scattered.remove(host);
             }
         }
-        self.crowded = (self.callers.len() >= CROWD).then(|| self.crowded.unwrap_or(now));
+        if board.listened.is_some_and(|at| now - at > TURN_MAX) {
+            self.late = Some(now);
+        }
+        let is_slow = self.late.is_some_and(|at| now - at <= CALL_AGAIN);
+        self.crowded = (self.callers.len() >= CROWD || is_slow).then(|| self.crowded.unwrap_or(now));
     }
 
     fn follow_hang_ups(&mut self, board: &mut Board, now: Millis) {

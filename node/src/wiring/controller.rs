@@ -99,6 +99,9 @@ pub enum Error {
     /// The files for HTTPS are no use.
     #[error("{0}")]
     Https(String),
+    /// The thread for the agents' lines cannot run.
+    #[error("the thread that listens to agents cannot be started; raise TasksMax and LimitNOFILE of this controller")]
+    Thread(#[source] std::io::Error),
     /// The gRPC server cannot run.
     #[error("the gRPC server failed")]
     Server(#[source] tonic::transport::Error),
@@ -217,7 +220,7 @@ pub(crate) async fn start_with<E: Wired>(
     });
     let (closing, closed) = watch::channel(false);
     let certificates = keep_certificates(&node, &directory, transport);
-    let server = members::serve(&node, listener, closed)?;
+    let server = members::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
     let tales = tell(&node, testimony);
     let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tales: tales };

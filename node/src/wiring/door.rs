@@ -37,7 +37,6 @@ use crate::api::grpc::Faces;
 use crate::cluster::identity::Peer;
 use crate::cluster::presented::Presented;
 use crate::cluster::register::Register;
-use crate::controller::Backlog;
 
 /// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
 /// outage pass through here one after the other.
@@ -76,7 +75,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 /// What one member may hold at once.
 struct Limits {
     connections: usize,
-    /// Requests until their answer begins.
+    /// Requests until their answer begins. Streams that stay open are limited for each connection.
     turns: usize,
 }
 
@@ -363,8 +362,8 @@ pub(super) struct Visit {
 }
 
 impl Visit {
-    pub(super) fn backlog(&self) -> Backlog {
-        self.stream.backlog()
+    pub(super) fn socket(&self) -> &Socket {
+        &self.stream
     }
 
     fn stay(&self, cx: &Context<'_>) -> io::Result<()> {

@@ -1,4 +1,7 @@
 //! The port that members call: one handshake for all, and then gRPC or an agent's line.
+//!
+//! What grows with the number of hosts has a thread of its own: the door, the handshakes and the lines. Only gRPC, and with it
+//! consensus, comes over to the controller's runtime.
 
 use std::convert::Infallible;
 use std::future::ready;
@@ -9,15 +12,17 @@ use futures_util::TryStreamExt;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::sleep;
 use tonic::transport::Server;
 use tonic::transport::server::Connected;
 use tower::service_fn;
 
+use super::apart::Apart;
+use super::controller::Error;
 use super::door::Door;
 use super::handshakes::Handshakes;
 use crate::api::grpc::Faces;
 use crate::api::{Node, line};
-use crate::cluster::identity;
 use crate::environment::Environment;
 
 /// A connection that is silent for this long is asked whether it lives.
@@ -29,16 +34,32 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Requests over one connection at once; the caller keeps what is more until one is answered.
 const STREAMS_MAX: u32 = 256;
 
-/// Serves until `closed` says so. Lines end then, and requests that are under way may still be answered.
-pub(super) fn serve<E: Environment>(
+/// How often the thread of the lines shows that it has its turn.
+const PULSE: Duration = Duration::from_millis(100);
+
+/// Serves until `closed` says so. Lines and streams of appends end then, and requests that are under way may still be answered.
+pub(super) async fn serve<E: Environment>(
     node: &Arc<Node<E>>,
     listener: TcpListener,
     mut closed: watch::Receiver<bool>,
-) -> Result<JoinSet<Result<(), tonic::transport::Error>>, identity::Error> {
+) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
     let door = Door::new(Arc::clone(&node.register));
-    let incoming = Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?;
+    let apart = Apart::start("lines").await.map_err(Error::Thread)?;
+    let incoming = {
+        let _inside = apart.runtime().enter();
+        let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
+        Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?
+    };
     let behind = Arc::new((door.clone(), Faces::of(node, closed.clone())));
     let (node, mut lines) = (Arc::clone(node), JoinSet::new());
+    let controller = node.controller.clone();
+    let pulse = async move {
+        loop {
+            controller.note_listening();
+            sleep(PULSE).await;
+        }
+    };
+    lines.spawn_on(pulse, apart.runtime());
     let calls = incoming.try_filter_map(move |connection| {
         while let Some(ended) = lines.try_join_next() {
             if let Err(error) = ended {
@@ -46,12 +67,15 @@ pub(super) fn serve<E: Environment>(
             }
         }
         if !connection.is_line() {
+            if let Err(error) = connection.below().socket().move_here() {
+                tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
+            }
             return ready(Ok(Some(connection)));
         }
         let presented = connection.connect_info();
         door.note_line(&presented);
-        let backlog = connection.below().backlog();
-        lines.spawn(line::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
+        let backlog = connection.below().socket().backlog();
+        lines.spawn_on(line::serve(Arc::clone(&node), presented, Box::new(connection), backlog), apart.runtime());
         ready(Ok(None))
     });
     let answer = service_fn(move |request| {

@@ -2,6 +2,7 @@
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::os::fd::AsFd;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll};
@@ -23,6 +24,13 @@ impl Socket {
 
     pub(super) fn local_addr(&self) -> io::Result<SocketAddr> {
         lock(&self.0).local_addr()
+    }
+
+    /// Has the runtime of the caller watch the connection, and not the one that took it. Whoever waits for it MUST ask again.
+    pub(super) fn move_here(&self) -> io::Result<()> {
+        let mut stream = lock(&self.0);
+        *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
+        Ok(())
     }
 
     /// Returns a look at what is not read yet.

@@ -14,6 +14,10 @@ use crate::environment::Environment;
 /// once before it ends the process.
 const LIVE_WITHIN: Millis = Millis(3000);
 
+/// The same for the thread that serves the agents, whose turn comes after that of every host: a restart would only make all of them call
+/// again.
+const LISTENS_WITHIN: Millis = Millis(30_000);
+
 /// A quorum that works confirms a read in milliseconds. Who asks waits no longer than a second by default.
 const READY_WITHIN: Duration = Duration::from_millis(900);
 
@@ -28,9 +32,12 @@ impl<E: Environment> Watched for Node<E> {
         };
         let idle = self.controller.idle();
         let watches_none = (idle > LIVE_WITHIN).then(|| format!("the loop that judges hosts last ran {idle} ago"));
+        let deaf = self.controller.deaf();
+        let hears_none =
+            (deaf > LISTENS_WITHIN).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
         vec![
             Check { name: "entries are applied", trouble: hangs },
-            Check { name: "hosts are watched", trouble: watches_none },
+            Check { name: "hosts are watched", trouble: watches_none.or(hears_none) },
         ]
     }
 

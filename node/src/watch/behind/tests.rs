@@ -112,6 +112,16 @@ fn a_crowd_that_never_stops_calling_holds_a_verdict_back_for_five_minutes() {
 }
 
 #[test]
+fn a_host_without_a_line_has_time_to_call_again_after_calls_were_taken_late() {
+    let mut rig = Rig::new();
+    let looks = [(0, 500), (0, 501), (5500, 5501), (5500, 5502)].map(|(listened, now)| {
+        rig.board.listened = Some(Millis(listened));
+        rig.condemned(now).concat()
+    });
+    assert_eq!(looks, ["ab", "b", "b", "ab"]);
+}
+
+#[test]
 fn a_few_agents_are_no_crowd_however_often_they_call() {
     let mut rig = Rig::new();
     for now in 0..100 {
