@@ -21,8 +21,9 @@ use crate::cluster::current::CurrentIdentity;
 use crate::cluster::identity::{Error, HANDSHAKE_TIMEOUT, Identity};
 use crate::cluster::register::Register;
 
-/// Connections whose handshake is done and that wait for the server; it takes them at once.
-const WAITING_MAX: usize = 64;
+/// Connections whose handshake is done and that wait for the server. All that the door lets in fit: a server on a busy thread takes
+/// them only once in each turn.
+pub(super) const WAITING_MAX: usize = 512;
 
 /// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
 const PAUSE: Duration = Duration::from_millis(100);

@@ -1,16 +1,15 @@
 //! The port that members call: one handshake for all, and then gRPC or an agent's line.
 //!
 //! What grows with the number of hosts has a thread of its own: the door, the handshakes and the lines. Only gRPC, and with it
-//! consensus, comes over to the controller's runtime.
+//! consensus, comes over to the controller's runtime, once its handshake is done.
 
 use std::convert::Infallible;
-use std::future::ready;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::TryStreamExt;
+use futures_util::{StreamExt, stream};
 use tokio::net::TcpListener;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 use tonic::transport::Server;
@@ -19,8 +18,9 @@ use tower::service_fn;
 
 use super::apart::Apart;
 use super::controller::Error;
-use super::door::Door;
-use super::handshakes::Handshakes;
+use super::door::{Door, Visit};
+use super::handshakes::{Handshakes, WAITING_MAX};
+use super::secured::Secured;
 use crate::api::grpc::Faces;
 use crate::api::{Node, line};
 use crate::environment::Environment;
@@ -50,34 +50,27 @@ pub(super) async fn serve<E: Environment>(
         let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
         Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?
     };
-    let behind = Arc::new((door.clone(), Faces::of(node, closed.clone())));
-    let (node, mut lines) = (Arc::clone(node), JoinSet::new());
+    let (for_grpc, calls) = mpsc::channel(WAITING_MAX);
+    let mut tasks = JoinSet::new();
+    tasks.spawn_on(sort(Arc::clone(node), door.clone(), incoming, for_grpc), apart.runtime());
     let controller = node.controller.clone();
+    controller.note_listening();
     let pulse = async move {
         loop {
-            controller.note_listening();
             sleep(PULSE).await;
+            controller.note_listening();
         }
     };
-    lines.spawn_on(pulse, apart.runtime());
-    let calls = incoming.try_filter_map(move |connection| {
-        while let Some(ended) = lines.try_join_next() {
-            if let Err(error) = ended {
-                tracing::error!(%error, "an agent's line failed by a mistake of this program");
-            }
+    tasks.spawn_on(pulse, apart.runtime());
+    // The thread ends when the server takes no more calls.
+    let calls = stream::unfold((calls, tasks, apart), |(mut calls, tasks, apart)| async move {
+        let connection = calls.recv().await?;
+        if let Err(error) = connection.below().socket().move_here() {
+            tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
         }
-        if !connection.is_line() {
-            if let Err(error) = connection.below().socket().move_here() {
-                tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
-            }
-            return ready(Ok(Some(connection)));
-        }
-        let presented = connection.connect_info();
-        door.note_line(&presented);
-        let backlog = connection.below().socket().backlog();
-        lines.spawn_on(line::serve(Arc::clone(&node), presented, Box::new(connection), backlog), apart.runtime());
-        ready(Ok(None))
+        Some((Ok::<_, Infallible>(connection), (calls, tasks, apart)))
     });
+    let behind = Arc::new((door, Faces::of(node, closed.clone())));
     let answer = service_fn(move |request| {
         let behind = Arc::clone(&behind);
         async move {
@@ -96,4 +89,32 @@ pub(super) async fn serve<E: Environment>(
         }
     }));
     Ok(server)
+}
+
+/// Serves the lines among the connections, and hands the others on.
+///
+/// It runs where the lines do: tokio prefers its own thread's tasks to those from another, so a line that was started from there would
+/// wait while more and more hands are shaken.
+async fn sort<E: Environment>(
+    node: Arc<Node<E>>,
+    door: Door,
+    mut incoming: Handshakes<Visit>,
+    for_grpc: mpsc::Sender<Secured<Visit>>,
+) {
+    let mut lines = JoinSet::new();
+    while let Some(Ok(connection)) = incoming.next().await {
+        while let Some(ended) = lines.try_join_next() {
+            if let Err(error) = ended {
+                tracing::error!(%error, "an agent's line failed by a mistake of this program");
+            }
+        }
+        if connection.is_line() {
+            let presented = connection.connect_info();
+            door.note_line(&presented);
+            let backlog = connection.below().socket().backlog();
+            lines.spawn(line::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
+        } else if for_grpc.send(connection).await.is_err() {
+            return;
+        }
+    }
 }

@@ -86,6 +86,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
+    use crate::wiring::apart::Apart;
 
     async fn connected() -> (Socket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
@@ -111,6 +112,24 @@ mod tests {
         until(|| backlog.waits()).await;
         assert_eq!(socket.read(&mut buffer).await.expect("it is open"), 4);
         assert!(!backlog.waits());
+    }
+
+    #[tokio::test]
+    async fn a_connection_that_was_moved_needs_its_first_runtime_no_more() {
+        let apart = Apart::start("first").await.expect("a thread starts");
+        let (mut socket, _) = {
+            let mut task = tokio::task::JoinSet::new();
+            let greeted = async {
+                let (socket, mut far) = connected().await;
+                far.write_all(b"beat").await.expect("it is open");
+                (socket, far)
+            };
+            task.spawn_on(greeted, apart.runtime());
+            task.join_next().await.expect("there is one").expect("it does not panic")
+        };
+        socket.move_here().expect("a descriptor is free");
+        drop(apart);
+        assert_eq!(socket.read(&mut [0; 16]).await.expect("it is watched"), 4);
     }
 
     #[tokio::test]
