@@ -16,6 +16,7 @@
 //! A host that loses its power leaves a line that is open and empty. Until that is cut, ten seconds later, no crowd excuses it.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use quorumfence_machine::{CALL_AGAIN, HostId, Millis, Sight, Uncertainty, Verdict, Vote};
 
@@ -43,10 +44,11 @@ const TELL_AGAIN: Millis = Millis(60_000);
 pub(super) struct Behind {
     /// Hosts that called a short time ago, and when.
     callers: BTreeMap<HostId, Millis>,
-    /// When the thread that takes calls was last seen to be late. No caller is seen then.
-    late: Option<Millis>,
-    /// Since when they have been a crowd, or it has been late.
+    /// Since when they have been a crowd.
     crowded: Option<Millis>,
+    /// From when until when the thread that takes calls was seen to be late. It has a time of its own: a controller that is always
+    /// a little late must still excuse the next crowd.
+    late: Option<Range<Millis>>,
     /// Hosts that hung up in a crowd and have not called since, and when. At a controller that is starved each may give its call up
     /// before its turn, so that none is seen to call.
     scattered: BTreeMap<HostId, Millis>,
@@ -67,13 +69,15 @@ impl Behind {
         now: Millis,
     ) {
         self.follow_callers(board, now);
+        self.follow_listener(board, now);
         self.follow_hang_ups(board, now);
-        let crowd_calls = self.crowded.is_some_and(|since| now - since <= CROWD_LASTS_MAX);
+        let since = [self.crowded, self.late.as_ref().map(|late| late.start)];
+        let calls_wait = since.into_iter().flatten().any(|since| now - since <= CROWD_LASTS_MAX);
         let is_excused = |host: &HostId| {
             let waits = match board.attending.get(host) {
                 Some(presence) => presence.backlog.waits(),
                 None => {
-                    crowd_calls
+                    calls_wait
                         || self.scattered.contains_key(host)
                         || board.hung_up.get(host).is_some_and(|hung_up| hung_up.was_kept_waiting)
                 }
@@ -99,11 +103,14 @@ impl Behind {
                 self.scattered.remove(host);
             }
         }
+        self.crowded = (self.callers.len() >= CROWD).then(|| self.crowded.unwrap_or(now));
+    }
+
+    fn follow_listener(&mut self, board: &Board, now: Millis) {
+        self.late.take_if(|late| now - late.end > CALL_AGAIN);
         if board.listened.is_some_and(|at| now - at > TURN_MAX) {
-            self.late = Some(now);
+            self.late.get_or_insert(now..now).end = now;
         }
-        let is_slow = self.late.is_some_and(|at| now - at <= CALL_AGAIN);
-        self.crowded = (self.callers.len() >= CROWD || is_slow).then(|| self.crowded.unwrap_or(now));
     }
 
     fn follow_hang_ups(&mut self, board: &mut Board, now: Millis) {

@@ -1,5 +1,3 @@
-use std::ops::Range;
-
 use quorumfence_machine::Evidence;
 use tokio::sync::mpsc;
 
@@ -119,6 +117,15 @@ fn a_host_without_a_line_has_time_to_call_again_after_calls_were_taken_late() {
         rig.condemned(now).concat()
     });
     assert_eq!(looks, ["ab", "b", "b", "ab"]);
+}
+
+#[test]
+fn calls_that_are_always_taken_late_excuse_for_five_minutes_and_a_crowd_after_that_excuses_again() {
+    let mut rig = Rig::new();
+    rig.board.listened = Some(Millis::ZERO);
+    assert_eq!((1..600).find(|second| rig.condemned(second * 1000) == ["a", "b"]), Some(302));
+    rig.others_call(0..CROWD);
+    assert_eq!(rig.condemned(303_000), ["b"]);
 }
 
 #[test]
