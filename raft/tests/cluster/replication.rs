@@ -7,7 +7,7 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::append_entries_reply::Kind;
 use quorumfence_raft::{CallError, Expect, Grpc, Lane, Options, Request, Response, Transport};
 
-use crate::group::{DEADLINE, Group, eventually};
+use crate::group::{DEADLINE, Group};
 
 const TAKEN: Result<Kind, CallError> = Ok(Kind::Success(pb::Unit {}));
 
@@ -62,7 +62,7 @@ async fn every_request_of_a_stream_is_checked_against_the_certificate() {
 }
 
 #[tokio::test]
-async fn a_stream_ends_with_the_certificate_that_it_was_opened_under() {
+async fn a_renewed_certificate_is_shown_from_the_next_append_on() {
     let (group, leader) = follower_and_leader().await;
     assert_eq!(append(&group, &leader, elected(2, 1)).await, TAKEN);
     leader.renew(&group.authority.issue(&["controller-3"])).unwrap();
@@ -70,12 +70,12 @@ async fn a_stream_ends_with_the_certificate_that_it_was_opened_under() {
 }
 
 #[tokio::test]
-async fn an_open_stream_keeps_nobody_from_starting_again() {
+async fn a_peer_stops_although_a_stream_is_open_and_no_append_is_lost_on_that_stream() {
     let (mut group, leader) = follower_and_leader().await;
     assert_eq!(append(&group, &leader, elected(2, 1)).await, TAKEN);
     group.stop(1).await;
     group.start(1, Expect::Existing).await;
-    eventually("it is reached again", || async { append(&group, &leader, elected(2, 1)).await == TAKEN }).await;
+    assert_eq!(append(&group, &leader, elected(2, 1)).await, TAKEN);
 }
 
 #[tokio::test]
