@@ -35,8 +35,8 @@ const SYNCS_QUEUED_MAX: usize = 64;
 
 /// The production store of bytes. Clones share one database; the last one closes it.
 ///
-/// Writes stay in this process until the next sync or a megabyte of them, so a kill loses them as a power cut does. Only the disk's
-/// stalls can hold them up, and with them the thread of the caller, so the runtime above MUST have more than one worker.
+/// Writes go to the page cache inside the call. Only the disk's stalls can hold them up, and with them the thread of
+/// the caller, so the runtime above MUST have more than one worker.
 #[derive(Debug, Clone)]
 pub struct Rocks {
     inner: Arc<Inner>,
@@ -206,8 +206,6 @@ fn database_options() -> Options {
     // which `torn` cuts off before.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
-    // A write into the file waits while a sync has its page on the way to the disk, and the sync after it must come anyway.
-    options.set_manual_wal_flush(true);
     options.set_max_total_wal_size(WAL_BYTES_MAX);
     options.set_keep_log_file_num(INFO_LOGS_MAX);
     options
