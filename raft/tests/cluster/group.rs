@@ -20,10 +20,10 @@ use tempfile::TempDir;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio_stream::wrappers::TcpListenerStream;
 use tonic::body::Body;
 use tonic::codegen::{Body as _, http};
 use tonic::service::Routes;
+use tonic::transport::server::TcpIncoming;
 use tonic::transport::{Certificate, Server, ServerTlsConfig};
 use tower::{ServiceExt, service_fn};
 
@@ -210,10 +210,12 @@ impl Group {
             async move { routes.oneshot(port.pass(request).await).await }
         });
         let router = server(credentials, &self.authority);
+        // As the node's door does. Or the first reply of a stream waits 40 ms behind its headers, longer than a heartbeat may take.
+        let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
         let mut server = JoinSet::new();
         server.spawn(async move {
             let stopped = async { stopped.changed().await.unwrap_or_default() };
-            router.serve_with_incoming_shutdown(answer, TcpListenerStream::new(listener), stopped).await.unwrap();
+            router.serve_with_incoming_shutdown(answer, incoming, stopped).await.unwrap();
         });
         self.running.insert(id, Running { replica, faults, heard, streams, stop, server });
     }
