@@ -123,6 +123,7 @@ const EVERYTHING_ELSE: &str = "
 23s controller 2 power-cut
 24s controller 2 start
 25s member add
+29s controller leader hand-over
 31s bmc host3 falters
 32s isolate host host3
 39s rejoin host host3
@@ -191,7 +192,10 @@ fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
 fn the_other_faults_and_every_stall_point_keep_every_promise() {
     // The power cut of all takes the stalls off their disks, whether or not a snapshot, a fence and a start came before it.
     let (before, after) = EVERYTHING_ELSE.split_at(EVERYTHING_ELSE.find("19s controller all start").unwrap());
-    let script = stalls::everywhere("500ms", HOSTS) + before + &stalls::everywhere("19s", 0) + after;
+    let founders = stalls::everywhere("500ms", stalls::Nodes { controllers: 3, hosts: HOSTS });
+    // Two more join later. Only they are sure to get a snapshot, and either may lead when the last starts are ordered.
+    let all = stalls::everywhere("19s", stalls::Nodes { controllers: 5, hosts: 0 });
+    let script = founders + before + &all + after;
     let (code, report) = play(&script, "56", &[]);
     assert_eq!((code, never_done(EVERYTHING_ELSE, &report)), (Some(0), BTreeSet::new()), "{report:#}");
     let actions = [EVERYTHING, EVERYTHING_ELSE].into_iter().flat_map(|text| text.parse::<Script>().unwrap().actions);

@@ -45,6 +45,7 @@ use anyhow::Context;
 use quorumfence_drivers::lab::{Laboratory, Pace};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{ControllerId, HostId, Millis, SegmentId, Settings};
+use quorumfence_raft::Point;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -96,6 +97,8 @@ pub struct Processes {
     /// Entries between two snapshots of a controller.
     snapshot_after: u64,
     members: Members,
+    /// Where controllers that have no seat yet are to stand still, and for how long.
+    stalls_of_newcomers: BTreeMap<ControllerId, BTreeMap<Point, Millis>>,
     /// Makes clocks that can be bent; none where nobody bends any.
     workshop: Option<Workshop>,
     /// Clock rate of each controller, in parts per million off this machine's.
@@ -201,6 +204,7 @@ impl Processes {
             seats: BTreeMap::new(),
             roll: Roll::default(),
             members: Members::default(),
+            stalls_of_newcomers: BTreeMap::new(),
             patience: match patience {
                 Profile::Fast => "fast",
                 Profile::Default => "default",

@@ -177,8 +177,14 @@ impl Processes {
     }
 
     /// Lets the next task of a controller that comes by a point stand there. The product's own laboratory switch: a file.
-    pub(super) fn stall(&self, id: ControllerId, point: Point, time: Millis) -> anyhow::Result<()> {
-        self.seats.get(&id).map_or(Ok(()), |seat| stall(seat.directory(), point, time))
+    ///
+    /// A controller that has yet to join finds the file at its first start, so before its first snapshot arrives.
+    pub(super) fn stall(&mut self, id: ControllerId, point: Point, time: Millis) -> anyhow::Result<()> {
+        if let Some(seat) = self.seats.get(&id) {
+            return stall(seat.directory(), point, time);
+        }
+        self.stalls_of_newcomers.entry(id).or_default().insert(point, time);
+        Ok(())
     }
 
     /// Sets a controller's wall clock ahead, or back.

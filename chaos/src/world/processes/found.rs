@@ -114,6 +114,9 @@ impl Processes {
         self.members.clerk.given(id);
         self.seats.insert(id, seat);
         self.roll.set(&self.seats);
+        for (point, time) in self.stalls_of_newcomers.remove(&id).unwrap_or_default() {
+            self.stall(id, point, time)?;
+        }
         self.start(id)
     }
 
