@@ -46,7 +46,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     }
     recovery::decide(state, view, now, clock, &mut decision);
     evacuation::decide(state, &mut decision);
-    for row in state.notifications().filter(|row| row.settled.is_none()) {
+    for row in state.open_notifications() {
         if state.finding(row, clock).is_some() {
             decision.propose(Change::NotificationSettle { notification: row.at });
         }

@@ -76,7 +76,7 @@ pub struct State {
     events: Table<u64, EventRecord>,
     certificates: Table<Actor, Certificates>,
     authority: Table<(), AuthorityRecord>,
-    notifications: Table<LogIndex, Notification>,
+    notifications: Indexed<LogIndex, Notification, notification::Group>,
     evacuations: Table<Token, Evacuation>,
 }
 

@@ -45,6 +45,13 @@ pub(super) fn digest(state: &State) -> Digest {
     Digest(fnv.0)
 }
 
+/// Returns the fingerprint of one value.
+pub(super) fn of(value: &impl Hash) -> Digest {
+    let mut fnv = Fnv(OFFSET);
+    value.hash(&mut fnv);
+    Digest(fnv.0)
+}
+
 const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
 const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 

@@ -3,6 +3,7 @@
 //! The index follows from the rows. It is neither stored, nor digested, nor compared.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter;
 use std::ops::Deref;
 
 use super::table::Table;
@@ -25,11 +26,16 @@ pub(super) struct Indexed<K, V, G> {
 impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
     /// Returns the rows of a group, by key.
     pub(super) fn group(&self, group: &G) -> impl Iterator<Item = &V> + use<'_, K, V, G> {
-        let is_in = |key: &&K| self.table.get(key).is_some_and(|row| row.groups().any(|of| of == *group));
-        let filed = self.groups.get(group).into_iter().flatten();
-        let mut keys: Vec<&K> = filed.chain(self.lent.iter().filter(is_in)).collect();
-        keys.sort();
-        keys.into_iter().map(|key| self.table.get(key).expect("a row leaves the index before it leaves the table"))
+        let mut filed = self.groups.get(group).into_iter().flatten().peekable();
+        let mut lent = self.lent_of(group);
+        let keys =
+            iter::from_fn(move || filed.next_if(|key| lent.is_none_or(|lent| *key < lent)).or_else(|| lent.take()));
+        keys.map(|key| self.table.get(key).expect("a row leaves the index before it leaves the table"))
+    }
+
+    /// Returns how many rows a group has, without a look at them.
+    pub(super) fn count(&self, group: &G) -> usize {
+        self.groups.get(group).map_or(0, BTreeSet::len) + usize::from(self.lent_of(group).is_some())
     }
 
     pub(super) fn get_mut(&mut self, key: &K) -> Option<&mut V> {
@@ -50,6 +56,10 @@ impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
 
     pub(super) fn take_changed(&mut self) -> Vec<(K, Option<&V>)> {
         self.table.take_changed()
+    }
+
+    fn lent_of(&self, group: &G) -> Option<&K> {
+        self.lent.as_ref().filter(|key| self.table.get(key).is_some_and(|row| row.groups().any(|of| of == *group)))
     }
 
     /// Files the row that was lent before, and returns the table for a change of this one.
@@ -124,6 +134,7 @@ mod tests {
                 prop_assert_eq!(indexed == before.0, plain == before.1);
                 for divisor in DIVISORS {
                     let found: Vec<&u8> = plain.values().filter(|row| row.is_multiple_of(divisor)).collect();
+                    prop_assert_eq!(indexed.count(&divisor), found.len());
                     prop_assert_eq!(indexed.group(&divisor).collect::<Vec<_>>(), found);
                 }
             }

@@ -8,7 +8,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::apply::Effect;
-use super::{Fence, Host, HostState, State, recovery, restart, service};
+use super::indexed::Grouped;
+use super::{Digest, Fence, Host, HostState, State, digest, recovery, restart, service};
 use crate::policy::silence_that_condemns;
 use crate::{
     ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
@@ -62,13 +63,43 @@ pub struct Settled {
     pub wall: WallMillis,
 }
 
+/// By what notifications are looked up. When a rack fails, thousands arrive, and none may cost a look at all others.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Group {
+    Open,
+    /// Each of these is held to [`SETTLED_MAX`].
+    Settled {
+        is_about_a_host: bool,
+        has_restart: bool,
+    },
+    /// Those that say the same of the same host, at whatever time, and any that share their fingerprint.
+    Saying(Digest),
+    Restarting(InstanceId),
+}
+
+impl Group {
+    fn saying(Notice { host, kind, generated: _, details }: &Notice) -> Self {
+        Self::Saying(digest::of(&(host, kind, details)))
+    }
+}
+
+impl Grouped<Group> for Notification {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        let (is_about_a_host, has_restart) = (self.notice.kind.is_about_a_host(), self.restart.is_some());
+        let stage = self.settled.as_ref().map_or(Group::Open, |_| Group::Settled { is_about_a_host, has_restart });
+        let restarting = self.restart.as_ref().map(|restart| Group::Restarting(restart.instance));
+        [stage, Group::saying(&self.notice)].into_iter().chain(restarting)
+    }
+}
+
 pub(super) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: &Notice) -> Effect {
     let host = &notice.host;
     if !state.hosts.contains(host) {
         return Err(Rejected::UnknownHost(host.clone()));
     }
     let crashed = restart::crashed(notice);
-    if state.notifications.values().any(|row| repeats(row, notice, crashed)) {
+    let alike = state.notifications.group(&Group::saying(notice));
+    if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed)) {
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
@@ -97,7 +128,6 @@ fn repeats(row: &Notification, notice: &Notice, crashed: Option<InstanceId>) -> 
     }
     let is_open = row.settled.is_none() && (notice.kind == NoticeKind::HostStopped || restart.is_some());
     let is_near = earlier.0.abs_diff(later.0) < REPEATED_WITHIN;
-    // Every report is compared with thousands: what is soon told comes first.
     let is_alike = (is_open || is_near) && row.notice.kind == notice.kind && row.notice.host == notice.host;
     is_alike && (is_open || row.notice.details == notice.details)
 }
@@ -127,15 +157,14 @@ pub(super) fn close(state: &mut State, id: LogIndex, wall: WallMillis, finding: 
 }
 
 fn forget_oldest(state: &mut State, clock: ClusterTime) {
-    let mut kept = [[0; 2]; 2];
-    let goes = |row: &&Notification| {
-        let of_its_kind = &mut kept[usize::from(row.notice.kind.is_about_a_host())][usize::from(row.restart.is_some())];
-        *of_its_kind += 1;
-        *of_its_kind > SETTLED_MAX && restart::counts_against(row, clock).is_none()
-    };
-    let settled = state.notifications.values().rev().filter(|row| row.settled.is_some());
-    for id in settled.filter(goes).map(|row| row.at).collect::<Vec<_>>() {
-        state.notifications.remove(&id);
+    for (is_about_a_host, has_restart) in [(false, false), (false, true), (true, false), (true, true)] {
+        let settled = Group::Settled { is_about_a_host, has_restart };
+        let excess = state.notifications.count(&settled).saturating_sub(SETTLED_MAX);
+        let oldest = state.notifications.group(&settled).take(excess);
+        let over = oldest.filter(|row| restart::counts_against(row, clock).is_none());
+        for id in over.map(|row| row.at).collect::<Vec<_>>() {
+            state.notifications.remove(&id);
+        }
     }
 }
 
@@ -143,6 +172,11 @@ impl State {
     /// Returns the notifications that are kept, oldest first.
     pub fn notifications(&self) -> impl DoubleEndedIterator<Item = &Notification> {
         self.notifications.values()
+    }
+
+    /// Returns the notifications that are not settled, oldest first.
+    pub(crate) fn open_notifications(&self) -> impl Iterator<Item = &Notification> {
+        self.notifications.group(&Group::Open)
     }
 
     /// Returns a notification.
@@ -162,8 +196,7 @@ impl State {
 
     /// Returns the hosts of which an open notification says that they stopped.
     pub(crate) fn reported_dead(&self) -> impl Iterator<Item = &HostId> {
-        let open = self.notifications.values().filter(|row| row.settled.is_none());
-        open.filter(|row| row.notice.kind == NoticeKind::HostStopped).map(|row| &row.notice.host)
+        self.open_notifications().filter(|row| row.notice.kind == NoticeKind::HostStopped).map(|row| &row.notice.host)
     }
 
     /// Returns what came of an open notification; `None` while that is not certain.

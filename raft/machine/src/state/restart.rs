@@ -85,8 +85,8 @@ pub(super) fn excess(state: &State, row: &Notification) -> Option<Finding> {
 }
 
 fn restarts_before(state: &State, instance: InstanceId, clock: ClusterTime) -> u32 {
-    let counted = state.notifications().filter_map(|row| counts_against(row, clock));
-    counted.map(|against| u32::from(against == instance)).sum()
+    let restarts = state.notifications.group(&notification::Group::Restarting(instance));
+    restarts.map(|row| u32::from(counts_against(row, clock).is_some())).sum()
 }
 
 /// Returns the instance that a report had rebooted within the last hour.
@@ -103,7 +103,7 @@ pub(super) fn over_at(row: &Notification) -> Option<WallMillis> {
 }
 
 fn open(state: &State) -> impl Iterator<Item = (&Notification, &Restart)> {
-    state.notifications().filter(|row| row.settled.is_none()).filter_map(|row| Some((row, row.restart.as_ref()?)))
+    state.open_notifications().filter_map(|row| Some((row, row.restart.as_ref()?)))
 }
 
 impl State {
