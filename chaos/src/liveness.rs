@@ -12,6 +12,7 @@
 mod elsewhere;
 mod quiet;
 mod reach;
+mod reports;
 mod room;
 #[cfg(test)]
 mod tests;
@@ -23,6 +24,7 @@ use quorumfence_machine::{BootId, Destination, Event, HostId, InstanceId, Millis
 use self::elsewhere::{Elsewhere, LATE};
 pub use self::quiet::Quiet;
 use self::reach::Reach;
+use self::reports::Reports;
 use self::room::Room;
 use crate::fault::{BmcTrouble, Deed, Fault, Hands};
 use crate::invariants::Promise;
@@ -209,6 +211,7 @@ pub struct Recovered {
     evacuation_is_off: bool,
     room: Room,
     elsewhere: Elsewhere,
+    reports: Reports,
     healed: Option<Millis>,
     judged: u64,
 }
@@ -249,6 +252,7 @@ impl Promise for Recovered {
             for event in entry.events {
                 self.fleet.take(&entry, event);
                 self.elsewhere.take(event, entry.at);
+                self.reports.take(&entry, event);
                 self.take(event);
                 if let Event::HostAdmitted { host, boot } = event {
                     if self.quarantined.get(host) == Some(&Some(*boot)) {
@@ -296,6 +300,8 @@ impl Promise for Recovered {
         } else if let (Seen::Closed, Some(healed)) = (&observation.seen, self.healed) {
             self.elsewhere.closed(observation.at, healed)?;
             self.closed(observation.at, healed)?;
+            let is_well = |host: &HostId| self.fleet.standing(host) == Standing::Up && !self.off.contains(host);
+            self.reports.closed(observation.at, healed, |host| self.on.get(host).copied().filter(|_| is_well(host)))?;
         }
         Ok(())
     }

@@ -1,4 +1,4 @@
-use quorumfence_machine::{ControllerId, Driver, LogIndex, Outcome, Segment, Settings, Verdict};
+use quorumfence_machine::{ControllerId, Driver, Finding, LogIndex, NoticeKind, Outcome, Segment, Settings, Verdict};
 
 use super::*;
 use crate::invariants::sample::{
@@ -59,6 +59,19 @@ fn a_host_that_loses_its_power_is_noticed() {
     let running = |story: Story| story.seen(Seen::Running { controller: ControllerId(1), applied: LogIndex(2) });
     let never_seen = running(before().at(20_000).seen(Seen::Healed).at(21_000)).at(30_000);
     acquits::<Fenced>(&long_ago(never_seen.power_off("a", Cause::Outside)));
+}
+
+#[test]
+fn a_report_about_a_host_that_is_well_is_settled() {
+    let end = |story: Story, at| story.at(20_000).seen(Seen::Healed).at(at).seen(Seen::Closed);
+    let reported = before().entry(5, vec![Event::HostReported { host: host("b"), kind: NoticeKind::HostStopped }]);
+    convicts::<Recovered>(&end(reported.clone(), 140_000), "b is well for long, and notification #5 about it");
+    acquits::<Recovered>(&end(reported.clone(), 139_999));
+    let settled =
+        Event::NotificationSettled { host: host("b"), notification: LogIndex(5), finding: Finding::HostLives };
+    acquits::<Recovered>(&end(reported.clone().entry(6, vec![settled]), 140_000));
+    acquits::<Recovered>(&end(reported.clone().entry(6, vec![lost("b")]), 140_000));
+    acquits::<Recovered>(&end(reported.power_off("b", Cause::Outside), 140_000));
 }
 
 #[test]
