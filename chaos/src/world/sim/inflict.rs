@@ -13,6 +13,7 @@ use quorumfence_storage::Column;
 
 use super::asides::Aside;
 use super::disk::Trouble;
+use super::environment::WALL;
 use super::network::{Place as Spot, Weather as Sky};
 use super::nova::Nova;
 use super::workload::hand_over;
@@ -194,7 +195,8 @@ impl Sim {
             Deed::Rotate => return self.ask(by, rotation()),
             Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {
-                let (host, kind, generated) = (host.clone(), NoticeKind::HostStopped, WallMillis(0));
+                let (host, kind) = (host.clone(), NoticeKind::HostStopped);
+                let generated = WallMillis(WALL + self.laboratory().now().0);
                 Change::NotificationCreate { notice: Notice { host, kind, generated, details: BTreeMap::new() } }
             }
             Deed::Regroup(host) => return self.ask(by, regrouping(host, self.platform())),
