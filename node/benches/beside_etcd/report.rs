@@ -58,7 +58,9 @@ impl fmt::Display for Report {
             line("    p99, ms", |figures| millis(figures.p99))?;
         }
         let pause = |side| median(self.pauses.get(&side).into_iter().flatten().copied().map(millis));
-        row(f, "leader killed, ms", pause(Side::Ours), pause(Side::Theirs))?;
+        if !self.pauses.is_empty() {
+            row(f, "leader killed, ms", pause(Side::Ours), pause(Side::Theirs))?;
+        }
         let memory = |side| self.memory.get(&side).copied().map_or(f64::NAN, number);
         row(f, "largest process, MiB", memory(Side::Ours), memory(Side::Theirs))
     }

@@ -1,4 +1,4 @@
--- What wrk asks, and how it tells its figures: wrk -s ask.lua URL -- list|report kept|new FIRST_MOMENT TOKEN...
+-- What wrk asks, and how it tells its figures: wrk -s ask.lua URL -- list|report|storm kept|new FIRST_MOMENT TOKEN...
 local what, moment, headers, tokens
 local made, asked = 0, 0
 
@@ -8,10 +8,10 @@ function init(arguments)
   headers = { ['Content-Type'] = 'application/json', Connection = arguments[2] == 'new' and 'close' or nil }
 end
 
--- A monitor's notification that no other one equals, and that is four minutes away from each.
+-- A monitor's notification that no other one equals. Reports are four minutes apart; those of a storm are all of one minute.
 local function report()
   made = made + 1
-  local seconds = moment + made * 240
+  local seconds = moment + (what == 'storm' and made % 60 or made * 240)
   local instance = string.format('%08x-%04x-4000-8000-000000000000', made, moment % 65521)
   return '{"notification": {"type": "VM", "hostname": "compute01", "generated_time": "' .. os.date('!%Y-%m-%dT%H:%M:%S', seconds)
     .. '", "payload": {"event": "LIFECYCLE", "instance_uuid": "' .. instance .. '", "vir_domain_event": "STOPPED_FAILED"}}}'

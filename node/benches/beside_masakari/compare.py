@@ -5,9 +5,10 @@ controllers that sync each write to their disks; Masakari is one API with SQLite
 engine. The clients are wrk's, because Python's would take most of the machine. They keep their connection, as openstacksdk does, or
 open one for each request, as a command line does.
 
-Masakari pauses at random before it takes a notification, and compares it with all of the last minutes. Neither is measured: the pause
-is off, and four minutes go by from one notification to the next. Requests come under several tokens in turn: what is measured is
-what a controller can answer, and not the rate to which it holds one caller.
+Masakari pauses at random before it takes a notification; that is off. It also compares each with all of the last three minutes. A
+"report" spares it that, as four minutes go by from one to the next. Those of a "storm" are all of one minute, as when a rack fails, and
+each round begins a storm anew. Requests come under several tokens in turn: what is measured is what a controller can answer, and not
+the rate to which it holds one caller.
 """
 
 import contextlib
@@ -25,7 +26,7 @@ import time
 import uuid
 
 # What is asked, over which connections, by how many clients.
-LOADS = [(what, *how) for what in ('list', 'report') for how in (('new', 8), ('kept', 8), ('kept', 32))]
+LOADS = [(what, *how) for what in ('list', 'report', 'storm') for how in (('new', 8), ('kept', 8), ('kept', 32))]
 PORTS = {'masakari': 25868, 'quorumfence': 25869}
 ROUNDS = 3
 HOST = 'compute01'
