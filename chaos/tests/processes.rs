@@ -192,10 +192,12 @@ fn every_promise_holds_while_processes_suffer_every_kind_of_fault() {
 fn the_other_faults_and_every_stall_point_keep_every_promise() {
     // The power cut of all takes the stalls off their disks, whether or not a snapshot, a fence and a start came before it.
     let (before, after) = EVERYTHING_ELSE.split_at(EVERYTHING_ELSE.find("19s controller all start").unwrap());
-    let founders = stalls::everywhere("500ms", stalls::Nodes { controllers: 3, hosts: HOSTS });
-    // Two more join later. Only they are sure to get a snapshot, and either may lead when the last starts are ordered.
-    let all = stalls::everywhere("19s", stalls::Nodes { controllers: 5, hosts: 0 });
-    let script = founders + before + &all + after;
+    let founders = stalls::everywhere("500ms", stalls::Nodes { controllers: 1..=3, hosts: HOSTS });
+    let again = stalls::everywhere("19s", stalls::Nodes { controllers: 1..=3, hosts: 0 });
+    // Only who joins later is sure to get a snapshot, and it may lead when the last starts are ordered.
+    let newcomer = stalls::everywhere("25s", stalls::Nodes { controllers: 4..=4, hosts: 0 });
+    let joins = "25s member add\n";
+    let script = founders + before + &again + &after.replace(joins, &format!("{joins}{newcomer}"));
     let (code, report) = play(&script, "56", &[]);
     assert_eq!((code, never_done(EVERYTHING_ELSE, &report)), (Some(0), BTreeSet::new()), "{report:#}");
     let actions = [EVERYTHING, EVERYTHING_ELSE].into_iter().flat_map(|text| text.parse::<Script>().unwrap().actions);

@@ -121,7 +121,7 @@ fn a_task_stands_at_every_stall_point() {
     let tight = Shape { instances_per_host: 1, room_for: Some(1), profile: Profile::Default, ..Run::of(8).shape };
     let mut stood = BTreeSet::new();
     for (shape, errands) in [(Run::of(8).shape, ERRANDS), (tight, STRAY)] {
-        let nodes = stalls::Nodes { controllers: 3, hosts: 3 };
+        let nodes = stalls::Nodes { controllers: 1..=3, hosts: 3 };
         let script: Script = (stalls::everywhere("500ms", nodes) + errands).parse().unwrap();
         let run = Run { shape, chaos: Millis(65_000), script: Some(script), ..Run::of(8) };
         let case = tempfile::NamedTempFile::new().unwrap();

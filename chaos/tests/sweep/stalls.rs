@@ -1,11 +1,13 @@
 //! A stall at each point, for the worlds that have them.
 
+use std::ops::RangeInclusive;
+
 use quorumfence_raft::Point;
 
-/// How many there are of each kind, numbered from one.
-#[derive(Debug, Clone, Copy)]
+/// Some controllers, and the first hosts.
+#[derive(Debug, Clone)]
 pub(crate) struct Nodes {
-    pub(crate) controllers: u8,
+    pub(crate) controllers: RangeInclusive<u8>,
     pub(crate) hosts: u8,
 }
 
@@ -13,8 +15,9 @@ pub(crate) struct Nodes {
 /// the nodes. What is put to the test is that it stands there.
 pub(crate) fn everywhere(from: &str, Nodes { controllers, hosts }: Nodes) -> String {
     let stalls = Point::ALL.iter().flat_map(|point| {
-        let (node, count) = if point.is_of_agents() { ("host host", hosts) } else { ("controller ", controllers) };
-        (1..=count).map(move |number| format!("{from} {node}{number} stall {point} 100ms\n"))
+        let (node, numbers) =
+            if point.is_of_agents() { ("host host", 1..=hosts) } else { ("controller ", controllers.clone()) };
+        numbers.map(move |number| format!("{from} {node}{number} stall {point} 100ms\n"))
     });
     stalls.collect()
 }
