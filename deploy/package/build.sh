@@ -45,6 +45,7 @@ complete bash bash-completion/completions quorumfence
 complete zsh zsh/vendor-completions _quorumfence
 complete fish fish/vendor_completions.d quorumfence.fish
 
+install -D -m 644 "$deploy/package/lintian-overrides" "$root/usr/share/lintian/overrides/quorumfence"
 doc=$root/usr/share/doc/quorumfence
 install -D -m 644 "$deploy/package/copyright" "$doc/copyright"
 install -D -m 644 -t "$doc" "$deploy"/docs/cli.md "$deploy"/docs/operations.md "$deploy"/monitoring/alerts.yaml

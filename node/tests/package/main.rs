@@ -100,9 +100,22 @@ impl Drop for Machine {
 /// Makes the package of the binary that these tests run.
 fn package(place: &Path) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package/build.sh");
-    let built = Command::new(script).arg(env!("CARGO_BIN_EXE_quorumfence")).arg(place).output().expect("a shell");
+    let mut build = Command::new(script);
+    // To pack it tightly takes half a minute.
+    build.arg(env!("CARGO_BIN_EXE_quorumfence")).arg(place).env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
+    let built = build.output().expect("a shell");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     String::from_utf8(built.stdout).expect("a path").trim().into()
+}
+
+/// Makes /next.deb of /quorumfence.deb: a higher version, whose program has other bytes.
+fn release_the_next(machine: &Machine) -> String {
+    let next = format!("{}+next", env!("CARGO_PKG_VERSION"));
+    machine.must("dpkg-deb --raw-extract /quorumfence.deb /next && echo next >>/next/usr/bin/quorumfence");
+    machine.must(&format!("sed --in-place 's/^Version: .*/Version: {next}/' /next/DEBIAN/control"));
+    machine.must("cd /next && find usr lib -type f -exec md5sum {} + >DEBIAN/md5sums");
+    machine.must("dpkg-deb -Znone --build /next /next.deb");
+    next
 }
 
 #[test]
@@ -131,11 +144,26 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
     let shown = machine.must("quorumfence config show /var/lib/quorumfence/controller.toml");
     assert!(shown.lines().any(|line| line.starts_with("log_kept") && line.contains("77")), "{shown}");
 
-    let told = machine.must("dpkg --install /quorumfence.deb");
+    let version = "dpkg-query --show --showformat '${db:Status-Status} ${Version}' quorumfence";
+    assert_eq!(machine.must(version), format!("installed {}", env!("CARGO_PKG_VERSION")));
+    let next = release_the_next(&machine);
+    machine.must(&format!("dpkg --compare-versions {next} gt {}", env!("CARGO_PKG_VERSION")));
+    let own = "cd /var/lib/quorumfence && stat --format '%n %U %a' . * && sha256sum *.key *.toml controller.d/*";
+    let before = machine.must(own);
+    let program = format!("/proc/$(systemctl show --property MainPID --value {controller})/exe");
+    let compare = format!("cmp --silent /next/usr/bin/quorumfence {program}");
+
+    let told = machine.must("dpkg --install /next.deb");
+    assert_eq!(machine.must(version), format!("installed {next}"));
+    assert_eq!(machine.must(own), before, "keys and configuration stay");
+    machine.must(&format!("systemctl is-enabled {controller}"));
+    assert_eq!(machine.run(&compare).status.code(), Some(1), "the program of before still runs");
     assert!(told.contains(&format!("{controller} still runs the version before")), "{told}");
     assert_eq!(machine.must(&process), started, "an upgrade restarts nothing by itself");
     machine.must(&format!("systemctl restart {controller}"));
     assert_ne!(machine.must(&process), started);
+    machine.must(&compare);
+    assert_eq!(machine.must("quorumfence config show /var/lib/quorumfence/controller.toml"), shown);
     assert!(machine.must("quorumfence event list").contains("armed: tested"));
 
     machine.must("dpkg --remove quorumfence");
@@ -169,11 +197,12 @@ fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts()
     machine.must(&format!("systemctl start {unit} && quorumfence status && ! test -e {key}"));
 }
 
-/// An optional check: its tool is installed by whoever makes packages.
+/// Where it does not, deploy/package/lintian-overrides says why.
 #[test]
 fn the_package_follows_debians_rules() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let package = package(built.path());
-    let Ok(checked) = Command::new("lintian").args(["--fail-on", "error,warning", &package]).output() else { return };
+    let checked = Command::new("lintian").args(["--fail-on", "error,warning", &package]).output();
+    let checked = checked.expect("lintian is installed, as 'deploy/packages.sh test' does it");
     assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stdout));
 }
