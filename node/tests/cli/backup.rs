@@ -134,6 +134,7 @@ fn a_lost_cluster_begins_again_from_its_backup() {
     let events = lab.items(&["event", "list"]);
     let restored = events.as_array().and_then(|events| events.last()).expect("it is told");
     assert_eq!(restored["message"], "disarmed: restored from a backup: a fire");
+    assert_eq!(restored["by"], "operator admin");
     assert!(restored["logIndex"].as_u64() > Some(newest + 1_000_000_000));
     let joined =
         ["agent", "join", "--token", token.trim(), "--controller", &address, "--host", "host1", "--data-dir", "a1"];

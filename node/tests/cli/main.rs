@@ -12,6 +12,7 @@ mod flooding;
 mod founding;
 mod joining;
 mod lab;
+mod limits;
 mod lines;
 mod logging;
 mod manual;

@@ -20,7 +20,8 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
     lab.kill(first);
     lab.kill(second);
 
-    let recover = ["cluster", "recover", "--data-dir", "c3", "--reason", "the rack burnt", "--yes"];
+    let recover =
+        ["cluster", "recover", "--data-dir", "c3", "--reason", "the rack burnt", "--operator", "ada", "--yes"];
     let runs = lab.run(&recover);
     assert!(runs.code == 7 && runs.err.starts_with("error: controller-3 runs on c3/store/rocksdb"), "{runs:?}");
     lab.stop(third);
@@ -48,6 +49,7 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
     let events = lab.items(&["event", "list"]);
     let last = events.as_array().and_then(|events| events.last()).expect("it is told");
     assert_eq!(last["message"], "disarmed: went on with one controller, its quorum was lost: the rack burnt");
+    assert_eq!(last["by"], "operator ada");
     assert!(last["logIndex"].as_u64() > newest.as_u64().map(|newest| newest + 1_000_000_000), "old tokens are older");
 
     // These two would be a quorum of the old cluster.

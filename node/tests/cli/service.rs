@@ -1,6 +1,7 @@
 //! A node under a service manager: what it says there, and what its units leave open.
 
 use std::fs::Permissions;
+use std::io::ErrorKind;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use rustix::process::Signal;
 
 use super::lab::{Lab, write};
-use super::watching::join;
+use super::watching::{eventually, join};
 
 /// Everything here takes far less, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -61,6 +62,45 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
     lab.signal(process, Signal::TERM);
     until(&manager, "STOPPING=1");
     assert_eq!(lab.stop(process), Some(0));
+}
+
+#[test]
+fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothing_any_more() {
+    let mut lab = Lab::empty();
+    lab.found();
+    for folder in ["c1/controller.d", "c1/stalls"] {
+        std::fs::create_dir_all(lab.path(folder)).expect("a folder");
+    }
+    write(&lab.path("c1/controller.d/test.toml"), "laboratory = true");
+    let place = lab.path("manager");
+    let manager = UnixDatagram::bind(&place).expect("a socket");
+    manager.set_read_timeout(Some(PATIENCE)).expect("a time");
+    let variables = [("NOTIFY_SOCKET", place.to_str().expect("text")), ("WATCHDOG_USEC", "900000")];
+    lab.start_with(&["controller", "run", "--config", "c1/controller.toml"], "c1", &variables);
+    until(&manager, "WATCHDOG=1");
+
+    write(&lab.path("c1/stalls/apply-before-persist"), "600000");
+    lab.start(&["segment", "create", "default"], "segment");
+    manager.set_nonblocking(true).expect("a socket");
+    let hear = || manager.recv(&mut [0; 256]).map_err(|error| error.kind());
+    let signs_missed = || {
+        let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
+        let (_, stalled) = log.split_once("the laboratory holds this node at a stall point").unwrap_or_default();
+        stalled.matches("the service manager may start it again").count()
+    };
+    // A sign that was under way when the loop stopped comes before the first that is missed.
+    eventually("a sign is missed", || {
+        let missed = signs_missed();
+        while hear().is_ok() {}
+        (missed > 0).then_some(())
+    });
+    // Twice as many as the service manager would wait for.
+    let enough = signs_missed() + 6;
+    eventually("more signs are missed", || {
+        let missed = signs_missed();
+        assert_eq!(hear(), Err(ErrorKind::WouldBlock));
+        (missed >= enough).then_some(())
+    });
 }
 
 #[test]
