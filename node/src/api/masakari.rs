@@ -216,7 +216,7 @@ async fn caller<E: Environment>(
     }
     let (Some(keystone), Some(token)) = (keystone, shown) else { return Err(Fault::nobody()) };
     let now = desk.node.clock.now();
-    keystone.admin(token, now).await.map(|name| named(&name))
+    keystone.admin(token, now, desk.wall()).await.map(|name| named(&name))
 }
 
 /// The address keeps other machines out, and not the pages that a browser on this one shows. A page whose name leads here sends no

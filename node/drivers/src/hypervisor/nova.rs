@@ -21,7 +21,9 @@ use std::fmt;
 use std::time::Duration;
 
 use hyper::Method;
-use quorumfence_machine::{Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Rules, SurveyWork};
+use quorumfence_machine::{
+    Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Rules, SurveyWork, WallMillis,
+};
 use tokio::time::timeout;
 
 use self::departures::Departures;
@@ -56,6 +58,8 @@ pub struct User {
     pub name: String,
     /// Whether it has the role `admin` where it logged in.
     pub is_admin: bool,
+    /// When its token ends, by Keystone's clock; `None` where that was not said in ISO 8601.
+    pub expires: Option<WallMillis>,
 }
 
 impl From<Whose> for User {
@@ -66,6 +70,7 @@ impl From<Whose> for User {
                 None => found.user.name,
             },
             is_admin: found.roles.iter().any(|role| role.name == "admin"),
+            expires: found.expires_at.as_deref().and_then(crate::calendar::moment),
         }
     }
 }

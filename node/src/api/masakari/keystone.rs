@@ -1,4 +1,5 @@
-//! Tokens of Keystone. As its own middleware does, a controller asks for each token once and believes the answer for a while.
+//! Tokens of Keystone. As its own middleware does, a controller asks for each token once and believes the answer for a while,
+//! and not beyond the end of the token.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use quorumfence_drivers::hypervisor::nova::{Nova, User};
-use quorumfence_machine::{Millis, Outcome};
+use quorumfence_machine::{Millis, Outcome, WallMillis};
 
 use super::fault::Fault;
 
@@ -39,9 +40,11 @@ impl Keystone {
     }
 
     /// Returns whose token it is. Whoever has it may do everything that the API does, as with Masakari: it takes an `admin`.
-    pub(super) async fn admin(&self, token: &str, now: Millis) -> Result<String, Fault> {
+    pub(super) async fn admin(&self, token: &str, now: Millis, wall: WallMillis) -> Result<String, Fault> {
         let hash = super::tokens::hash(token.as_bytes());
-        let user = match self.believed(&hash, now) {
+        // Whether it has ended is for Keystone to say, whose clock may be behind ours.
+        let lasts = |user: &Option<User>| user.as_ref().and_then(|user| user.expires).is_none_or(|end| wall < end);
+        let user = match self.believed(&hash, now).filter(lasts) {
             Some(user) => user,
             None => match self.nova.whose(token, DEADLINE).await {
                 Outcome::Observed(user) => self.believe(hash, user, now),
@@ -72,7 +75,7 @@ impl Keystone {
             known.retain(|_, known| now < known.until);
         }
         // Only somebody who guesses tokens shows so many; each costs a question until the first are forgotten.
-        if known.len() < KNOWN_MAX {
+        if known.len() < KNOWN_MAX || known.contains_key(&hash) {
             known.insert(hash, Known { until: now + BELIEVED_FOR, user: user.clone() });
         }
         user

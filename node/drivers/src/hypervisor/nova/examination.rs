@@ -1,6 +1,6 @@
 //! What a login may do, and what Nova has on each host: found out before a host dies, and without changing anything.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use hyper::Method;
@@ -29,6 +29,8 @@ pub struct Examination {
     pub trials: Vec<Trial>,
     /// The hosts with a compute service, as far as Nova lists them.
     pub hosts: Vec<ComputeHost>,
+    /// The servers whose flavor gives them an emulated TPM: Nova refuses to evacuate them. An image can ask for one too, unseen here.
+    pub with_tpm: BTreeSet<InstanceId>,
 }
 
 /// One question, and whether it would be answered.
@@ -115,7 +117,7 @@ impl Nova {
         let mut trials = Vec::new();
         let login = self.session.own();
         let Some(user) = judged(&mut trials, "log in", login).await.map(User::from) else {
-            return Examination { user: None, trials, hosts: Vec::new() };
+            return Examination { user: None, trials, hosts: Vec::new(), with_tpm: BTreeSet::new() };
         };
         let services = self.session.get::<Services>("/os-services?binary=nova-compute");
         let services = judged(&mut trials, "list the compute services", services).await;
@@ -155,7 +157,10 @@ impl Nova {
             is_enabled: service.status == "enabled",
             name: service.host,
         });
-        Examination { user: Some(user), trials, hosts: hosts.collect() }
+        let with_tpm = servers.iter().filter(|server| server.flavor.extra_specs.contains_key("hw:tpm_version"));
+        // An id that is no UUID is in no list of instances either.
+        let with_tpm = with_tpm.filter_map(|server| server.id.parse().ok()).collect();
+        Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm }
     }
 
     /// Asks what a controller asks under some rules only.

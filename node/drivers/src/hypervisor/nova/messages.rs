@@ -111,6 +111,7 @@ pub(super) struct Whose {
     pub(super) user: NamedOnly,
     #[serde(default)]
     pub(super) roles: Vec<NamedOnly>,
+    pub(super) expires_at: Option<String>,
 }
 
 /// A user, with its domain, or a role.

@@ -1,5 +1,6 @@
 //! `quorumfence doctor openstack`
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, Trial};
@@ -95,7 +96,7 @@ impl Diagnosis {
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
             user: found.user.map(|user| user.name),
             questions: found.trials.into_iter().map(question).collect(),
-            hosts: found.hosts.iter().map(|host| HostRow::of(host, platform)).collect(),
+            hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found.with_tpm)).collect(),
         }
     }
 
@@ -171,10 +172,11 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 }
 
 impl HostRow {
-    fn of(host: &ComputeHost, platform: Platform) -> Self {
+    fn of(host: &ComputeHost, platform: Platform, with_tpm: &BTreeSet<InstanceId>) -> Self {
         let fate = |instance: &NovaInstance| {
-            let why = Evacuee::would_stay(instance, platform)?;
-            Some(Staying { server: instance.id, name: instance.name.clone(), why: why.to_string() })
+            let refused = with_tpm.contains(&instance.id).then(|| "Nova evacuates no server with a vTPM".into());
+            let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
+            Some(Staying { server: instance.id, name: instance.name.clone(), why })
         };
         let stays: Vec<Staying> = host.instances.iter().filter_map(fate).collect();
         Self {
@@ -213,11 +215,13 @@ mod tests {
             server(1, NovaState::Running, false),
             server(2, NovaState::Running, true),
             server(3, NovaState::Other, false),
+            server(4, NovaState::Running, false),
         ];
         Examination {
-            user: Some(User { name: "fencer@Default".into(), is_admin }),
+            user: Some(User { name: "fencer@Default".into(), is_admin, expires: None }),
             trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into), only_for: None }],
             hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
+            with_tpm: [InstanceId([4; 16])].into(),
         }
     }
 
@@ -228,13 +232,14 @@ mod tests {
         let text = diagnosis.text(Format::Table);
         let expected = "fencer@Default is an administrator of the cloud.\n\n\
                         A CONTROLLER ASKS TO  ANSWER\nevacuate a server     ok\n\n\
-                        IF IT DIES  SERVICE  SERVERS MOVE  AND STAY\nCmp-1       enabled  1             2\n\n\
+                        IF IT DIES  SERVICE  SERVERS MOVE  AND STAY\nCmp-1       enabled  1             3\n\n\
                         STAYS  ON     BECAUSE THEN\n\
                         vm2    Cmp-1  a disk of it is on the dead host, and elsewhere it would begin anew\n\
-                        vm3    Cmp-1  it neither ran nor was stopped, and Nova does not move it so\n";
+                        vm3    Cmp-1  it neither ran nor was stopped, and Nova does not move it so\n\
+                        vm4    Cmp-1  Nova evacuates no server with a vTPM\n";
         assert_eq!(text, expected);
         let shared = Diagnosis::of(found(true, None), Platform::NovaSharedDisks);
-        assert_eq!((shared.hosts[0].moves, shared.hosts[0].stays.len()), (2, 1));
+        assert_eq!((shared.hosts[0].moves, shared.hosts[0].stays.len()), (2, 2));
     }
 
     #[test]

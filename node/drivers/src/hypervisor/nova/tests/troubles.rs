@@ -69,6 +69,47 @@ async fn serve(listener: &TcpListener, keystone: Keystone, logins: &mut usize) {
     }
 }
 
+/// Asks a Nova that speaks versions up to `newest` and takes none of the first `worn` tokens, which are numbered from 1.
+///
+/// Returns the answer, and each login and each question with its token and version.
+async fn talk<T>(newest: &str, worn: usize, ask: impl AsyncFnOnce(&Nova) -> T) -> (T, Vec<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (nova, catalog) = (nova_at(&address), login(&address, "compute"));
+    let versions = format!(r#"{{"version": {{"version": "{newest}"}}}}"#);
+    let (mut asked, mut open, mut logins) = (Vec::new(), Vec::new(), 0);
+    let serve = async {
+        loop {
+            let (mut stream, head) = head(&listener).await;
+            let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+            let (status, body) = match head.split(' ').nth(1).unwrap() {
+                LOGIN => {
+                    logins += 1;
+                    asked.push("login".to_string());
+                    (201, catalog.as_str())
+                }
+                "/v2.1/" => (200, versions.as_str()),
+                _ => {
+                    let token: usize = header("x-auth-token: ").parse().unwrap();
+                    asked.push(format!("token {token}, {}", header("openstack-api-version: ")));
+                    if token <= worn { (401, "{}") } else { (200, SERVICES) }
+                }
+            };
+            answer_with_token(&mut stream, status, body, &logins.to_string()).await;
+            open.push(stream);
+        }
+    };
+    let answer = tokio::select! {
+        answer = ask(&nova) => answer,
+        () = serve => unreachable!("it serves for ever"),
+    };
+    (answer, asked)
+}
+
+async fn north(nova: &Nova) -> Outcome<String> {
+    nova.heard(&host("cmp-1.north"), Duration::from_secs(60)).await
+}
+
 pub(super) fn nova_at(address: &str) -> Nova {
     let described = format!(
         "clouds:\n  it:\n    auth_type: v3applicationcredential\n    auth:\n      auth_url: http://{address}/v3\n      \
@@ -85,16 +126,25 @@ pub(super) fn login(address: &str, kind: &str) -> String {
 
 /// Returns the next caller, and the path that it asks for.
 pub(super) async fn question(listener: &TcpListener) -> (TcpStream, String) {
+    let (stream, head) = head(listener).await;
+    (stream, head.split(' ').nth(1).unwrap().into())
+}
+
+async fn head(listener: &TcpListener) -> (TcpStream, String) {
     let (mut stream, _) = listener.accept().await.unwrap();
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         head.push(stream.read_u8().await.unwrap());
     }
-    (stream, String::from_utf8(head).unwrap().split(' ').nth(1).unwrap().into())
+    (stream, String::from_utf8(head).unwrap())
 }
 
 pub(super) async fn answer(stream: &mut TcpStream, status: u16, body: &str) {
-    let head = format!("HTTP/1.1 {status} -\r\nX-Subject-Token: t\r\nContent-Length: {}\r\n\r\n", body.len());
+    answer_with_token(stream, status, body, "t").await;
+}
+
+async fn answer_with_token(stream: &mut TcpStream, status: u16, body: &str, token: &str) {
+    let head = format!("HTTP/1.1 {status} -\r\nX-Subject-Token: {token}\r\nContent-Length: {}\r\n\r\n", body.len());
     stream.write_all((head + body).as_bytes()).await.unwrap();
 }
 
@@ -125,4 +175,44 @@ async fn a_host_is_known_by_its_whole_name_or_not_at_all_and_one_login_serves_fo
         heard(Keystone::Works, &["cmp-1.north", "cmp-1.south", "cmp-1", "cmp-2"]).await,
         (vec![found("north"), found("south"), refused(), refused()], 1)
     );
+}
+
+#[tokio::test]
+async fn a_token_that_nova_takes_no_more_is_replaced_by_one_login_and_the_question_goes_again() {
+    let (answers, asked) = talk("2.100", 1, async |nova| [north(nova).await, north(nova).await]).await;
+    assert_eq!(answers, ["north"; 2].map(|when| Outcome::Observed(when.to_string())));
+    assert_eq!(asked, ["login", "token 1, compute 2.94", "login", "token 2, compute 2.94", "token 2, compute 2.94"]);
+}
+
+#[tokio::test]
+async fn all_who_find_a_token_worn_at_once_share_one_login() {
+    let (answers, asked) = talk("2.100", 1, async |nova| tokio::join!(north(nova), north(nova), north(nova))).await;
+    assert_eq!(<[_; 3]>::from(answers), ["north"; 3].map(|when| Outcome::Observed(when.to_string())));
+    let count = |words: &str| asked.iter().filter(|line| line.starts_with(words)).count();
+    assert_eq!(["login", "token 1", "token 2"].map(count), [2, 3, 3], "{asked:?}");
+}
+
+#[tokio::test]
+async fn a_nova_that_takes_no_token_at_all_is_asked_twice_and_refuses() {
+    let (answer, asked) = talk("2.100", usize::MAX, north).await;
+    assert_eq!(answer, Outcome::Refused(Refusal::Credentials));
+    assert_eq!(asked, ["login", "token 1, compute 2.94", "login", "token 2, compute 2.94"]);
+}
+
+#[tokio::test]
+async fn the_newest_version_that_both_speak_is_spoken() {
+    for (newest, spoken) in [("2.100", "2.94"), ("2.95", "2.94"), ("2.94", "2.94"), ("2.79", "2.79"), ("2.59", "2.59")]
+    {
+        let expected = vec!["login".to_string(), format!("token 1, compute {spoken}")];
+        assert_eq!(talk(newest, 0, north).await, (Outcome::Observed("north".into()), expected), "{newest}");
+    }
+}
+
+#[tokio::test]
+async fn a_nova_that_is_too_old_is_asked_nothing() {
+    // 2.9 is before 2.59, and one without microversions names none.
+    for newest in ["2.58", "2.9", ""] {
+        let expected = (Outcome::Refused(Refusal::Unsupported), vec!["login".to_string()]);
+        assert_eq!(talk(newest, 0, north).await, expected, "{newest}");
+    }
 }
