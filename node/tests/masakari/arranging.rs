@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, cluster, join_host, join_two_controllers, text};
+use super::asking::{Answer, Api, cluster, join_host, join_two_controllers, text};
 use super::lab::Lab;
 
 #[test]
@@ -133,4 +133,46 @@ fn segments_and_hosts_of_the_command_line_are_there_too() {
     assert_eq!(changed.body["segment"]["service_type"], json!("COMPUTE"));
     let events = lab.must(&["event", "list"]);
     assert!(events.contains("segment default changed: evacuation is on"), "{events}");
+}
+
+#[test]
+fn null_is_taken_for_an_empty_text_of_a_host() {
+    let (lab, api, known) = cluster();
+    join_host(&lab, &known, "compute01");
+    let hosts = format!("/v1/segments/{}/hosts", api.segment("rack-7"));
+    let made = api.post(&hosts, &json!({"host": {"name": "compute01", "type": null, "control_attributes": null}}));
+    let texts = |answer: &Answer| {
+        json!([answer.status, answer.body["host"]["type"], answer.body["host"]["control_attributes"]])
+    };
+    assert_eq!(texts(&made), json!([201, "", ""]));
+    let member = format!("{hosts}/{}", text(&made.body["host"]["uuid"]));
+    for (change, expected) in [
+        (json!({"type": "COMPUTE", "control_attributes": "SSH"}), json!([200, "COMPUTE", "SSH"])),
+        (json!({"type": null}), json!([200, "", "SSH"])),
+        (json!({"control_attributes": null}), json!([200, "", ""])),
+    ] {
+        assert_eq!(texts(&api.put(&member, &json!({ "host": change }))), expected, "{change}");
+    }
+}
+
+#[test]
+fn segments_and_hosts_keep_their_names() {
+    let (lab, api, known) = cluster();
+    ["compute01", "compute02"].iter().for_each(|host| join_host(&lab, &known, host));
+    let uuid = api.segment("rack-7");
+    let segment = format!("/v1/segments/{uuid}");
+    let host = format!("{segment}/hosts/{}", api.host(&uuid, "compute01"));
+    for (path, key, field, [own, other]) in [
+        (&segment, "segment", "service_type", ["rack-7", "rack-8"]),
+        (&host, "host", "type", ["compute01", "compute02"]),
+    ] {
+        let before = api.get(path).body;
+        let refused = api.put(path, &json!({key: {"name": other, field: "OTHER"}}));
+        assert_eq!(refused.status, 400, "{refused:?}");
+        let why = format!("Invalid input for field/attribute name. A {key} keeps ");
+        assert!(text(&refused.body["badRequest"]["message"]).starts_with(&why), "{refused:?}");
+        assert_eq!(api.get(path).body, before, "nothing of it was done");
+        let changed = api.put(path, &json!({key: {"name": own, field: "OTHER"}}));
+        assert_eq!((changed.status, &changed.body[key][field]), (200, &json!("OTHER")), "its own name is no change");
+    }
 }

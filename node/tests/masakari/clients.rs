@@ -8,7 +8,7 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use super::asking::{Api, found, join_host, join_two_controllers, text};
+use super::asking::{Api, found, join_host, join_two_controllers, stopped, text};
 use super::lab::{Lab, write};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
@@ -18,6 +18,7 @@ struct Office {
     lab: Lab,
     api: Api,
     endpoint: String,
+    known: String,
     first: u32,
 }
 
@@ -31,7 +32,7 @@ impl Office {
         let [_, api] = join_two_controllers(&mut lab, &known, TOKENS);
         join_host(&lab, &known, "compute01");
         let endpoint = format!("http://{}/v1", api.address);
-        Self { lab, api: api.with("X-Auth-Token", TOKEN), endpoint, first }
+        Self { lab, api: api.with("X-Auth-Token", TOKEN), endpoint, known, first }
     }
 
     /// Kills the controller that founded the cluster, and most likely leads it. Waits for nothing.
@@ -129,6 +130,15 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     const CHECKS: &str =
         "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
     let office = Office::open();
+    join_host(&office.lab, &office.known, "compute02");
+    let segment = office.api.segment("rack-7");
+    let [host, spare] = ["compute01", "compute02"].map(|name| office.api.host(&segment, name));
+    let taken = office.api.post("/v1/notifications", &stopped("compute01", 1));
+    let notification = text(&taken.body["notification"]["notification_uuid"]);
+    let made = [("SEGMENT", &segment), ("HOST", &host), ("SPARE", &spare), ("NOTIFICATION", &notification)];
+    let config = include_str!("schemathesis.toml").to_string();
+    let config = made.iter().fold(config, |config, (word, uuid)| config.replace(word, uuid));
+    write(&office.lab.path("schemathesis.toml"), &config);
     let document = office.api.get("/openapi.json").body;
     assert_eq!(document["openapi"], json!("3.1.0"));
     let file = office.lab.path("openapi.json");
@@ -137,8 +147,32 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     let url = office.endpoint.trim_end_matches("/v1");
     // The same questions in each run: what fails here can be asked again. How fast they are thought of says nothing of the API.
     let limits = ["--max-examples", "15", "--seed", "7", "--suppress-health-check", "too_slow", "--checks", CHECKS];
-    let said = office.run("schemathesis", &[&["run", &file, "--url", url, "--header", &token][..], &limits].concat());
+    let run = ["run", &file, "--url", url, "--header", &token, "--report-har-path", "asked.har"];
+    let said = office.run("schemathesis", &[&run[..], &limits].concat());
     assert!(said.contains("21/21"), "all operations are asked: {said}");
+
+    let asked = std::fs::read_to_string(office.lab.path("asked.har")).expect("it was written");
+    let asked: Value = serde_json::from_str(&asked).expect("a document");
+    let entries = asked["log"]["entries"].as_array().expect("a list");
+    let (segment, notification) = (format!("segments/{segment}"), format!("notifications/{notification}"));
+    for (method, path) in [
+        ("GET", segment.clone()),
+        ("PUT", segment.clone()),
+        ("GET", format!("{segment}/hosts")),
+        ("GET", format!("{segment}/hosts/{host}")),
+        ("PUT", format!("{segment}/hosts/{host}")),
+        ("DELETE", format!("{segment}/hosts/{spare}")),
+        ("GET", notification.clone()),
+        ("GET", format!("{notification}/vmoves")),
+    ] {
+        let url = format!("{}/{path}", office.endpoint);
+        let has_succeeded = |entry: &Value| {
+            let (request, status) = (&entry["request"], &entry["response"]["status"]);
+            let is_it = request["method"] == method && text(&request["url"]).split('?').next() == Some(url.as_str());
+            is_it && (*status == 200 || *status == 204)
+        };
+        assert!(entries.iter().any(has_succeeded), "{method} {path} was never carried out: {said}");
+    }
 }
 
 #[test]

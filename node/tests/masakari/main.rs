@@ -3,9 +3,11 @@
 mod arranging;
 mod asking;
 mod clients;
+mod entering;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;
+mod listing;
 mod notifying;
 mod refusing;
 mod securing;

@@ -48,6 +48,11 @@ fn a_host_that_lives_is_left_alone_and_one_that_died_is_recovered_once_that_is_p
     let why = "Notification received from host compute01 of type COMPUTE_HOST is duplicate.";
     assert_eq!((repeated.status, &repeated.body["conflictingRequest"]["message"]), (409, &json!(why)));
     assert_eq!(api.get(&format!("/v1/notifications/{uuid}")).body["notification"]["status"], json!("running"));
+    let (segment, host) = (text(&settled["failover_segment_uuid"]), text(&settled["source_host_uuid"]));
+    let member = format!("/v1/segments/{segment}/hosts/{host}");
+    let in_use = api.ask("DELETE", &member, "");
+    assert_eq!((in_use.status, api.get(&member).status), (409, 200), "{in_use:?}");
+    assert!(text(&in_use.body["conflictingRequest"]["message"]).starts_with("host compute01 is lost"), "{in_use:?}");
     lab.eventually(&["host", "confirm-dead", "compute01", "--reason", "I pulled the cable", "--yes"], |ran| {
         ran.code == 0
     });
@@ -134,4 +139,31 @@ fn what_nobody_acts_on_is_ignored_and_says_so() {
     let why = "Notification received from host compute01 of type 'COMPUTE_HOST' is ignored as the host is already under \
                maintenance.";
     assert_eq!((refused.status, &refused.body["conflictingRequest"]["message"]), (409, &json!(why)));
+}
+
+#[test]
+fn a_notification_outlives_its_host_and_shows_its_workflow_from_microversion_1_1_on() {
+    let (lab, api, known) = cluster();
+    join_host(&lab, &known, "compute01");
+    let segment = api.segment("rack-7");
+    let host = api.host(&segment, "compute01");
+    let uuid = taken(&api, &stopped("compute01", 1));
+    api.settled(&uuid);
+    assert_eq!(api.ask("DELETE", &format!("/v1/segments/{segment}/hosts/{host}"), "").status, 204);
+    let at = |version: &str| api.with("OpenStack-API-Version", &format!("instance-ha {version}"));
+    let none = json!([]);
+    for (api, details) in [(api.clone(), None), (at("1.0"), None), (at("1.1"), Some(&none)), (at("1.3"), Some(&none))] {
+        let shown = api.get(&format!("/v1/notifications/{uuid}"));
+        let row = &shown.body["notification"];
+        assert_eq!(
+            (shown.status, &row["source_host_uuid"], row.get("recovery_workflow_details")),
+            (200, &json!(host), details),
+            "{api:?}"
+        );
+    }
+    let listed = &at("1.3").get("/v1/notifications").body["notifications"][0];
+    assert_eq!((&listed["notification_uuid"], listed.get("recovery_workflow_details")), (&json!(uuid), None));
+    for path in [format!("/v1/notifications/{host}/vmoves/{host}"), format!("/v1/notifications/{uuid}/vmoves/{host}")] {
+        assert_eq!(api.get(&path).body["itemNotFound"]["code"], json!(404), "{path}");
+    }
 }

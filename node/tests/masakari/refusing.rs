@@ -1,5 +1,6 @@
 //! What the API refuses, in Masakari's own form, and whom.
 
+use std::collections::BTreeSet;
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::OnceLock;
@@ -49,6 +50,29 @@ fn bad_requests_are_refused_in_masakaris_form() {
         "its name leads to this machine"
     );
     assert_eq!(api.get("/v1/segments").body, json!({"segments": []}), "nothing of it was done");
+}
+
+#[test]
+fn answers_and_refusals_have_a_request_id_of_their_own_and_vary_with_the_microversion() {
+    const GIVEN: &str = "req-11111111-1111-4111-8111-111111111111";
+    let (_lab, api, _) = cluster();
+    let api = api.with("X-OpenStack-Request-ID", GIVEN);
+    let answers = [
+        api.get("/v1/segments"),
+        api.get("/v1/segments"),
+        api.post("/v1/segments", &json!({})),
+        api.with("Origin", "http://evil.example").get("/v1/segments"),
+        api.get("/v1/notifications/1"),
+        api.with("OpenStack-API-Version", "instance-ha 1.4").get("/v1/segments"),
+    ];
+    assert_eq!(answers.each_ref().map(|answer| answer.status), [200, 200, 400, 403, 404, 406]);
+    let mut seen = BTreeSet::from([GIVEN]);
+    for answer in &answers {
+        let id = answer.headers["x-openstack-request-id"].as_str();
+        let shape = |id: &str| id.replace(|letter: char| letter.is_ascii_hexdigit(), "0");
+        assert_eq!((shape(id), seen.insert(id)), (shape(GIVEN), true), "{answer:?}");
+        assert!(answer.headers["vary"].eq_ignore_ascii_case("OpenStack-API-Version"), "{answer:?}");
+    }
 }
 
 #[test]

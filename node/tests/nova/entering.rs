@@ -2,7 +2,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::cloud::Cloud;
@@ -22,11 +22,19 @@ pub(crate) fn openstack(lab: &Lab, login: &str, arguments: &[&str]) -> Result<St
 
 /// Has an administrator visit Horizon, and returns what its pages showed.
 pub(crate) fn horizon(lab: &Lab, cloud: &Cloud, notification: &str) -> String {
+    script(lab, "visit_horizon.py", &[&cloud.keystone, notification])
+}
+
+/// Has an administrator ask openstacksdk for the vmoves of a notification, and returns what it found.
+pub(crate) fn sdk_vmoves(lab: &Lab, notification: &str) -> String {
+    script(lab, "ask_for_vmoves.py", &["password", notification])
+}
+
+fn script(lab: &Lab, name: &str, arguments: &[&str]) -> String {
     let place = std::env::var("QUORUMFENCE_TEST_OPENSTACK").map(PathBuf::from).unwrap_or_default();
     let mut command = Command::new(place.join("python3"));
-    command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/nova/visit_horizon.py"));
-    let output =
-        command.args([&cloud.keystone, notification]).current_dir(lab.path("")).output().expect("Python starts");
+    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nova").join(name));
+    let output = command.args(arguments).current_dir(lab.path("")).output().expect("Python starts");
     let [shown, complaints] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).expect("text"));
     assert!(output.status.success(), "{shown}{complaints}");
     shown

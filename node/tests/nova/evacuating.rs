@@ -1,10 +1,34 @@
 //! A host fails: what becomes of the servers on it.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
 use super::cloud::Guests;
-use super::entering::{horizon, openstack};
+use super::entering::{horizon, openstack, sdk_vmoves};
 use super::site::{HOSTS, Site};
+
+/// Requests for a host, however many servers it has: taking its service down, the survey, and the first list of evacuations.
+const REQUESTS_PER_HOST: usize = 12;
+
+/// A look at the server, the call, and a list that tells how it ended.
+const REQUESTS_PER_SERVER: usize = 3;
+
+/// While evacuations take their time, they are listed so often.
+const POLL_SECONDS: u64 = 2;
+
+/// Checks how much Nova was asked to have so many servers moved.
+fn check_requests(site: &Site, servers: usize, failed: SystemTime) {
+    let requests: Vec<String> = site.cloud.ask("requests");
+    let count = |words: &str| requests.iter().filter(|request| request.contains(words)).count();
+    let polls = usize::try_from(failed.elapsed().expect("time goes on").as_secs() / POLL_SECONDS).expect("it fits");
+    // Where Nova is slow with the list of a host, each server has one of its own.
+    let lists = if count("instance_uuid=") > 0 { servers } else { 1 };
+    let most = REQUESTS_PER_HOST + REQUESTS_PER_SERVER * servers + polls * lists;
+    assert!(requests.len() <= most, "more than {most}: {requests:#?}");
+    let naming_a_server = count("/servers/") - count("/servers/detail");
+    assert!(naming_a_server <= (REQUESTS_PER_SERVER - 1) * servers, "time excuses lists alone: {requests:#?}");
+    eprintln!("{} requests of at most {most}, of which {naming_a_server} name a server", requests.len());
+}
 
 /// Everything that is on some host in a state.
 fn in_state<'a>(guests: &'a Guests, state: &str) -> BTreeSet<&'a str> {
@@ -20,7 +44,9 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     site.cloud.ask::<()>(&format!("stop/{batch}"));
     let apart = ["cmp-1", "cmp-2"].map(|host| site.cloud.boot_apart(host, "member", "apart"));
     site.fail_first_host();
+    let failed = SystemTime::now();
     let guests = site.recovered();
+    check_requests(&site, 3, failed);
     assert!(!guests.contains_key("cmp-1"), "its power is cut");
     assert_eq!(in_state(&guests, "stopped"), BTreeSet::from([batch.as_str()]));
     assert_eq!(in_state(&guests, "running"), BTreeSet::from([&*web, &*other, &*apart[0], &*apart[1]]));
@@ -43,6 +69,7 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     let moves = words(&["notification", "vmove", "list", &taken, "-f", "value", "-c", "uuid"]);
     let first = moves.lines().next().expect("there are three");
     assert_eq!(words(&["notification", "vmove", "show", &taken, first, "-f", "value", "-c", "source_host"]), "cmp-1");
+    assert_eq!(sdk_vmoves(&site.lab, &taken), include_str!("ask_for_vmoves.expect"));
     assert_eq!(horizon(&site.lab, &site.cloud, &taken), include_str!("visit_horizon.expect"));
 }
 
@@ -56,8 +83,14 @@ fn what_nova_finds_no_host_for_is_moved_when_there_is_one() {
     assert!(explained.contains("1 instance(s) of Nova stay: Nova finds no host for it"), "{explained}");
     site.cloud.ask::<()>(&format!("delete/{}", apart[2]));
     site.wait_for_event(&format!("Nova moved {} from cmp-1 to cmp-3", apart[0]));
-    let guests = site.cloud.guests();
+    let guests = site.each_on_one_host();
     assert_eq!(in_state(&guests, "running"), BTreeSet::from([&*apart[0], &*apart[1]]));
+    let calls = site.cloud.calls();
+    assert!(calls.len() > 1 && calls.iter().all(|call| *call == (apart[0].clone(), 200)), "{calls:?}");
+    // Nova takes each call, and says "error" of an evacuation that it gave to no host.
+    let mut expected = vec![(apart[0].clone(), "error".to_string()); calls.len() - 1];
+    expected.push((apart[0].clone(), "done".into()));
+    assert_eq!(site.cloud.ask::<Vec<(String, String)>>("evacuations"), expected, "one call alone moved it");
 }
 
 #[test]

@@ -5,6 +5,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
 
     GET  /_box/guests                 what each hypervisor holds: {"host": {"uuid": "running"}}
     GET  /_box/calls                  the calls to evacuate, reboot and migrate that Nova answered: [["uuid", 200]]
+    GET  /_box/evacuations            the evacuations that Nova keeps, the oldest first: [["uuid", "done"]]
     POST /_box/boot/HOST/NAME         starts a server there, and answers its uuid
     POST /_box/boot/HOST/NAME/GROUP   the same, in an anti-affinity group of that name; a soft one if the name begins with "soft"
     POST /_box/stop/UUID              stops a server, as its owner would
@@ -28,6 +29,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
                                       ("done") or not ("undone"); or it is not carried out and answered with 500 ("fails")
     GET  /_box/trapped                how many requests went into a trap
     GET  /_box/asked                  how many requests Nova was sent, and under how many tokens
+    GET  /_box/requests               those requests: ["GET /path?query"]
 """
 
 import io
@@ -68,7 +70,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             self.flags(group='quota', **{quota: -1})
         self.cut, self.groups, self.calls, self.to_lose = set(), {}, [], 0
         self.ailments, self.traps, self.trapped, self.tokens = [], [], 0, []
-        self.queries = set()
+        self.queries, self.requests = set(), []
 
     def test_serve(self):
         for host in hosts:
@@ -103,6 +105,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             return self.known(environ, start)
         self.tokens.append(environ.get('HTTP_X_AUTH_TOKEN'))
         request = f"{environ['REQUEST_METHOD']} {path}?{environ.get('QUERY_STRING', '')}"
+        self.requests.append(request)
         # The word "after-UUID" stands for: the last call that Nova answered was for that server.
         request += f' after-{self.calls[-1][0]}' if self.calls else ''
         trap = next((trap for trap in self.traps if all(word in request for word in trap[1:])), None)
@@ -150,6 +153,10 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
 
     def box_calls(self):
         return self.calls
+
+    def box_evacuations(self):
+        rows = self.admin_api.api_get('/os-migrations?migration_type=evacuation').body['migrations']
+        return [(row['instance_uuid'], row['status']) for row in sorted(rows, key=lambda row: row['id'])]
 
     def box_boot(self, host, name, group=None):
         server = {'name': name, 'imageRef': IMAGE, 'flavorRef': '1', 'networks': 'none',
@@ -232,6 +239,9 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
 
     def box_asked(self):
         return len(self.tokens), len(set(self.tokens))
+
+    def box_requests(self):
+        return self.requests
 
     def box_lose(self, count):
         self.to_lose = int(count)
