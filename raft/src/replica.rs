@@ -155,7 +155,7 @@ impl<E: Environment> Replica<E> {
         why
     }
 
-    /// Stops taking part and waits until every task of the replica ended.
+    /// Stops taking part. Tasks of openraft that nobody can join may hold the database for a moment longer.
     pub async fn shutdown(&self) {
         self.inner.closing.store(true, Ordering::SeqCst);
         if let Err(error) = self.inner.raft.shutdown().await {

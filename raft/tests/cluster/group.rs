@@ -61,6 +61,8 @@ pub(crate) struct Faults {
     pub(crate) appends_lost_to: AtomicU64,
     /// The node that heartbeats reach and log entries do not; 0 for none.
     pub(crate) entries_lost_to: AtomicU64,
+    /// The node that gets log entries and never hears that they are committed; 0 for none.
+    pub(crate) commits_lost_to: AtomicU64,
 }
 
 impl Lossy {
@@ -70,13 +72,24 @@ impl Lossy {
 }
 
 impl Transport for Lossy {
-    async fn call(&self, peer: &Peer, lane: Lane, request: Request, deadline: Duration) -> Result<Response, CallError> {
+    async fn call(
+        &self,
+        peer: &Peer,
+        lane: Lane,
+        mut request: Request,
+        deadline: Duration,
+    ) -> Result<Response, CallError> {
         let is_cut = |from: &AtomicU64| from.load(Ordering::SeqCst) == peer.id.0;
         if let Request::AppendEntries(append) = &request
             && (is_cut(&self.faults.appends_lost_to)
                 || !append.entries.is_empty() && is_cut(&self.faults.entries_lost_to))
         {
             return Err(CallError::TimedOut);
+        }
+        if let Request::AppendEntries(append) = &mut request
+            && is_cut(&self.faults.commits_lost_to)
+        {
+            append.leader_commit = None;
         }
         let response = self.inner.call(peer, lane, request, deadline).await?;
         let lose = |left: u32| left.checked_sub(1);
@@ -128,6 +141,8 @@ pub(crate) struct Running {
 pub(crate) struct Group {
     pub(crate) authority: Authority,
     pub(crate) options: Options,
+    /// Whether nodes start with a witness, for which the whole state is read after each entry.
+    pub(crate) is_witnessed: bool,
     folder: TempDir,
     addresses: BTreeMap<u64, SocketAddr>,
     pub(crate) running: BTreeMap<u64, Running>,
@@ -166,7 +181,7 @@ impl Group {
     pub(crate) fn empty(options: Options) -> Self {
         let folder = TempDir::new().unwrap();
         let (addresses, running) = (BTreeMap::new(), BTreeMap::new());
-        Self { authority: Authority::new(), options, folder, addresses, running }
+        Self { authority: Authority::new(), options, is_witnessed: true, folder, addresses, running }
     }
 
     /// Starts a node and makes it a voter.
@@ -199,7 +214,7 @@ impl Group {
             transport,
             clock: SystemClock,
             fatal: Fatal::new(|error| panic!("the disk failed: {error}")),
-            witness: Some(Arc::clone(&heard) as Arc<dyn Witness>),
+            witness: self.is_witnessed.then(|| Arc::clone(&heard) as Arc<dyn Witness>),
         })
         .await
         .unwrap();
@@ -227,6 +242,13 @@ impl Group {
         drop(replica);
         stop.send(true).unwrap();
         tokio::time::timeout(DEADLINE, server.join_next()).await.unwrap().unwrap().unwrap();
+    }
+
+    /// Removes the files of a stopped node, once its last task has let go of them: a database that closes deletes what it does
+    /// not know at its path, also the files of the next one.
+    pub(crate) async fn lose_disk(&self, id: u64) {
+        drop(open_database(&self.path(id).join("db")).await);
+        std::fs::remove_dir_all(self.path(id)).unwrap();
     }
 
     pub(crate) fn replica(&self, id: u64) -> &Member {
@@ -299,7 +321,8 @@ pub(crate) fn identity(node: u64) -> Identity {
 
 /// The folder is free once the last task of the earlier replica is gone.
 pub(crate) async fn open_database(path: &Path) -> Rocks {
-    eventually_some("the database is free", || async { Rocks::open(path).ok() }).await
+    let open = || async { Rocks::open(path).inspect_err(|error| eprintln!("{error:?}")).ok() };
+    eventually_some("the database is free", open).await
 }
 
 pub(crate) fn server(credentials: &Credentials, authority: &Authority) -> Server {

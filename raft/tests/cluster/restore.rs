@@ -5,16 +5,14 @@ use quorumfence_proto::pb;
 use quorumfence_raft::offline::{Beginning, Place, Restoration, RestoreError, restore};
 use quorumfence_raft::{Backup, CallError, Clock, Expect, Lane, Request, SystemClock, Term, Transport};
 
-use crate::group::{Group, create, eventually, has_segment, open_database, operator, segments};
+use crate::group::{Group, create, eventually, has_segment, operator, segments};
 
 const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Loses controller 1 with its disk, and restores it from a backup while the others live: what an operator must never do.
 async fn restored_beside_the_living(group: &mut Group, backup: &[u8]) -> Beginning {
     let place = Place { database: group.path(1).join("db"), snapshots: group.path(1).join("snapshots") };
-    // Its last tasks may still write, and a process that holds a database opens no other at that path.
-    drop(open_database(&place.database).await);
-    std::fs::remove_dir_all(group.path(1)).unwrap();
+    group.lose_disk(1).await;
     let restoration =
         Restoration { controller: group.peer(1), by: "ada".into(), reason: "a fire".into(), now: SystemClock.wall() };
     let backup = Backup::read(backup).unwrap();

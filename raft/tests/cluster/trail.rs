@@ -48,8 +48,7 @@ async fn a_restart_a_snapshot_and_a_restored_backup_carry_the_chain_on() {
     restore(&place, &backup, &restoration).await.unwrap();
     group.stop(1).await;
     group.stop(2).await;
-    // The last tasks of the replica may still write.
-    eventually("its disk is gone", || async { std::fs::remove_dir_all(group.path(1)).is_ok() }).await;
+    group.lose_disk(1).await;
     std::fs::rename(&folder, group.path(1)).unwrap();
     group.start(1, Expect::Existing).await;
     let events = group.replica(1).audited(before.0 + 1, 1);
