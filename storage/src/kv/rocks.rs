@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType,
-    DBRecoveryMode, ErrorKind, IteratorMode, Options, ReadOptions, WriteBatch,
+    DBRecoveryMode, ErrorKind, InfoLogger, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch,
 };
 use tokio::sync::oneshot;
 
@@ -26,8 +26,8 @@ const WAL_BYTES_MAX: u64 = 64 << 20;
 /// Flushes are rare with a replica's small state, and a write never waits for one.
 const MEMTABLE_BYTES: usize = 8 << 20;
 const MEMTABLES_MAX: i32 = 4;
-/// RocksDB's own text logs are kept short: it writes one per start.
-const INFO_LOGS_MAX: usize = 4;
+/// The manifest tells of every table that there ever was, and by itself begins again at a gibibyte.
+const MANIFEST_BYTES_MAX: usize = 1 << 20;
 /// RocksDB's name for the number of flushes and compactions that failed.
 const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
 /// Callers wait for their answer, and each has one at a time: the log's flusher, the state machine, and open.
@@ -207,8 +207,22 @@ fn database_options() -> Options {
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_track_and_verify_wals_in_manifest(true);
     options.set_max_total_wal_size(WAL_BYTES_MAX);
-    options.set_keep_log_file_num(INFO_LOGS_MAX);
+    options.set_max_manifest_file_size(MANIFEST_BYTES_MAX);
+    // Its own text log grows while nothing happens, and one with a limit goes on with a closed file when the disk refuses the next.
+    options.set_info_logger(logger());
     options
+}
+
+/// Tells what fails in RocksDB's background, such as a compaction. What fails while it opens comes back as an error, and is told once.
+fn logger() -> InfoLogger {
+    let opener = std::thread::current().id();
+    InfoLogger::new_callback_logger(LogLevel::Warn, move |level, line| {
+        if matches!(level, LogLevel::Error | LogLevel::Fatal) && std::thread::current().id() != opener {
+            tracing::warn!(target: "rocksdb", "{line}");
+        } else {
+            tracing::debug!(target: "rocksdb", "{line}");
+        }
+    })
 }
 
 fn columns() -> [ColumnFamilyDescriptor; 3] {

@@ -10,5 +10,6 @@ mod durability;
 mod model;
 mod opening;
 mod records;
+mod room;
 mod snapshots;
 mod suite;
