@@ -72,6 +72,14 @@ impl Lab {
         address
     }
 
+    /// Lets a controller, from its next start on, stand still where a file in its folder `stalls` says so.
+    pub(crate) fn allow_stalls(&self, place: &str) {
+        for folder in ["controller.d", "stalls"] {
+            std::fs::create_dir_all(self.path(place).join(folder)).expect("a folder");
+        }
+        write(&self.path(place).join("controller.d/stalls.toml"), "laboratory = true");
+    }
+
     /// Starts the controller in a data directory.
     pub(crate) fn start_controller(&mut self, data_dir: &str) -> u32 {
         let config = format!("{data_dir}/controller.toml");

@@ -142,13 +142,13 @@ async fn check_when(channel: &Channel, mut released: watch::Receiver<bool>) -> R
     let message = stream::once(async move { drop(released.wait_for(|released| *released).await) });
     let (mut client, path) = (Grpc::new(channel.clone()), PathAndQuery::from_static(CHECK));
     client.ready().await.expect("a connection");
-    Ok(client.client_streaming(Request::new(message), path, ProstCodec::<(), ()>::default()).await?.into_inner())
+    client.client_streaming(Request::new(message), path, ProstCodec::<(), ()>::default()).await.map(drop)
 }
 
 async fn call<M: Message + 'static>(channel: &Channel, method: &'static str, message: M) -> Result<(), Status> {
     let (mut client, path) = (Grpc::new(channel.clone()), PathAndQuery::from_static(method));
     client.ready().await.expect("a connection");
-    Ok(client.unary(Request::new(message), path, ProstCodec::<M, ()>::default()).await?.into_inner())
+    client.unary(Request::new(message), path, ProstCodec::<M, ()>::default()).await.map(drop)
 }
 
 #[tokio::test]

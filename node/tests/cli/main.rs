@@ -21,6 +21,7 @@ mod members;
 mod open_metrics;
 mod operating;
 mod probing;
+mod reading;
 mod recovering;
 mod reloading;
 mod roles;

@@ -68,10 +68,7 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
 fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothing_any_more() {
     let mut lab = Lab::empty();
     lab.found();
-    for folder in ["c1/controller.d", "c1/stalls"] {
-        std::fs::create_dir_all(lab.path(folder)).expect("a folder");
-    }
-    write(&lab.path("c1/controller.d/test.toml"), "laboratory = true");
+    lab.allow_stalls("c1");
     let place = lab.path("manager");
     let manager = UnixDatagram::bind(&place).expect("a socket");
     manager.set_read_timeout(Some(PATIENCE)).expect("a time");

@@ -17,13 +17,14 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
     // The leader's clock goes on between two entries; elsewhere the last entry's must do.
     let now = replica.cluster_time();
+    // What a linearizable read waits for. Consensus hears of it later, and a leader's first entry leaves no trace in the state.
+    let applied = *replica.applied().borrow();
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
         leader: raft.leader.as_ref().map(refusal::peer),
         term: raft.term.0,
-        // Consensus tells of an entry a moment after the state shows it.
-        applied: raft.applied.max(state.cluster().map(|cluster| cluster.applied)).map_or(0, |index| index.0),
+        applied: state.cluster().map_or(applied, |cluster| cluster.applied.max(applied)).0,
         members,
         hosts: Some(counts(state)),
         instances: count(state.instances()),
