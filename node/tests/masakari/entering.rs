@@ -27,6 +27,8 @@ enum Health {
     Fails,
     /// It takes neither the controller's token nor its login.
     LocksUsOut,
+    /// It works, and Nova does not.
+    Alone,
 }
 
 /// What Keystone does, and what it was asked. A token is good where it begins with "admin", or is "reader" or "brief".
@@ -78,8 +80,9 @@ impl Books {
             (Health::Hangs, _) => return None,
             (Health::Fails, _) => (500, json!({})),
             (Health::LocksUsOut, _) => (401, json!({})),
-            (Health::Works, Some(token)) => self.validate(token),
-            (Health::Works, None) if is_login => (201, json!({"token": {"catalog": [nova]}})),
+            (Health::Works | Health::Alone, Some(token)) => self.validate(token),
+            (Health::Works | Health::Alone, None) if is_login => (201, json!({"token": {"catalog": [nova]}})),
+            (Health::Alone, None) => (503, json!({})),
             (Health::Works, None) => (200, json!({"version": {"version": "2.100"}})),
         })
     }
@@ -187,4 +190,24 @@ fn a_keystone_that_is_down_slow_or_locks_us_out_lets_nobody_new_in_and_calls_no_
     keystone.books().health = Health::LocksUsOut;
     assert_eq!(["admin-late"; 3].map(|token| shown(&api, token)), [UNAVAILABLE; 3]);
     assert_eq!(keystone.books().logins, 2, "the refused login is not repeated for each client");
+}
+
+#[test]
+fn clients_are_let_in_while_nova_is_down() {
+    let (_lab, api, address) = door();
+    let keystone = Keystone::start(&address);
+    keystone.books().health = Health::Alone;
+    assert_eq!(["admin-1", "admin-2"].map(|token| shown(&api, token)), ["200 segments"; 2]);
+    assert_eq!(keystone.books().logins, 1);
+}
+
+#[test]
+fn guessed_tokens_keep_no_good_one_from_being_remembered() {
+    let (_lab, api, address) = door();
+    let keystone = Keystone::start(&address);
+    for guess in 0..1000 {
+        assert_eq!(shown(&api, &format!("guess-{guess}")), "401 error");
+    }
+    assert_eq!(["admin"; 3].map(|token| shown(&api, token)), ["200 segments"; 3]);
+    assert_eq!(keystone.books().validated[1000..], ["admin"]);
 }

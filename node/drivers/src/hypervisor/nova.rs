@@ -134,7 +134,10 @@ impl Nova {
                 tracing::warn!(%error, cause, "Keystone did not say whose token a client showed");
                 return error.outcome();
             }
-            Err(_) => return Outcome::Unknown(Doubt::Timeout),
+            Err(_) => {
+                tracing::warn!(?deadline, "Keystone did not say in time whose token a client showed");
+                return Outcome::Unknown(Doubt::Timeout);
+            }
         };
         Outcome::Observed(found.map(User::from))
     }

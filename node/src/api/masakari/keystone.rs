@@ -72,9 +72,9 @@ impl Keystone {
     fn believe(&self, hash: [u8; 32], user: Option<User>, now: Millis) -> Option<User> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= KNOWN_MAX {
-            known.retain(|_, known| now < known.until);
+            // Only somebody who guesses tokens shows so many, and takes nobody's place by that.
+            known.retain(|_, known| now < known.until && known.user.is_some());
         }
-        // Only somebody who guesses tokens shows so many; each costs a question until the first are forgotten.
         if known.len() < KNOWN_MAX || known.contains_key(&hash) {
             known.insert(hash, Known { until: now + BELIEVED_FOR, user: user.clone() });
         }

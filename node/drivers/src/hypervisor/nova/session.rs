@@ -13,7 +13,7 @@ use hyper::{Method, Request, Response, StatusCode, Uri};
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use super::clouds::Cloud;
@@ -31,6 +31,12 @@ const OLDEST: (u32, u32) = (2, 59);
 
 /// A refused login is not tried again for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(60);
+
+/// While Nova does not tell its version, one login serves for this long.
+const PASS_LIFE_MIN: Duration = Duration::from_secs(10);
+
+/// Errors of a client by their number, which say nothing about its login.
+const BUSY: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
 
 /// As much of what Nova explains as fits into a line.
 const EXPLANATION_MAX: usize = 300;
@@ -127,11 +133,20 @@ struct Desk {
 
 /// What a login gave.
 struct Pass {
+    made: Instant,
     wire: Wire,
     token: HeaderValue,
     keystone: String,
     endpoint: String,
-    version: HeaderValue,
+    /// Settled before the first question to Nova: Keystone's clients are let in while Nova is down.
+    version: OnceCell<HeaderValue>,
+}
+
+/// Who is asked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Asked {
+    Keystone,
+    Nova,
 }
 
 impl Pass {
@@ -143,7 +158,8 @@ impl Pass {
         version: Option<&'static str>,
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, Error> {
-        let version = version.map_or_else(|| self.version.clone(), HeaderValue::from_static);
+        let settled = || self.version.get().expect("a pass for Nova has its version").clone();
+        let version = version.map_or_else(settled, HeaderValue::from_static);
         let request = Request::builder().method(method).uri(format!("{}{path}", self.endpoint));
         let request = request.header("X-Auth-Token", &self.token).header("OpenStack-API-Version", version);
         request.header(CONTENT_TYPE, "application/json").body(Full::new(body)).map_err(|_| Error::Catalog)
@@ -173,7 +189,7 @@ impl Session {
         version: Option<&'static str>,
         path: &str,
     ) -> Result<T, Error> {
-        let answer = self.ask(|pass| pass.request(&Method::GET, path, version, Bytes::new())).await?;
+        let answer = self.ask(Asked::Nova, |pass| pass.request(&Method::GET, path, version, Bytes::new())).await?;
         parse(path, answer.body())
     }
 
@@ -192,14 +208,14 @@ impl Session {
             request.extensions_mut().insert(leave.clone());
             Ok(request)
         };
-        self.ask(request).await.map(drop)
+        self.ask(Asked::Nova, request).await.map(drop)
     }
 
     /// Asks Keystone whose token this is; `None` where it knows none.
     pub(super) async fn whose(&self, token: &str) -> Result<Option<Whose>, Error> {
         let Ok(mut shown) = HeaderValue::try_from(token) else { return Ok(None) };
         shown.set_sensitive(true);
-        match self.ask(|pass| pass.question(&shown)).await {
+        match self.ask(Asked::Keystone, |pass| pass.question(&shown)).await {
             Ok(answer) => parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| Some(body.token)),
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -214,14 +230,14 @@ impl Session {
             question.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
             Ok(question)
         };
-        let answer = self.ask(question).await?;
+        let answer = self.ask(Asked::Keystone, question).await?;
         parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| body.token)
     }
 
     /// Has Keystone make an application credential for whoever is logged in.
     pub(super) async fn make_credential(&self, wanted: &Wanted<'_>) -> Result<Made, Error> {
         let (user, body) = (self.own().await?.user.id, encode(wanted));
-        let answer = self.ask(|pass| {
+        let answer = self.ask(Asked::Keystone, |pass| {
             let request = Request::post(format!("{}/users/{user}/application_credentials", pass.keystone));
             let request = request.header("X-Auth-Token", &pass.token).header(CONTENT_TYPE, "application/json");
             request.body(Full::new(body.clone())).map_err(|_| Error::Catalog)
@@ -231,7 +247,7 @@ impl Session {
 
     /// Returns the path of Nova's URL.
     pub(super) async fn path_of_nova(&self) -> Result<String, Error> {
-        let pass = self.pass(None).await.map_err(|error| Error::Login(Box::new(error)))?;
+        let pass = self.pass_for(Asked::Nova, None).await?;
         let url: Uri = pass.endpoint.parse().map_err(|_| Error::Catalog)?;
         Ok(url.path().trim_end_matches('/').into())
     }
@@ -239,15 +255,33 @@ impl Session {
     /// A token that is not taken was not acted on, so the request goes again under a new one, once.
     async fn ask(
         &self,
+        asked: Asked,
         request: impl Fn(&Pass) -> Result<Request<Full<Bytes>>, Error>,
     ) -> Result<Response<Bytes>, Error> {
-        let pass = self.pass(None).await.map_err(|error| Error::Login(Box::new(error)))?;
+        let pass = self.pass_for(asked, None).await?;
         let answer = send(&pass.wire, &self.meter, request(&pass)?).await;
         if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
             return answer;
         }
-        let pass = self.pass(Some(&pass)).await.map_err(|error| Error::Login(Box::new(error)))?;
+        let pass = self.pass_for(asked, Some(&pass)).await?;
         send(&pass.wire, &self.meter, request(&pass)?).await
+    }
+
+    async fn pass_for(&self, asked: Asked, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
+        let unsent = |error| Error::Login(Box::new(error));
+        let pass = self.pass(worn).await.map_err(unsent)?;
+        if asked == Asked::Nova
+            && let Err(error) = pass.version.get_or_try_init(|| version(&pass.wire, &self.meter, &pass.endpoint)).await
+        {
+            // The address may be wrong, and only a login reads one that was corrected.
+            self.desk
+                .lock()
+                .await
+                .pass
+                .take_if(|present| Arc::ptr_eq(present, &pass) && pass.made.elapsed() >= PASS_LIFE_MIN);
+            return Err(unsent(error));
+        }
+        Ok(pass)
     }
 
     /// Returns the present pass, or another one than `worn`. Whoever needs one meanwhile waits for the same login.
@@ -260,7 +294,8 @@ impl Session {
             return Err(Error::LoginPause);
         }
         let made = self.login().await;
-        let is_refused = matches!(&made, Err(Error::Status { status, .. }) if status.is_client_error());
+        let is_refused =
+            matches!(&made, Err(Error::Status { status, .. }) if status.is_client_error() && !BUSY.contains(status));
         desk.refused = is_refused.then(Instant::now);
         desk.pass = Some(Arc::new(made?));
         desk.pass.clone().ok_or(Error::LoginPause)
@@ -284,8 +319,7 @@ impl Session {
             }
         };
         let endpoint = endpoint.trim_end_matches('/').to_string();
-        let version = version(&wire, &self.meter, &endpoint).await?;
-        Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version })
+        Ok(Pass { made: Instant::now(), wire, token, keystone: cloud.auth_url, endpoint, version: OnceCell::new() })
     }
 }
 

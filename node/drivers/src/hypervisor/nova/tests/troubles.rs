@@ -154,7 +154,9 @@ async fn a_keystone_that_is_down_slow_or_broken_refuses_nothing_and_is_asked_aga
     let unknown = |doubt| vec![Outcome::Unknown(doubt), Outcome::Unknown(doubt)];
     assert_eq!(heard(Keystone::Down, &twice).await, (unknown(Doubt::Unreachable), 0));
     assert_eq!(heard(Keystone::Hangs, &twice).await.0, unknown(Doubt::Timeout));
-    assert_eq!(heard(Keystone::Answers(503), &twice).await, (unknown(Doubt::Busy), 2));
+    for busy in [408, 429, 503] {
+        assert_eq!(heard(Keystone::Answers(busy), &twice).await, (unknown(Doubt::Busy), 2), "{busy}");
+    }
 }
 
 #[tokio::test]
@@ -206,6 +208,12 @@ async fn the_newest_version_that_both_speak_is_spoken() {
         let expected = vec!["login".to_string(), format!("token 1, compute {spoken}")];
         assert_eq!(talk(newest, 0, north).await, (Outcome::Observed("north".into()), expected), "{newest}");
     }
+}
+
+#[tokio::test]
+async fn a_nova_without_a_version_does_not_cost_each_question_a_login() {
+    let (_, asked) = talk("", 0, async |nova| [north(nova).await, north(nova).await]).await;
+    assert_eq!(asked, ["login"]);
 }
 
 #[tokio::test]
