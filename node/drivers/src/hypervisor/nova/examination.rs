@@ -20,6 +20,9 @@ const NOBODY: &str = "00000000-0000-0000-0000-000000000000";
 /// A list of a large cloud takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// Why a server with an emulated TPM stays.
+pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
+
 /// What was found out.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Examination {
@@ -63,6 +66,11 @@ impl Found {
     /// Returns the host that it is on, as Nova writes it.
     pub fn host(&self) -> Option<&str> {
         self.0.host.as_deref()
+    }
+
+    /// Returns whether it is one of [`Examination::with_tpm`].
+    pub fn has_tpm(&self) -> bool {
+        self.0.has_tpm()
     }
 }
 
@@ -157,7 +165,7 @@ impl Nova {
             is_enabled: service.status == "enabled",
             name: service.host,
         });
-        let with_tpm = servers.iter().filter(|server| server.flavor.extra_specs.contains_key("hw:tpm_version"));
+        let with_tpm = servers.iter().filter(|server| server.has_tpm());
         // An id that is no UUID is in no list of instances either.
         let with_tpm = with_tpm.filter_map(|server| server.id.parse().ok()).collect();
         Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm }

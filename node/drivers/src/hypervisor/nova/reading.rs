@@ -93,6 +93,10 @@ impl Server {
         self.task_state.as_deref().is_some_and(|task| task.starts_with("rebuild"))
     }
 
+    pub(super) fn has_tpm(&self) -> bool {
+        self.flavor.extra_specs.contains_key("hw:tpm_version")
+    }
+
     pub(super) fn is_broken(&self) -> bool {
         self.vm_state.as_deref() == Some("error")
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, Trial};
+use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, TPM_STAYS, Trial};
 use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
 use serde::Serialize;
 
@@ -174,7 +174,7 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 impl HostRow {
     fn of(host: &ComputeHost, platform: Platform, with_tpm: &BTreeSet<InstanceId>) -> Self {
         let fate = |instance: &NovaInstance| {
-            let refused = with_tpm.contains(&instance.id).then(|| "Nova evacuates no server with a vTPM".into());
+            let refused = with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
             let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
             Some(Staying { server: instance.id, name: instance.name.clone(), why })
         };

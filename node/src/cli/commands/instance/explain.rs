@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::examination::Explanation;
+use quorumfence_drivers::hypervisor::nova::examination::{Explanation, TPM_STAYS};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -80,8 +80,9 @@ async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, 
     let explained = timeout(client.limit(), nova.explain(&found, &segment.rules)).await;
     let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(untold)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
+    let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
     Ok(Fate {
-        stays: switched_off.or_else(|| Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string())),
+        stays: switched_off.or(left).or_else(|| found.has_tpm().then(|| TPM_STAYS.into())),
         name: instance.name,
         host,
         segment: segment.id,
