@@ -76,6 +76,7 @@ impl Office {
 #[test]
 fn every_command_of_the_openstack_command_line_is_answered() {
     let mut office = Office::open();
+    office.lose_first();
     let made = office.openstack("segment create", &["rack-7", "auto", "COMPUTE", "--description", "new"]);
     assert_eq!(
         (&made["name"], &made["is_enabled"], &made["description"]),
@@ -90,7 +91,6 @@ fn every_command_of_the_openstack_command_line_is_answered() {
     let basic = format!("--os-auth-type http_basic --os-username monitors --os-password {TOKEN} segment list");
     assert_eq!(office.openstack(&basic, &[]).as_array().map(Vec::len), Some(1));
 
-    office.lose_first();
     let host = ["compute01", "COMPUTE", "SSH", "rack-7", "--reserved", "False", "--on_maintenance", "False"];
     let host = office.openstack("segment host create", &host);
     assert_eq!((&host["name"], &host["on_maintenance"]), (&json!("compute01"), &json!(false)));

@@ -5,4 +5,5 @@
 set -eu
 python3 -m venv "$1"
 "$1/bin/pip" install --quiet "python-openstackclient==10.5.0" "python-masakariclient==8.9.0" "openstacksdk==4.27.0" \
-    "masakari-monitors==22.0.0" "horizon==27.0.0" "django==5.2.20" "masakari-dashboard==15.0.0" "eventlet==0.41.4" "schemathesis==4.32.5"
+    "masakari-monitors==22.0.0" "horizon==27.0.0" "django==5.2.20" "masakari-dashboard==15.0.0" "eventlet==0.41.4" "schemathesis==4.32.5" \
+    "hypothesis==6.179.0"

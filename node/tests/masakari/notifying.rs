@@ -167,3 +167,14 @@ fn a_notification_outlives_its_host_and_shows_its_workflow_from_microversion_1_1
         assert_eq!(api.get(&path).body["itemNotFound"]["code"], json!(404), "{path}");
     }
 }
+
+#[test]
+fn a_host_is_known_however_its_monitor_writes_its_capitals() {
+    let (lab, api, known) = cluster();
+    join_host(&lab, &known, "compute01");
+    let segment = api.segment("rack-7");
+    let host = api.host(&segment, "Compute01");
+    let kept = api.put(&format!("/v1/segments/{segment}/hosts/{host}"), &json!({"host": {"name": "Compute01"}}));
+    assert_eq!((kept.status, &kept.body["host"]["name"]), (200, &json!("compute01")));
+    assert_eq!(api.settled(&taken(&api, &stopped("COMPUTE01", 1)))["source_host_uuid"], json!(host));
+}

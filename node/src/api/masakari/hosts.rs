@@ -234,7 +234,7 @@ pub(super) async fn create<E: Environment>(
     };
     let segment = desk.segment(&named.segment).await?;
     let unknown = || Fault::bad(format!("Compute service with name {name} could not be found."));
-    let host: HostId = name.parse().map_err(|_| unknown())?;
+    let host: HostId = name.to_ascii_lowercase().parse().map_err(|_| unknown())?;
     let known = desk.look(|state| state.host(&host).map(|row| row.segment().cloned())).await?;
     if let Some(other) = known.ok_or_else(unknown)? {
         return Err(Fault::conflict(format!("Host with name {name} already exists. It is in segment {other}.")));
@@ -263,7 +263,7 @@ pub(super) async fn update<E: Environment>(
     let fields = Fields::read(body)?;
     check_change(&fields)?;
     let (segment, Member { id, label, on_maintenance, reserved }) = desk.member(&named).await?;
-    if fields.name.is_some_and(|name| name != id.as_str()) {
+    if fields.name.is_some_and(|name| !name.eq_ignore_ascii_case(id.as_str())) {
         return Err(Fault::invalid("name", "A host keeps the name that its agent's certificate has."));
     }
     if fields.reserved == Some(Flag(!reserved)) {

@@ -257,7 +257,7 @@ pub(super) async fn create<E: Environment>(
         generated.ok_or_else(|| Fault::invalid("generated_time", "It is no moment such as 2026-11-21T01:38:50."))?;
     let kind = subject.notice(&payload)?;
     let unknown = || Fault::bad(format!("Host with name {hostname} could not be found."));
-    let host: HostId = hostname.parse().map_err(|_| unknown())?;
+    let host: HostId = hostname.to_ascii_lowercase().parse().map_err(|_| unknown())?;
     let in_maintenance = |state: &quorumfence_machine::State| {
         let row = state.host(&host).filter(|row| row.segment().is_some())?;
         Some(row.maintenance.is_some())

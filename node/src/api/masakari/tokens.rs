@@ -1,5 +1,5 @@
-//! Who may use the API: a file of names and secret tokens. Clients send theirs as `X-Auth-Token`, or as the password of their
-//! name (HTTP basic, RFC 7617).
+//! Who may use the API: a file of names and secret tokens. Clients send theirs as `X-Auth-Token`, as a bearer token (RFC 6750),
+//! or as the password of their name (HTTP basic, RFC 7617).
 //!
 //! ```text
 //! # NAME TOKEN [monitor]
@@ -85,6 +85,7 @@ impl Tokens {
     /// Returns whose token a request shows; `None` where it is nobody's.
     pub(super) fn bearer(&self, headers: &HeaderMap) -> Option<&Bearer> {
         let token = headers.get(super::TOKEN).map(|token| hash(token.as_bytes()));
+        let token = token.or_else(|| authorization(headers, "bearer").map(|token| hash(token.as_bytes())));
         let basic = basic(headers);
         let shown = token.or_else(|| basic.as_ref().map(|(_, password)| hash(password.as_bytes())));
         // All are compared, so that the time tells nothing.
@@ -98,10 +99,15 @@ impl Tokens {
 
 /// Returns the user and the password that a request shows.
 fn basic(headers: &HeaderMap) -> Option<(String, String)> {
-    let (scheme, shown) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    let shown = BASE64.decode(shown.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
+    let shown = BASE64.decode(authorization(headers, "basic")?).ok()?;
     let (user, password) = str::from_utf8(&shown).ok()?.split_once(':')?;
     Some((user.into(), password.into()))
+}
+
+/// Returns what a request shows under a scheme of HTTP.
+fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, shown) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then_some(shown.trim())
 }
 
 fn parse(text: &str) -> Result<Bearer, String> {
@@ -179,6 +185,7 @@ mod tests {
         for text in [TOKEN, &format!("ada {TOKEN}"), "ada:", ":", ""] {
             assert_eq!(shows("Basic", text), None, "{text}");
         }
+        assert_eq!([TOKEN, &TOKEN[1..]].map(|token| bearer(format!("Bearer {token}"))), [Some("ada"), None]);
         assert_eq!(shows("Bearer", &format!("ada:{TOKEN}")), None);
         assert_eq!([bearer(format!("Basic ada:{TOKEN}")), bearer("Basic".into())], [None; 2], "it is not encoded");
     }

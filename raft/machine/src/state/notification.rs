@@ -63,7 +63,7 @@ pub struct Settled {
     pub wall: WallMillis,
 }
 
-/// By what notifications are looked up. When a rack fails, thousands arrive, and none may cost a look at all others.
+/// By what notifications are looked up. When a rack fails, thousands arrive, and none may cost a look at all that are settled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     Open,
