@@ -1,4 +1,4 @@
-//! How often one person is answered by one controller.
+//! How often one person or agent is answered by one controller.
 //!
 //! Whoever asks one thing after the other is only slowed down. Whoever asks much at once is refused, because a request that
 //! waits holds one of the turns that everybody of that name shares. Each costly question has a rate of its own, so a script that
@@ -36,8 +36,10 @@ impl Rates {
         let method = path.strip_prefix("/fencing.v1.Cluster/");
         let costly = COSTLY.into_iter().find(|costly| method == Some(costly));
         let per_second = match (peer, costly) {
-            // The cluster decides with their requests, and an agent's line has a pace of its own.
-            (Peer::Controller(_) | Peer::Agent(_), _) => return Ok(Duration::ZERO),
+            // The cluster decides with their requests.
+            (Peer::Controller(_), _) => return Ok(Duration::ZERO),
+            // Its line has a pace of its own. Here it renews its certificate, which costs a quorum's word and a signature.
+            (Peer::Agent(_), _) => 20,
             // More than a log commits: `bench commit` measures the cluster, and not this.
             (Peer::Operator(_), None) => 100_000,
             (Peer::Operator(_), Some(_)) => 100,
@@ -81,11 +83,12 @@ mod tests {
             ("bob.operator", HOSTS),
             ("wall.reader", HOSTS),
             ("wall.reader", DISARM),
+            ("host1.agent", "/fencing.v1.Renewal/Renew"),
             ("controller-1", HOSTS),
         ];
         assert_eq!(
             floods.map(|(peer, path)| taken(&mut rates, peer, path, now)),
-            [216, 200_016, 216, 56, 2016, 250_000]
+            [216, 200_016, 216, 56, 2016, 56, 250_000]
         );
         let later = now + Duration::from_secs(1);
         rates.forget(later);
