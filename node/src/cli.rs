@@ -93,6 +93,7 @@ pub fn main() -> ExitCode {
     if !matches!(cli.command, commands::Command::Demo(_)) {
         telemetry::start(cli.globals.log);
     }
+    crate::wiring::process::forbid_core_dumps();
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failure::of(Exit::Failed, &error).report(),

@@ -88,6 +88,11 @@ fn a_crash_writes_no_key_to_the_disk() {
     let mut other = Command::new("sleep").arg("60").current_dir(lab.path("")).spawn().expect("it is everywhere");
     kill_process(Pid::from_child(&other), Signal::ABORT).expect("it runs");
     assert!(other.wait().expect("it ends").core_dumped(), "this machine writes no core dumps, so nothing can be shown");
+    assert!(Command::new("mkfifo").arg(lab.path("password")).status().expect("it is everywhere").success());
+    let command = lab.start(&["host", "credentials", "host1", "--password-file", "password"], "command");
+    // It opens once the command reads.
+    let _typing = fs::File::create(lab.path("password")).expect("it was made");
+    assert!(!lab.signal(command, Signal::ABORT).wait().expect("it ends").core_dumped(), "it is given a password");
     assert!(!lab.signal(controller, Signal::ABORT).wait().expect("it ends").core_dumped());
 }
 

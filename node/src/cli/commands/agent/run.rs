@@ -15,7 +15,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, _globals: &Globals) -> Result<(), Failure> {
-    wiring::process::prepare();
+    wiring::process::raise_file_limit();
     let config = config::Agent::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
     let running = wiring::agent::start(&config).await.map_err(|error| Failure::of(Exit::Failed, &error))?;
     let ended = running.until_stopped(|| config::Agent::load(&args.config)).await;
