@@ -81,6 +81,23 @@ fn a_controller_leaves_in_two_steps_and_a_leader_hands_over_first() {
 }
 
 #[test]
+fn a_leader_is_removed_by_one_command_and_hands_over_first() {
+    let (mut lab, known) = Lab::with_one_controller();
+    let remove = |last| ["member", "remove", "1", "--demote", last];
+    assert_eq!(lab.run(&remove("--yes")), failed(4, "error: controller-1 is the only voter; add another one first\n"));
+    join(&mut lab, &known, "2");
+    join(&mut lab, &known, "3");
+    let told = lab.must(&remove("--dry-run"));
+    assert!(told.ends_with("\n  controller-1 leaves the cluster for good\n"), "{told}");
+    assert_eq!(roles(&lab), ["controller-1 voter", "controller-2 voter", "controller-3 voter"]);
+    for again in ["first", "again"] {
+        let told = lab.must(&remove("--yes"));
+        assert!(told.starts_with("controller-1 is out of the cluster (log #"), "{again}: {told}");
+    }
+    assert_eq!(roles(&lab), ["controller-2 voter", "controller-3 voter"]);
+}
+
+#[test]
 fn what_a_change_of_the_members_would_do_is_told_and_not_done() {
     let (mut lab, known) = Lab::with_one_controller();
     let told = |lab: &Lab, arguments: &[&str]| {

@@ -22,7 +22,7 @@ pub enum Verb {
     Promote(promote::Args),
     /// Make a voter a learner.
     Demote(demote::Args),
-    /// Take a learner out of the cluster. Its id is never given again.
+    /// Take a learner out of the cluster, or with --demote a voter. Its id is never given again.
     Remove(remove::Args),
     /// Let a controller that joined take the place of another, dead or alive.
     Replace(replace::Args),

@@ -5,15 +5,18 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::confirm::{Why, typed_name};
-use super::super::super::foresight::{DryRun, foresee_member};
+use super::super::super::foresight::{DryRun, foresee_member, foreseen_member};
 use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
+use super::super::super::{Exit, Failure, Globals};
 
 /// Arguments of `member remove`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The controller, such as controller-2 or 2. It must not vote.
+    /// The controller, such as controller-2 or 2.
     controller: ControllerId,
+    /// Take its vote first; a leader hands over before that. Without this, one that votes is refused.
+    #[arg(long)]
+    demote: bool,
     #[command(flatten)]
     why: Why,
     #[command(flatten)]
@@ -22,16 +25,41 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
-        return foresee_member(globals, Wish::Remove(args.controller.0)).await;
+        return foresee(&args, globals).await;
     }
     let meaning = format!(
         "{} hears nothing more and never comes back; its machine can only join again, under a new id.",
         args.controller
     );
     typed_name(globals, &args.controller.to_string(), &meaning)?;
-    let request = pb::MemberRequest { mutation: Some(args.why.mutation()), controller: args.controller.0 };
+    // Each under a name of its own, or the reason of the second would pass for a repetition.
+    let request = || pb::MemberRequest { mutation: Some(args.why.mutation()), controller: args.controller.0 };
     let mut client = globals.client()?;
+    if args.demote {
+        let demoted =
+            client.change(request(), |mut client, request| async move { client.member_demote(request).await });
+        unless_gone(demoted.await)?;
+    }
     let reply =
-        client.change(request, |mut client, request| async move { client.member_remove(request).await }).await?;
+        client.change(request(), |mut client, request| async move { client.member_remove(request).await }).await?;
     print_change(globals.output, reply.at, format!("{} is out of the cluster", args.controller))
+}
+
+async fn foresee(args: &Args, globals: &Globals) -> Result<(), Failure> {
+    if args.demote
+        && let Some(mut demoted) = unless_gone(foreseen_member(globals, Wish::Demote(args.controller.0)).await)?
+        && !demoted.events.is_empty()
+    {
+        demoted.events.push(format!("{} leaves the cluster for good", args.controller));
+        return demoted.print(globals);
+    }
+    foresee_member(globals, Wish::Remove(args.controller.0)).await
+}
+
+/// Who is no member has no vote to take, so a removal that was cut off can be given again.
+fn unless_gone<T>(demoted: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match demoted {
+        Err(failure) if failure.exit == Exit::NotFound => Ok(None),
+        demoted => demoted.map(Some),
+    }
 }
