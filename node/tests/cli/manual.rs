@@ -26,6 +26,11 @@ fn each_verb_has_a_page_in_the_manual() {
     assert_eq!(written, "The manual's pages are in man1; 'man quorumfence' finds them in a man1 directory.\n");
     let page = std::fs::read_to_string(place.join("quorumfence-host-confirm-dead.1")).expect("a page");
     assert!(page.contains(".SH NAME") && page.contains("confirm\\-dead"), "{page}");
+    for verb in
+        include_str!("../../../deploy/docs/cli.md").lines().filter_map(|line| line.strip_prefix("## quorumfence "))
+    {
+        assert!(place.join(format!("quorumfence-{}.1", verb.replace(' ', "-"))).is_file(), "{verb}");
+    }
     write(&lab.path("file"), "");
     let refused = lab.run(&["manual", "file"]);
     let expected = "error: cannot write the manual's pages to file; name another directory\n  because: File exists (os error 17)\n";

@@ -2,7 +2,9 @@
 
 use serde_json::json;
 
-use super::lab::{Lab, failed};
+use super::bmc::Bmc;
+use super::enrolling::{MACHINE, enrol, lab_with_a_host};
+use super::lab::{Lab, failed, write};
 
 #[test]
 fn a_cluster_begins_disarmed_and_every_change_has_a_reason_and_a_name() {
@@ -63,6 +65,82 @@ fn a_command_that_is_given_again_under_its_request_id_changes_nothing_more() {
     let again = once("disarm");
     assert_eq!((again.code, again.out.as_str(), is_armed()), (7, "", true), "it takes nothing back, and says so");
     assert!(again.err.starts_with("error: this request was carried out before (log #"), "{again:?}");
+}
+
+#[test]
+fn a_request_id_holds_also_where_the_change_depends_on_what_is_in_force() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["segment", "create", "default"]);
+    let exported = lab.must(&["settings", "export"]);
+    write(&lab.path("exported.toml"), &exported.replace("storm_fences_max = 5", "storm_fences_max = 6"));
+    write(&lab.path("other.toml"), "attempts_per_level = 4\n");
+    let commands = [
+        "settings apply exported.toml",
+        "settings apply other.toml",
+        "settings set --storm-fences-max 7",
+        "settings set --storm-fences-max 8",
+        "settings set --starts-per-host-max 8",
+        "segment recovery default --method auto",
+        "segment recovery default --method rh_priority",
+        "segment recovery default --method reserved_host",
+    ];
+    each_once(&lab, &commands);
+    assert_eq!(lab.items(&["settings", "show"])[0]["stormFencesMax"], 8);
+    lab.must(&[&["settings", "apply", "other.toml", "--dry-run"][..], &REQUEST_ID].concat());
+}
+
+#[test]
+fn a_request_id_holds_also_where_a_controller_seals_a_password_or_a_member_renews() {
+    let lab = lab_with_a_host();
+    let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
+    let enrol = enrol(&bmc.address, "admin", "password");
+    lab.eventually(&enrol, |ran| ran.code == 0);
+    write(&lab.path("same"), "s3cret\n");
+    let commands = [
+        "host enrol host1 --segment default",
+        &enrol.join(" "),
+        "host credentials host1 --password-file password",
+        "cert rotate host1.agent",
+        "cert rotate controller-1",
+    ];
+    each_once(&lab, &commands);
+    let again = lab.run(&[&["host", "credentials", "host1", "--password-file", "same"][..], &REQUEST_ID].concat());
+    assert_eq!((again.code, again.err.contains("Passwords are not compared")), (7, true), "{again:?}");
+}
+
+#[test]
+fn an_authority_is_replaced_once_under_one_request_id() {
+    let (lab, _) = Lab::with_one_controller();
+    let [rotate, retire] = ["authority rotate", "authority retire --yes"];
+    each_once(&lab, &[rotate]);
+    lab.eventually(&["authority", "retire", "--dry-run"], |ran| ran.code == 0);
+    each_once(&lab, &[retire]);
+    none_again(&lab, &[rotate]);
+    lab.must(&["authority", "rotate"]);
+    none_again(&lab, &[retire]);
+}
+
+const REQUEST_ID: [&str; 2] = ["--request-id", "ticket-4711"];
+
+/// Gives all commands under one text, which makes each a request of its own, and then all of them again.
+fn each_once(lab: &Lab, commands: &[&str]) {
+    for command in commands {
+        lab.must(&command.split(' ').chain(REQUEST_ID).collect::<Vec<_>>());
+    }
+    none_again(lab, commands);
+}
+
+fn none_again(lab: &Lab, commands: &[&str]) {
+    let done = || {
+        let events = lab.items(&["event", "list"]);
+        events.as_array().expect("a list").iter().filter(|event| event["by"] == "operator admin").count()
+    };
+    let before = done();
+    for command in commands {
+        let again = lab.run(&command.split(' ').chain(REQUEST_ID).collect::<Vec<_>>());
+        let is_told = again.err.starts_with("error: this request was carried out before (log #");
+        assert_eq!((again.code, is_told, done()), (7, true, before), "{command}: {again:?}");
+    }
 }
 
 #[test]

@@ -5,10 +5,10 @@
 //! difference is part of the review. What differs from run to run is put aside: times, numbers of log entries, addresses, sizes,
 //! random ids.
 //!
-//! `&` starts a command that goes on, `^C` stops all of those, and `% rm` takes a directory away. `TOKEN` is the join token that
-//! was printed last.
+//! `&` starts a command that goes on, `^C` stops all that go on, `% kill` ends them as a power cut would, and `% rm` takes a
+//! directory away. `TOKEN` is the join token that was printed last, and `TOKEN_ID` what `token list -o name` printed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
@@ -20,6 +20,29 @@ const PAGE: &str = "tests/cli/seen.txt";
 
 /// A cluster from its founding to its restoration. No agent runs, so the log holds only what the page does.
 const LIFE: &str = "tests/cli/seen_life.txt";
+
+/// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
+const ELSEWHERE: [(&str, &str, &str, &str); 9] = [
+    ("agent run", NO_END, "cli/watching", "an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer"),
+    ("controller run", NO_END, "cli/logging", "each_change_is_one_line_of_json_with_its_host_and_token_in_fields"),
+    ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
+    ("bench hosts", FIGURES, "cli/measuring", "simulated_hosts_are_heard_and_missed_by_controllers_of_their_own"),
+    ("demo", FIGURES, "demo_embedded", "a_host_without_power_is_found_off_and_its_guests_run_elsewhere"),
+    ("completions", "it is for a shell to read", "cli/manual", "a_shell_completes_what_the_binary_can_do"),
+    ("doctor openstack", CLOUD, "nova/examining", CREDENTIAL),
+    ("openstack bootstrap-credential", CLOUD, "nova/examining", CREDENTIAL),
+    (
+        "instance explain",
+        CLOUD,
+        "nova/serving",
+        "what_images_and_aggregates_ask_for_is_moved_and_the_controller_takes_its_host_back",
+    ),
+];
+
+const NO_END: &str = "it never ends";
+const FIGURES: &str = "it tells what it measured, which differs from run to run";
+const CLOUD: &str = "it needs a cloud";
+const CREDENTIAL: &str = "nova_takes_a_credential_for_controllers_on_their_paths_only";
 
 fn path(page: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(page)
@@ -35,16 +58,18 @@ fn a_person_sees_what_the_page_shows() {
     let join = ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
     write(&lab.path("uuid"), MACHINE);
+    // A controller condemns no host that has its own boot.
+    write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
     write(&lab.path("password"), "s3cret\n");
     write(&lab.path("hasty.toml"), "late_delivery = \"2s\"\n");
     let config = std::fs::read_to_string(lab.path("a1/agent.toml")).expect("join wrote it");
-    let config: String =
-        config.lines().filter(|line| !line.starts_with("system_uuid_file")).map(|line| format!("{line}\n")).collect();
-    write(&lab.path("a1/agent.toml"), &format!("system_uuid_file = \"uuid\"\n{config}"));
-    lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
+    let stays = |line: &&str| !line.starts_with("system_uuid_file") && !line.starts_with("boot_id_file");
+    let config: String = config.lines().filter(stays).map(|line| format!("{line}\n")).collect();
+    write(&lab.path("a1/agent.toml"), &format!("system_uuid_file = \"uuid\"\nboot_id_file = \"boot\"\n{config}"));
+    let agent = lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
     lab.eventually(&["status"], |ran| ran.out.contains("\ninstances  1,"));
 
-    check(PAGE, &mut lab, names);
+    check(PAGE, &mut lab, names, vec![agent]);
 }
 
 #[test]
@@ -52,12 +77,12 @@ fn a_person_sees_a_cluster_from_its_founding_to_its_restoration() {
     let mut lab = Lab::empty();
     let mut names = BTreeMap::from(["FIRST", "SECOND", "THIRD"].map(|name| (name, free_address())));
     names.insert("HERE/", lab.path("").display().to_string());
-    check(LIFE, &mut lab, names);
+    check(LIFE, &mut lab, names, Vec::new());
 }
 
-fn check(page: &str, lab: &mut Lab, mut names: BTreeMap<&str, String>) {
+fn check(page: &str, lab: &mut Lab, mut names: BTreeMap<&str, String>, started: Vec<u32>) {
     let known = std::fs::read_to_string(path(page)).expect("the page is there");
-    let seen = replay(&known, lab, &mut names);
+    let seen = replay(&known, lab, &mut names, started);
     if std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1") {
         std::fs::write(path(page), &seen).expect("the page can be written");
         return;
@@ -71,15 +96,31 @@ fn check(page: &str, lab: &mut Lab, mut names: BTreeMap<&str, String>) {
 }
 
 #[test]
-fn every_verb_is_on_a_page() {
-    let reference = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/docs/cli.md"));
-    let reference = reference.expect("the page of commands");
-    let verbs: Vec<&str> = reference.lines().filter_map(|line| line.strip_prefix("## quorumfence ")).collect();
-    let is_leaf = |verb: &&&str| !verbs.iter().any(|other| other.starts_with(&format!("{verb} ")));
-    let known = [PAGE, LIFE].map(|page| std::fs::read_to_string(path(page)).expect("the page is there")).concat();
-    let runs = |verb: &str| known.lines().any(|line| line.starts_with(&format!("$ quorumfence {verb}")));
-    let missing: Vec<&&str> = verbs.iter().filter(is_leaf).filter(|verb| !runs(verb)).collect();
-    assert!(missing.is_empty(), "add lines with '$ quorumfence VERB' to {PAGE} and bless it: {missing:?}");
+fn every_verb_is_on_a_page_with_a_success_and_with_an_error() {
+    let read = |file: &str| std::fs::read_to_string(path(file)).expect("the file is there");
+    let reference = read("../deploy/docs/cli.md");
+    let all: Vec<&str> = reference.lines().filter_map(|line| line.strip_prefix("## quorumfence ")).collect();
+    let begins = |words: &str, verb: &str| format!("{words} ").starts_with(&format!("{verb} "));
+    // Of those that have verbs below them, only the doctor does something by itself.
+    let acts = |verb: &&str| *verb == "doctor" || !all.iter().any(|other| other != verb && begins(other, verb));
+    let verbs: BTreeSet<&str> = all.iter().copied().filter(acts).collect();
+
+    let (mut no_success, mut no_error) = (verbs.clone(), verbs.clone());
+    for run in [PAGE, LIFE].map(read).concat().split("\n$ quorumfence ").skip(1) {
+        let command = run.lines().next().expect("a verb follows");
+        let Some(verb) = verbs.iter().rfind(|verb| begins(command, verb)) else { continue };
+        if run.contains("\n[exit ") {
+            no_error.remove(verb);
+        } else if !command.contains(" --dry-run") {
+            no_success.remove(verb);
+        }
+    }
+    let excused = BTreeSet::from(ELSEWHERE.map(|(verb, ..)| verb));
+    assert_eq!((no_success, no_error), (excused, BTreeSet::new()), "add '$ quorumfence VERB' to {PAGE} and bless it");
+    for (verb, why, file, test) in ELSEWHERE {
+        let is_there = read(&format!("tests/{file}.rs")).contains(&format!("\nfn {test}() {{"));
+        assert!(is_there, "'{verb}' is on no page because {why}, and {file} has no test {test}");
+    }
 }
 
 /// Returns the memory of this machine, which libvirt's test driver says of its own.
@@ -91,14 +132,15 @@ fn memory_mib() -> String {
 }
 
 /// Runs the page's commands in their order, and returns the page with what they printed.
-fn replay(known: &str, lab: &mut Lab, names: &mut BTreeMap<&str, String>) -> String {
+fn replay(known: &str, lab: &mut Lab, names: &mut BTreeMap<&str, String>, mut started: Vec<u32>) -> String {
     let mut seen = String::new();
-    let mut started = Vec::new();
     for line in known.lines() {
         if let Some(command) = line.strip_prefix("$ quorumfence ") {
             let ran = lab.run(&words(command, names).iter().map(String::as_str).collect::<Vec<_>>());
             if ran.out.starts_with("QF1") {
                 names.insert("TOKEN", ran.out.trim().into());
+            } else if command == "token list -o name" {
+                names.insert("TOKEN_ID", ran.out.trim().into());
             }
             writeln!(seen, "{line}\n{}", shown(&ran, names)).expect("a text grows as needed");
             continue;
@@ -113,6 +155,10 @@ fn replay(known: &str, lab: &mut Lab, names: &mut BTreeMap<&str, String>) -> Str
         } else if line == "^C" {
             for process in started.drain(..) {
                 lab.stop(process);
+            }
+        } else if line == "% kill" {
+            for process in started.drain(..) {
+                lab.kill(process);
             }
         } else if let Some(directory) = line.strip_prefix("% rm ") {
             std::fs::remove_dir_all(lab.path(directory)).expect("it is there");

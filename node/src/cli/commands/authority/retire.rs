@@ -2,9 +2,9 @@
 
 use quorumfence_machine::{AuthorityStep, Change};
 
-use super::super::super::client::mutation;
 use super::super::super::confirm::typed_name;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::show;
@@ -13,21 +13,24 @@ use super::show;
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
+    let change = Change::Authority(AuthorityStep::Retire);
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::Authority(AuthorityStep::Retire)).await;
+        return foresee(&mut client, globals, change).await;
     }
     let meaning =
         "Join tokens of before the rotation end, and every operator context that was not used since is shut out.";
     typed_name(globals, client.cluster_name(), meaning)?;
     // Any answer renews this operator's own certificate, whether or not the log knows the name.
     show::ask(&mut client).await?;
-    let reply = client
-        .change(mutation(""), |mut client, request| async move { client.authority_retire(request).await })
-        .await?;
+    let mutation = args.once.mutation(&mut client, &change, "").await?;
+    let reply =
+        client.change(mutation, |mut client, request| async move { client.authority_retire(request).await }).await?;
     print_change(globals.output, reply.at, "the old authority is trusted no more; take a backup")
 }

@@ -6,8 +6,8 @@ use std::time::SystemTime;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 use crate::cluster::brought;
@@ -22,6 +22,8 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -32,11 +34,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         ca_pem: own.certificate_pem().into(),
         ca_key_pem: String::from_utf8_lossy(own.key_pem().expose()).into_owned(),
     });
-    let request = pb::AuthorityRotateRequest { mutation: Some(mutation("")), brought };
+    let mut request = pb::AuthorityRotateRequest { mutation: None, brought };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
         return foreseen(&mut client, Wish::AuthorityRotate(request)).await?.print(globals);
     }
+    let certificate = request.brought.as_ref().map_or("", |own| &own.ca_pem);
+    request.mutation = Some(args.once.mutation_of(&mut client, "authority rotate", &certificate).await?);
     let reply =
         client.change(request, |mut client, request| async move { client.authority_rotate(request).await }).await?;
     let words =

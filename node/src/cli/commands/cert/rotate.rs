@@ -3,8 +3,8 @@
 use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_proto::pb;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals, output};
 use super::{end, member};
@@ -17,6 +17,8 @@ pub struct Args {
     #[arg(value_parser = member)]
     member: Option<Peer>,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -27,13 +29,19 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             let message = "your own certificate is renewed without the log, so nothing can be foreseen; name a member";
             return Err(Failure::new(Exit::Usage, message));
         }
+        if args.once.is_wanted() {
+            let message =
+                "your own certificate is renewed without the log, so no request is remembered; leave --request-id out";
+            return Err(Failure::new(Exit::Usage, message));
+        }
         let until = client.rotate().await?;
         return output::write(&format!("You have another certificate, until {until}.\n"));
     };
+    let change = Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Renewed };
     if args.dry_run.is_wanted {
-        let change = Change::CertificatesEnd { of: member.into(), end: CertificatesEnd::Renewed };
         return foresee(&mut client, globals, change).await;
     }
-    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, mutation("")).await?;
+    let mutation = args.once.mutation(&mut client, &change, "").await?;
+    let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, mutation).await?;
     print_change(globals.output, at, format!("{member} renews its certificate as soon as it hears of this"))
 }

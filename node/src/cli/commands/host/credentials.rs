@@ -6,14 +6,14 @@ use quorumfence_machine::HostId;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::once::{Once, whatever_password};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::enrol::{address, password};
 
 /// Arguments of `host credentials`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, serde::Serialize)]
 #[command(
     after_help = "The BMC is logged in to once with the new account, and only then does it replace the old one. So that the host \
                   can be fenced all the time, make a second account at the BMC, run this, and remove the first account."
@@ -29,23 +29,30 @@ pub struct Args {
     user: Option<String>,
     /// A file with the account's password, or - for standard input.
     #[arg(long, value_name = "FILE")]
+    #[serde(skip)]
     password_file: PathBuf,
     #[command(flatten)]
+    #[serde(skip)]
+    once: Once,
+    #[command(flatten)]
+    #[serde(skip)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let request = pb::HostCredentialsRequest {
-        mutation: Some(mutation("")),
+    let mut request = pb::HostCredentialsRequest {
+        mutation: None,
         host: args.host.to_string(),
         address: args.bmc.as_deref().map(address).transpose()?,
-        user: args.user,
+        user: args.user.clone(),
         password: password(&args.password_file)?,
     };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
         return foreseen(&mut client, Wish::HostCredentials(request)).await?.print(globals);
     }
+    request.mutation =
+        Some(args.once.mutation_of(&mut client, "host credentials", &args).await.map_err(whatever_password)?);
     let reply =
         client.change(request, |mut client, request| async move { client.host_credentials(request).await }).await?;
     print_change(

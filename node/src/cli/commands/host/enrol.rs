@@ -7,8 +7,8 @@ use quorumfence_machine::{HostId, SegmentId};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::once::{Once, whatever_password};
 use super::super::super::progress::Pause;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
@@ -22,7 +22,7 @@ const BMC_PORT: u16 = 623;
 const PASSWORD_FILE_BYTES_MAX: u64 = 64;
 
 /// Arguments of `host enrol`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, serde::Serialize)]
 pub struct Args {
     /// The host; its agent must have joined under this name.
     host: HostId,
@@ -43,29 +43,36 @@ pub struct Args {
     user: Vec<String>,
     /// A file with the account's password, or - for standard input; one for all, or one for each --bmc.
     #[arg(long, value_name = "FILE", requires = "bmc")]
+    #[serde(skip)]
     password_file: Vec<PathBuf>,
     /// Wait until the host is admitted, at most for --timeout.
     #[arg(long)]
+    #[serde(skip)]
     wait: bool,
     #[command(flatten)]
+    #[serde(skip)]
+    once: Once,
+    #[command(flatten)]
+    #[serde(skip)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let levels = levels(&args)?;
     let count = levels.len();
-    let request = pb::HostEnrolRequest {
-        mutation: Some(mutation("")),
+    let mut request = pb::HostEnrolRequest {
+        mutation: None,
         host: args.host.to_string(),
         segment: args.segment.to_string(),
-        ping: args.ping,
-        health: args.health,
+        ping: args.ping.clone(),
+        health: args.health.clone(),
         levels,
     };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
         return foreseen(&mut client, Wish::HostEnrol(request)).await?.print(globals);
     }
+    request.mutation = Some(args.once.mutation_of(&mut client, "host enrol", &args).await.map_err(whatever_password)?);
     let reply = client.change(request, |mut client, request| async move { client.host_enrol(request).await }).await?;
     if args.wait {
         wait_until(&mut client, &args.host, "up").await?;

@@ -7,16 +7,16 @@ use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, Segm
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::output::{self, Printed, facts};
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 
 /// Arguments of `segment recovery`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, Serialize)]
 pub struct Args {
-    /// The segment. Where nothing is to change, what is in force is shown.
+    /// The segment. Where nothing is to change and no --request-id is given, what is in force is shown.
     segment: SegmentId,
     /// Where instances go: to ordinary hosts, to reserved ones, to ordinary ones first, to reserved ones first.
     #[arg(long, value_name = "METHOD", value_parser = methods())]
@@ -45,11 +45,15 @@ pub struct Args {
     #[arg(long, value_name = "COUNT")]
     max_restart_attempts: Option<u32>,
     #[command(flatten)]
+    #[serde(skip)]
+    once: Once,
+    #[command(flatten)]
+    #[serde(skip)]
     dry_run: DryRun,
 }
 
 /// The rules that say which servers are moved.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, Serialize)]
 pub(in super::super) struct Selection {
     /// Nova: servers are moved also where no tag asks for it.
     #[arg(long, value_name = "BOOL")]
@@ -94,7 +98,8 @@ impl Printed for InForce {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let (mut client, segment) = (globals.client()?, args.segment);
+    let mut client = globals.client()?;
+    let segment = args.segment.clone();
     let known = super::listed(&mut client, false).await?.into_iter().find(|row| row.id == segment);
     let known = known.ok_or_else(|| Failure::of(Exit::NotFound, &Rejected::UnknownSegment(segment.clone())))?;
     let rules = args.selection.over(known.rules.clone());
@@ -106,22 +111,24 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         disable_stopped_compute: args.disable_stopped_compute.unwrap_or(rules.disable_stopped_compute),
         restart_instances: args.restart_instances.unwrap_or(rules.restart_instances),
         process_all_instances: args.process_all_instances.unwrap_or(rules.process_all_instances),
-        restart_metadata_key: args.restart_metadata_key.unwrap_or(rules.restart_metadata_key),
+        restart_metadata_key: args.restart_metadata_key.clone().unwrap_or(rules.restart_metadata_key),
         max_restart_attempts: args.max_restart_attempts.unwrap_or(rules.max_restart_attempts),
         ..rules
     };
     let message = format!("segment {segment} recovers by method {}, with {rules}", args.method.unwrap_or(known.method));
     let (method, rules) =
         (args.method.filter(|method| *method != known.method), (rules != known.rules).then_some(rules));
-    if method.is_none() && rules.is_none() {
+    // A request that is not in the log would undo, when it is given again, what somebody changed since.
+    if method.is_none() && rules.is_none() && !args.once.is_wanted() {
         return show(known, globals);
     }
     if args.dry_run.is_wanted {
         return foresee(&mut client, globals, Change::SegmentRecovery { segment, method, rules }).await;
     }
+    let mutation = args.once.mutation_of(&mut client, "segment recovery", &args).await?;
     let method = method.map(|method| pb::RecoveryMethod::from(method).into());
     let recovery = pb::SegmentRecovery { segment: segment.into(), method, rules: rules.map(Into::into) };
-    let request = pb::SegmentRecoverRequest { mutation: Some(mutation("")), recovery: Some(recovery) };
+    let request = pb::SegmentRecoverRequest { mutation: Some(mutation), recovery: Some(recovery) };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_recover(request).await }).await?;
     print_change(globals.output, reply.at, message)

@@ -4,6 +4,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::super::super::foresight::DryRun;
+use super::super::super::once::Once;
 use super::super::super::progress::Pause;
 use super::super::super::{Exit, Failure, Globals};
 use super::policy::{Wanted, put_in_force, rehearse};
@@ -18,6 +19,8 @@ pub struct Args {
     /// The file, as 'quorumfence settings export' writes it, or - for standard input.
     file: PathBuf,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
@@ -30,6 +33,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let text = read(&args.file).map_err(|error| unusable(&error))?;
     let wanted: Wanted = text.parse().map_err(|error: toml::de::Error| unusable(&error))?;
     let mut client = globals.client()?;
+    // Before the revision is compared: the first of two such commands has changed it.
+    let mutation = if args.dry_run.is_wanted {
+        None
+    } else {
+        Some(args.once.mutation_of(&mut client, "settings apply", &text).await?)
+    };
     let from = in_force(&mut client).await?;
     let to = wanted.applied_to(&from).map_err(|error| unusable(&error))?;
     if !wanted.is_from(&from) {
@@ -39,10 +48,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    if args.dry_run.is_wanted {
-        return rehearse(&mut client, globals, from, to).await;
-    }
-    put_in_force(&mut client, globals, from, to).await
+    let Some(mutation) = mutation else { return rehearse(&mut client, globals, from, to).await };
+    put_in_force(&mut client, globals, mutation, from, to).await
 }
 
 fn read(file: &Path) -> std::io::Result<String> {

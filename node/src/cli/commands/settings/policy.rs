@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use toml::Table;
 
-use super::super::super::client::{Client, mutation};
+use super::super::super::client::Client;
 use super::super::super::foresight::{Foreseen, foreseen};
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals, duration};
@@ -156,6 +156,7 @@ fn table(settings: &Settings) -> Table {
 pub(super) async fn put_in_force(
     client: &mut Client,
     globals: &Globals,
+    mutation: pb::Mutation,
     from: Settings,
     to: Settings,
 ) -> Result<(), Failure> {
@@ -166,7 +167,7 @@ pub(super) async fn put_in_force(
         format!("settings changed: {}", changed.join(", "))
     };
     let request =
-        pb::SettingsSetRequest { mutation: Some(mutation("")), settings: Some(to.into()), from: Some(from.into()) };
+        pb::SettingsSetRequest { mutation: Some(mutation), settings: Some(to.into()), from: Some(from.into()) };
     let reply = client.change(request, |mut client, request| async move { client.settings_set(request).await }).await?;
     print_change(globals.output, reply.at, message)
 }

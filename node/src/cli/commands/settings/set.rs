@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorumfence_machine::{Millis, Settings};
 
 use super::super::super::foresight::DryRun;
+use super::super::super::once::Once;
 use super::super::super::{Failure, Globals, duration};
 use super::policy::{put_in_force, rehearse};
 use super::show::in_force;
@@ -16,11 +17,13 @@ pub struct Args {
     #[command(flatten)]
     wanted: Wanted,
     #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
     dry_run: DryRun,
 }
 
 /// The settings to change; at least one.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, serde::Serialize)]
 #[group(required = true, multiple = true)]
 struct Wanted {
     /// Begin from a profile rather than from the settings in force.
@@ -62,7 +65,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return rehearse(&mut client, globals, from, to).await;
     }
-    put_in_force(&mut client, globals, from, to).await
+    let mutation = args.once.mutation_of(&mut client, "settings set", &args.wanted).await?;
+    put_in_force(&mut client, globals, mutation, from, to).await
 }
 
 impl Wanted {
