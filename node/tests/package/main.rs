@@ -174,6 +174,25 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
     machine.must("! test -e /etc/quorumfence && test -s /var/lib/quorumfence/cluster.key");
 }
 
+#[test]
+fn an_agent_is_heard_and_admitted_from_within_its_unit() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let machine = Machine::boot(&package(built.path()));
+    machine.must("dpkg --install /quorumfence.deb");
+    machine.must("quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
+    machine.must("systemctl start quorumfence-controller.service && quorumfence segment create default");
+    machine.must(
+        "quorumfence agent join --token $(quorumfence token create --role agent) --controller 127.0.0.1:7420 --host host1 \
+         --hypervisor test:///default",
+    );
+    // The firmware's own file belongs to the machine that runs this test.
+    machine.must("echo 'system_uuid_file = \"/nowhere\"' >/etc/quorumfence/agent.d/10-firmware.toml");
+    machine.must("systemctl start quorumfence-agent.service");
+    machine.must("quorumfence host enrol host1 --segment default --wait");
+    let unit = machine.must("systemctl show --property NRestarts,User quorumfence-agent.service");
+    assert_eq!(unit, "NRestarts=0\nUser=quorumfence-agent\n");
+}
+
 /// As deploy/docs/operations.md has it.
 #[test]
 fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts() {
