@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs the targets of chaos/fuzz under libFuzzer, side by side, with the stable toolchain.
 #
-#   deploy/fuzz.sh                  15 seconds, from the corpus in the repository: what the gate does
+#   deploy/fuzz.sh                  15 seconds, from the corpus in the repository
 #   deploy/fuzz.sh 3600 DIRECTORY   an hour; what is learnt stays in the directory, and the next run goes on from it
 #
 # An input that does harm is written to chaos/fuzz/artifacts. With its fix it goes to chaos/fuzz/corpus.

@@ -63,4 +63,4 @@ cargo clippy --locked --release --workspace --all-targets -- -D warnings
 echo "test: tests"
 cargo nextest run --locked --release --workspace --profile gate --test-threads $(($(nproc) + 1))
 echo "test: fuzzing"
-./deploy/fuzz.sh
+./deploy/fuzz.sh 15 "$cache/fuzz"
