@@ -14,16 +14,16 @@ const REQUESTS_PER_HOST: usize = 12;
 const REQUESTS_PER_SERVER: usize = 3;
 
 /// While evacuations take their time, they are listed so often.
-const POLL_SECONDS: usize = 2;
+const POLL_SECONDS: u64 = 2;
 
 /// Checks how much Nova was asked to have so many servers moved.
 fn check_requests(site: &Site, servers: usize, failed: SystemTime) {
     let requests: Vec<String> = site.cloud.ask("requests");
     let count = |words: &str| requests.iter().filter(|request| request.contains(words)).count();
-    let seconds = usize::try_from(failed.elapsed().expect("time goes on").as_secs()).expect("it fits");
-    // Where Nova is slow with the list of a host, each server asks for its own, every second.
-    let polls = if count("instance_uuid=") > 0 { servers * seconds } else { seconds / POLL_SECONDS };
-    let most = REQUESTS_PER_HOST + REQUESTS_PER_SERVER * servers + polls;
+    let polls = usize::try_from(failed.elapsed().expect("time goes on").as_secs() / POLL_SECONDS).expect("it fits");
+    // Where Nova is slow with the list of a host, each server has one of its own.
+    let lists = if count("instance_uuid=") > 0 { servers } else { 1 };
+    let most = REQUESTS_PER_HOST + REQUESTS_PER_SERVER * servers + polls * lists;
     assert!(requests.len() <= most, "more than {most}: {requests:#?}");
     let naming_a_server = count("/servers/") - count("/servers/detail");
     assert!(naming_a_server <= (REQUESTS_PER_SERVER - 1) * servers, "time excuses lists alone: {requests:#?}");
