@@ -3,7 +3,7 @@
 //! One token serves until Nova does not take it any more; then there is one new login, by what `clouds.yaml` says at that time. Who is
 //! refused waits before the next one: Keystone may lock accounts.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use http_body_util::Full;
@@ -133,13 +133,14 @@ struct Desk {
 
 /// What a login gave.
 struct Pass {
-    made: Instant,
     wire: Wire,
     token: HeaderValue,
     keystone: String,
     endpoint: String,
     /// Settled before the first question to Nova: Keystone's clients are let in while Nova is down.
     version: OnceCell<HeaderValue>,
+    /// Since when Nova is asked for it.
+    sought: std::sync::Mutex<Option<Instant>>,
 }
 
 /// Who is asked.
@@ -150,6 +151,13 @@ enum Asked {
 }
 
 impl Pass {
+    /// Notes a question to Nova. Returns true, once in [`PASS_LIFE_MIN`], while it does not tell its version: the address may be wrong.
+    fn leads_nowhere(&self) -> bool {
+        let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
+        sought.get_or_insert_with(Instant::now);
+        !self.version.initialized() && sought.take_if(|since| since.elapsed() >= PASS_LIFE_MIN).is_some()
+    }
+
     /// Returns a request to Nova, in the version of its API that was settled, or an older one.
     fn request(
         &self,
@@ -269,17 +277,14 @@ impl Session {
 
     async fn pass_for(&self, asked: Asked, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
         let unsent = |error| Error::Login(Box::new(error));
-        let pass = self.pass(worn).await.map_err(unsent)?;
-        if asked == Asked::Nova
-            && let Err(error) = pass.version.get_or_try_init(|| version(&pass.wire, &self.meter, &pass.endpoint)).await
-        {
-            // The address may be wrong, and only a login reads one that was corrected.
-            self.desk
-                .lock()
-                .await
-                .pass
-                .take_if(|present| Arc::ptr_eq(present, &pass) && pass.made.elapsed() >= PASS_LIFE_MIN);
-            return Err(unsent(error));
+        let mut pass = self.pass(worn).await.map_err(unsent)?;
+        if asked == Asked::Nova {
+            // Only a login reads an address that was corrected. Before asking, as the old one may hang until the caller gives up.
+            if pass.leads_nowhere() {
+                // Nova may take the old token while Keystone gives no new one.
+                pass = self.pass(Some(&pass)).await.unwrap_or(pass);
+            }
+            pass.version.get_or_try_init(|| version(&pass.wire, &self.meter, &pass.endpoint)).await.map_err(unsent)?;
         }
         Ok(pass)
     }
@@ -319,7 +324,7 @@ impl Session {
             }
         };
         let endpoint = endpoint.trim_end_matches('/').to_string();
-        Ok(Pass { made: Instant::now(), wire, token, keystone: cloud.auth_url, endpoint, version: OnceCell::new() })
+        Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version: OnceCell::new(), sought: None.into() })
     }
 }
 

@@ -224,3 +224,28 @@ async fn a_nova_that_is_too_old_is_asked_nothing() {
         assert_eq!(talk(newest, 0, north).await, expected, "{newest}");
     }
 }
+
+#[tokio::test]
+async fn an_address_of_nova_that_hangs_is_given_up_for_the_one_that_the_catalog_has_since() {
+    let (listener, deaf) =
+        (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let (nova, mut logins) = (nova_at(&listener.local_addr().unwrap().to_string()), 0);
+    let misled = async {
+        let (mut stream, _) = question(&listener).await;
+        answer(&mut stream, 201, &login(&deaf.local_addr().unwrap().to_string(), "compute")).await;
+        question(&deaf).await
+    };
+    tokio::select! {
+        answer = north(&nova) => panic!("nobody has said {answer:?}"),
+        (_, path) = misled => assert_eq!(path, "/v2.1/"),
+    }
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(10)).await;
+    tokio::time::resume();
+    tokio::select! {
+        answer = north(&nova) => assert_eq!(answer, Outcome::Observed("north".into())),
+        _ = question(&deaf) => panic!("the old address is asked again"),
+        () = serve(&listener, Keystone::Works, &mut logins) => unreachable!("it serves for ever"),
+    }
+    assert_eq!(logins, 1);
+}
