@@ -40,7 +40,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         decision.propose(Change::Rearm);
     }
     let (mut brakes, mut standing) = (Brakes::default(), Standing::of(state, view));
-    for host in state.hosts() {
+    for host in state.hosts_in_question() {
         fencing::decide(state, host, &mut brakes, &mut standing, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
     }

@@ -67,7 +67,7 @@ pub struct State {
     controllers: Table<ControllerId, Controller>,
     join_tokens: Table<JoinTokenId, JoinToken>,
     segments: Table<SegmentId, Segment>,
-    hosts: Indexed<HostId, Host, host::Fenced>,
+    hosts: Indexed<HostId, Host, host::Group>,
     instances: Indexed<InstanceId, Instance, instance::Group>,
     fences: Table<Token, Fence>,
     requests: Table<RequestId, StoredReply>,
@@ -152,9 +152,9 @@ impl State {
         self.hosts.range(first.clone()..).chain(self.hosts.range(..first.clone()))
     }
 
-    /// Returns the names of the hosts in their order. They lie side by side, where rows are far apart.
-    pub(crate) fn host_names(&self) -> impl Iterator<Item = &HostId> {
-        self.hosts.keys()
+    /// Returns the hosts with their names, in order. Names lie side by side, where rows are far apart.
+    pub(crate) fn named_hosts(&self) -> impl Iterator<Item = (&HostId, &Host)> {
+        self.hosts.iter()
     }
 
     /// Returns the segments, by name.
@@ -175,6 +175,11 @@ impl State {
     /// Returns the instances, by id.
     pub fn instances(&self) -> impl Iterator<Item = &Instance> {
         self.instances.values()
+    }
+
+    /// Returns the instances that have a recovery, by id.
+    pub(crate) fn instances_in_recovery(&self) -> impl Iterator<Item = &Instance> {
+        self.instances.group(&instance::Group::InRecovery)
     }
 
     /// Returns the instances that a host owns, by id.

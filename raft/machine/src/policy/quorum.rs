@@ -19,7 +19,7 @@ impl Standing {
     pub(super) fn of(state: &State, view: &View) -> Self {
         let is_voter = |id: &&ControllerId| state.cluster().is_some_and(|cluster| cluster.voters.contains(id));
         let mut standing: BTreeSet<ControllerId> = view.answering.iter().filter(is_voter).copied().collect();
-        for host in state.hosts().filter(|host| matches!(host.state, HostState::Fencing { .. })) {
+        for host in state.falling_hosts().filter(|host| matches!(host.state, HostState::Fencing { .. })) {
             standing.retain(|voter| !may_be_on(state, host, *voter));
         }
         Self(standing)
@@ -47,13 +47,13 @@ impl Standing {
 /// Whoever leads there hands over before anything else: the fence would end its own executor, and everybody would wait for
 /// the next leader and for the permit of the last.
 pub fn lost_under(state: &State, boot: BootId) -> Option<&HostId> {
-    state.hosts().filter(is_falling).find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
+    state.falling_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
 }
 
 /// Returns the voters that may lead while hosts are lost: those that are on none of them.
 pub fn successors(state: &State) -> BTreeSet<ControllerId> {
     let mut voters = state.cluster().map(|cluster| cluster.voters.clone()).unwrap_or_default();
-    for host in state.hosts().filter(is_falling) {
+    for host in state.falling_hosts() {
         voters.retain(|voter| !may_be_on(state, host, *voter));
     }
     voters
@@ -66,10 +66,6 @@ pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
         HostState::Fencing { token } | HostState::Fenced { token } => state.fence(&token).and_then(|fence| fence.boot),
         HostState::New => None,
     }
-}
-
-fn is_falling(host: &&Host) -> bool {
-    matches!(host.state, HostState::Lost { .. } | HostState::Fencing { .. })
 }
 
 fn may_be_on(state: &State, host: &Host, voter: ControllerId) -> bool {

@@ -28,7 +28,7 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
         })
     };
     let mut open: Vec<(&Instance, &Recovery)> =
-        state.instances().filter_map(|row| Some((row, row.recovery.as_ref()?))).collect();
+        state.instances_in_recovery().filter_map(|row| Some((row, row.recovery.as_ref()?))).collect();
     open.retain(|(_, recovery)| !matches!(recovery.stage, RecoveryStage::Assigned(_)));
     open.sort_by(|(a, _), (b, _)| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
 

@@ -84,7 +84,10 @@ impl View {
 
     /// Notes a heartbeat. `gap` is the silence after which heartbeats are not steady any more.
     pub fn heard(&mut self, host: &HostId, boot: BootId, at: Millis, gap: Millis) {
-        let sight = self.hosts.entry(host.clone()).or_default();
+        let sight = match self.hosts.get_mut(host) {
+            Some(sight) => sight,
+            None => self.hosts.entry(host.clone()).or_default(),
+        };
         let steady_since = match sight.heartbeat {
             Some(last) if last.boot == boot && at - last.at <= gap => last.steady_since,
             Some(_) | None => at,
@@ -105,7 +108,7 @@ impl View {
     pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
         const UNSEEN: Sight = Sight { heartbeat: None, ping: None, health: None, power: None };
         let mut sights = self.hosts.iter().peekable();
-        state.host_names().zip(state.hosts()).map(move |(name, host)| {
+        state.named_hosts().map(move |(name, host)| {
             while sights.next_if(|(id, _)| *id < name).is_some() {}
             (host, sights.next_if(|(id, _)| *id == name).map_or(&UNSEEN, |(_, sight)| sight))
         })

@@ -1,12 +1,14 @@
 //! Hosts: enrolment, agents' facts, admission.
 
+mod group;
+
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::group::Group;
 use super::apply::Effect;
-use super::indexed::Grouped;
 use super::{
     AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, instance, recovery, segment,
     service,
@@ -134,16 +136,6 @@ impl Host {
             HostState::Fencing { token } | HostState::Fenced { token } => Some(token),
             HostState::New | HostState::Up { .. } | HostState::Lost { .. } => None,
         }
-    }
-}
-
-/// The group of hosts that are proven unable to run.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Fenced;
-
-impl Grouped<Fenced> for Host {
-    fn groups(&self) -> impl Iterator<Item = Fenced> {
-        matches!(self.state, HostState::Fenced { .. }).then_some(Fenced).into_iter()
     }
 }
 

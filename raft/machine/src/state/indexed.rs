@@ -64,6 +64,9 @@ impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
 
     /// Files the row that was lent before, and returns the table for a change of this one.
     fn lend(&mut self, key: &K) -> &mut Table<K, V> {
+        if self.lent.as_ref() == Some(key) {
+            return &mut self.table;
+        }
         if let Some(returned) = self.lent.replace(key.clone()) {
             for group in self.table.get(&returned).into_iter().flat_map(V::groups) {
                 self.groups.entry(group).or_default().insert(returned.clone());

@@ -211,12 +211,14 @@ impl Instance {
 pub(super) enum Group {
     OwnedBy(HostId),
     MayHaveDied,
+    InRecovery,
 }
 
 impl Grouped<Group> for Instance {
     fn groups(&self) -> impl Iterator<Item = Group> {
         let may_have_died = self.may_have_died.iter().map(|_| Group::MayHaveDied);
-        may_have_died.chain([Group::OwnedBy(self.owner.clone())])
+        let in_recovery = self.recovery.iter().map(|_| Group::InRecovery);
+        may_have_died.chain(in_recovery).chain([Group::OwnedBy(self.owner.clone())])
     }
 }
 

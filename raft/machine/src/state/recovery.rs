@@ -375,7 +375,7 @@ pub(super) fn finished(state: &State, fence: Token) -> Option<Event> {
 /// Returns what a proven fence moved; `None` while something is on its way.
 pub(super) fn moved_by(state: &State, fence: &Fence) -> Option<Moved> {
     let mut parked = evacuation::parked(state, &fence.token)?;
-    for recovery in state.instances.values().filter_map(|instance| instance.recovery.as_ref()) {
+    for recovery in state.instances_in_recovery().filter_map(|instance| instance.recovery.as_ref()) {
         match recovery.stage {
             _ if recovery.fence != fence.token => {}
             RecoveryStage::Parked(_) => parked += 1,
@@ -388,7 +388,7 @@ pub(super) fn moved_by(state: &State, fence: &Fence) -> Option<Moved> {
 
 /// Returns the starts that are assigned, and the stray copies to stop on hosts that came back.
 pub(super) fn work(state: &State) -> Vec<Work> {
-    let mut assigned = state.instances.values().filter(|row| row.assignment().is_some()).peekable();
+    let mut assigned = state.instances_in_recovery().filter(|row| row.assignment().is_some()).peekable();
     let listed = assigned.peek().map(|_| listed_anywhere(state)).unwrap_or_default();
     let is_free = |row: &Instance, on: &HostId| !listed.contains(&row.id) || is_free_for(state, row.id, on);
     let starts = assigned.filter_map(|row| {
@@ -409,7 +409,7 @@ pub(super) fn work(state: &State) -> Vec<Work> {
 
 /// A copy is stray on a host that came back in another boot while the log gives the instance to somebody else.
 fn strays(state: &State) -> impl Iterator<Item = Work> {
-    state.hosts.values().flat_map(move |host| {
+    state.hosts_in_question().flat_map(move |host| {
         let returned = match host.state {
             HostState::Fenced { token } | HostState::Fencing { token } => {
                 state.fences.get(&token).map(|fence| fence.boot)

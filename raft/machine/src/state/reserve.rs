@@ -8,6 +8,7 @@
 //! No instance is moved back for this: the reserve is as large as before because two hosts change places.
 
 use super::apply::Effect;
+use super::host::Group;
 use super::{EvacuationStage, State, service};
 use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceNews};
 
@@ -30,8 +31,7 @@ pub(super) fn consume(state: &mut State, at: LogIndex, name: &HostId, dead: &Hos
 
 /// Ends the standing in for a host that is back, or has left its segment.
 pub(super) fn give_back(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
-    let stands_in = Reserve::StandsIn(name.clone());
-    let others = state.hosts.values().filter(|host| host.service.reserve == stands_in);
+    let others = state.hosts.group(&Group::StandsInFor(name.clone()));
     let (used, unused): (Vec<HostId>, Vec<HostId>) =
         others.map(|host| host.id.clone()).partition(|host| is_used(state, host));
     let mut events = Vec::new();

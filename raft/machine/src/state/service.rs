@@ -187,7 +187,7 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
 
 /// Returns what Nova is to be told.
 pub(super) fn work(state: &State) -> impl Iterator<Item = Work> {
-    state.hosts.values().filter_map(|host| work_of(state, host)).map(Work::Service)
+    state.hosts_with_errands().filter_map(|host| work_of(state, host)).map(Work::Service)
 }
 
 fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {

@@ -56,6 +56,10 @@ impl<K: Ord + Clone, V> Table<K, V> {
         self.rows.contains_key(key)
     }
 
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+        self.rows.iter()
+    }
+
     pub(super) fn values(&self) -> impl DoubleEndedIterator<Item = &V> {
         self.rows.values()
     }

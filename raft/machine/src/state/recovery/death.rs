@@ -9,9 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{may_run_on, runs_since, wait};
-use crate::state::host::Fenced;
 use crate::state::instance::{Group, give};
-use crate::state::{Death, Host, HostState, Instance, Stage, State};
+use crate::state::{Death, Host, HostState, Instance, Stage, State, host};
 use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex, Token};
 
 /// That an instance ran on a host which is proven dead, while the log still gives it to another one: it was moved there, or
@@ -46,7 +45,7 @@ fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
 
 /// Returns the claims of hosts that are fenced, all of each instance.
 fn of_fenced(state: &State) -> impl Iterator<Item = Claim<'_>> {
-    let of_fenced = state.hosts.group(&Fenced).filter_map(|host| dead_boot(state, host));
+    let of_fenced = state.hosts.group(&host::Group::Fenced).filter_map(|host| dead_boot(state, host));
     of_fenced.flat_map(move |(host, fence, boot, proven_at)| {
         let facts = host.agent.as_ref();
         let ran = facts.into_iter().flat_map(move |facts| facts.ran(boot)).map(|id| (id, false));

@@ -1,0 +1,54 @@
+//! What hosts are found by, besides their names: a leader decides ten times a second, and about few of ten thousand.
+
+use super::{Host, HostState};
+use crate::state::State;
+use crate::state::indexed::Grouped;
+use crate::{HostId, Reserve, Verdict};
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::state) enum Group {
+    /// Not up, or a vote does not say that it lives.
+    InQuestion,
+    /// Lost, and not proven unable to run yet.
+    Falling,
+    /// Proven unable to run.
+    Fenced,
+    /// Nova is to be told something about it.
+    WithErrand,
+    /// Taken from the reserve in place of this host.
+    StandsInFor(HostId),
+}
+
+impl Grouped<Group> for Host {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        let is_heard = self.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
+        let in_question = (self.up_boot().is_none() || !is_heard).then_some(Group::InQuestion);
+        let down = match self.state {
+            HostState::New | HostState::Up { .. } => None,
+            HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::Falling),
+            HostState::Fenced { .. } => Some(Group::Fenced),
+        };
+        let stands_in = match &self.service.reserve {
+            Reserve::No | Reserve::Reserved => None,
+            Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
+        };
+        [in_question, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithErrand)].into_iter().flatten()
+    }
+}
+
+impl State {
+    /// Returns all hosts by name, but those that are up and of which every vote says that they live.
+    pub(crate) fn hosts_in_question(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::InQuestion)
+    }
+
+    /// Returns the hosts that are lost or being fenced, by name.
+    pub(crate) fn falling_hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::Falling)
+    }
+
+    /// Returns the hosts about which Nova is to be told something, by name.
+    pub(crate) fn hosts_with_errands(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithErrand)
+    }
+}
