@@ -163,7 +163,7 @@ pub(crate) fn entry_to_pb(entry: &Entry) -> pb::Entry {
     let (version, payload) = match &entry.payload {
         EntryPayload::Blank => (Version::FIRST, pb::entry::Payload::Blank(pb::Unit {})),
         EntryPayload::Normal(Proposal { version, command }) => {
-            (*version, pb::entry::Payload::Command(command.clone().into()))
+            (*version, pb::entry::Payload::Command((**command).clone().into()))
         }
         EntryPayload::Membership(membership) => {
             (Version::FIRST, pb::entry::Payload::Membership(membership_to_pb(membership)))
@@ -182,7 +182,7 @@ pub(crate) fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
         pb::entry::Payload::Blank(pb::Unit {}) => EntryPayload::Blank,
         pb::entry::Payload::Command(command) => {
             let command = Command::try_from(command).map_err(|error| CodecError::value("a command", error))?;
-            EntryPayload::Normal(Proposal { version, command })
+            EntryPayload::Normal(Proposal { version, command: command.into() })
         }
         pb::entry::Payload::Membership(membership) => EntryPayload::Membership(membership_from_pb(membership)?),
     };

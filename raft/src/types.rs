@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::fmt;
 use std::hash::Hash;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
 use openraft::impls::{BasicNode, BoxedErrorSource, InlineBatch, ProgressResponder, leader_id_std};
 use openraft::{EntryPayload, OptionalSend, RaftTypeConfig};
@@ -54,8 +55,8 @@ pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, u64, BasicNode, V
 pub(crate) struct Proposal {
     /// The cluster version that is in force behind it: who speaks less does not understand it.
     pub(crate) version: Version,
-    /// The command.
-    pub(crate) command: Command,
+    /// Shared, because an entry is copied for the log, for each follower and to be applied.
+    pub(crate) command: Arc<Command>,
 }
 
 impl fmt::Display for Proposal {

@@ -28,7 +28,7 @@ fn command() -> Command {
 }
 
 fn proposal() -> Proposal {
-    Proposal { version: Version::NEWEST, command: command() }
+    Proposal { version: Version::NEWEST, command: command().into() }
 }
 
 fn joint() -> Membership {

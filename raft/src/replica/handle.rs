@@ -138,7 +138,7 @@ impl<E: Environment> Replica<E> {
         let version = change.version_after(self.version());
         let command = Command { by, wall: self.inner.clock.wall(), clock, request, change };
         E::pass(Point::ProposeBeforeWrite).await;
-        let write = self.inner.raft.client_write(Proposal { version, command });
+        let write = self.inner.raft.client_write(Proposal { version, command: command.into() });
         let written = E::Runtime::timeout(self.inner.options.call_deadline.into(), write)
             .await
             .map_err(|_| HandleError::Unknown("the entry was not applied in time".into()))?;

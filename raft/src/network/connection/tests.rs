@@ -13,7 +13,7 @@ fn request(sizes: &[usize]) -> AppendEntriesRequest<TypeConfig<TokioRuntime>> {
         let command = Command { by, wall: WallMillis(0), clock: ClusterTime(0), request: None, change };
         Entry {
             log_id: id(number as u64 + 1),
-            payload: EntryPayload::Normal(Proposal { version: Version::FIRST, command }),
+            payload: EntryPayload::Normal(Proposal { version: Version::FIRST, command: command.into() }),
         }
     };
     AppendEntriesRequest {
