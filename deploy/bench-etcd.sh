@@ -13,4 +13,5 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 "$root/deploy/packages.sh" etcd >&2
 . "$root/deploy/target.sh"
 export QUORUMFENCE_BENCH_ETCD="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/etcd/usr/bin/etcd"
-exec cargo bench --quiet --locked --manifest-path "$root/Cargo.toml" -p quorumfence-node --bench beside_etcd -- "$@"
+cd "$root"
+exec cargo bench --quiet --locked -p quorumfence-node --bench beside_etcd -- "$@"

@@ -18,7 +18,7 @@ trap 'rm -rf "$results"' EXIT INT TERM
 
 "$root/deploy/packages.sh" demo >&2
 . "$root/deploy/target.sh"
-cargo build --locked --release --manifest-path "$root/Cargo.toml" -p quorumfence-node >&2
+(cd "$root" && cargo build --locked --release -p quorumfence-node >&2)
 
 for lesson in power-cut partition leader-dies; do
     run=1

@@ -23,7 +23,7 @@ part() {
 
 "$root/deploy/packages.sh" test >&2
 . "$root/deploy/target.sh"
-cargo build --quiet --locked --release --manifest-path "$root/Cargo.toml" --workspace
+(cd "$root" && cargo build --quiet --locked --release --workspace)
 
 part soak --hours "$hours" --keep-going
 for seed in $(seq "$first" "$last"); do

@@ -22,5 +22,5 @@ else
     "$root/deploy/packages.sh" demo
 fi
 . "$root/deploy/target.sh"
-cargo build --locked --release --manifest-path "$root/Cargo.toml" -p quorumfence-node
+(cd "$root" && cargo build --locked --release -p quorumfence-node)
 exec "$CARGO_TARGET_DIR/release/quorumfence" demo "$@"

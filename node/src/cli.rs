@@ -94,7 +94,11 @@ pub fn main() -> ExitCode {
         telemetry::start(cli.globals.log);
     }
     crate::wiring::process::forbid_core_dumps();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
+    let mut runtime = tokio::runtime::Builder::new_multi_thread();
+    // With its LIFO slot tokio runs a task that is woken before all that wait: of many proposals each would be written alone.
+    #[cfg(tokio_unstable)]
+    runtime.disable_lifo_slot();
+    let runtime = match runtime.enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return Failure::of(Exit::Failed, &error).report(),
     };
