@@ -33,7 +33,7 @@ pub use format::{Expect, FORMAT, Identity, OpenError, open};
 pub use kv::conformance;
 pub use kv::rocks::Rocks;
 pub use kv::{Batch, Column, Kv, Op, Pair, Pairs, Range};
-pub use log::{DurableLog, EntryCodec, LogReader, LogStore, save_first_vote};
+pub use log::{Committed, DurableLog, EntryCodec, LogReader, LogStore, save_first_vote};
 pub use records::{Change, Loaded, Record, Records, Stored, Streamed};
 pub use snapshot::folder::Folder;
 pub use snapshot::{Content, Current, Parts, SNAPSHOTS_KEPT_MIN, Skipped, Snapshot, SnapshotFiles, Snapshots};

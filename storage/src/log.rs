@@ -17,7 +17,6 @@ use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
-use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::codec::{seal, unseal};
 use crate::error::{BoxError, Error};
@@ -25,11 +24,13 @@ use crate::key::{committed, vote};
 use crate::kv::{Batch, Column, Kv};
 use crate::store::Store;
 use flush::Waiter;
+pub use progress::Committed;
 use shared::Shared;
 pub(crate) use shared::decode;
 
 mod borders;
 mod flush;
+mod progress;
 mod recent;
 mod shared;
 
@@ -54,6 +55,7 @@ pub trait EntryCodec<C: RaftTypeConfig>: Send + Sync + 'static {
 pub struct LogStore<C: RaftTypeConfig, K, E> {
     shared: Arc<Shared<C, K>>,
     waiters: MpscSenderOf<C, Waiter<C>>,
+    committed: Committed,
     codec: PhantomData<fn() -> E>,
 }
 
@@ -94,12 +96,18 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> LogStore<C, K, E>
         let (waiters, queue) = C::mpsc(WAITERS_MAX);
         // Nobody joins the flusher: openraft drops the log when it shuts down and cannot wait here.
         drop(C::spawn(flush::run::<C, K>(store.clone(), queue)));
-        Ok(LogStore { shared: Arc::new(Shared::new(store, borders)), waiters, codec: PhantomData })
+        let shared = Arc::new(Shared::new(store, borders));
+        Ok(LogStore { shared, waiters, committed: Committed::default(), codec: PhantomData })
     }
 
     /// Returns a view of what of this log is durable.
     pub fn durable(&self) -> DurableLog<C, K, E> {
         DurableLog { shared: Arc::downgrade(&self.shared), codec: PhantomData }
+    }
+
+    /// Returns a view of how far this log is committed.
+    pub fn committed(&self) -> Committed {
+        self.committed.clone()
     }
 
     fn reader(&self) -> LogReader<C, K, E> {
@@ -179,11 +187,13 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogStorage<C>
     /// left, the entries up to it were written before it.
     async fn save_committed(&mut self, id: Option<LogIdOf<C>>) -> Result<(), io::Error> {
         let mut batch = Batch::default();
-        match id {
-            Some(id) => put_meta(&mut batch, &committed::KEY, &E::encode_log_id(&id)),
+        match &id {
+            Some(id) => put_meta(&mut batch, &committed::KEY, &E::encode_log_id(id)),
             None => batch.delete(Column::Meta, committed::KEY),
         }
-        Ok(self.shared.store.write(batch)?)
+        self.shared.store.write(batch)?;
+        self.committed.note(id.map_or(0, |id| id.index()));
+        Ok(())
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogIdOf<C>>, io::Error> {
@@ -196,9 +206,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogStorage<C>
         I::IntoIter: OptionalSend,
     {
         self.shared.append::<E>(entries.into_iter())?;
-        self.waiters.send(Waiter::Append(callback)).await.map_err(|_| flusher_is_gone())?;
-        let_others_catch_up().await;
-        Ok(())
+        self.waiters.send(Waiter::Append(callback)).await.map_err(|_| flusher_is_gone())
     }
 
     /// Deletes the tail without waiting for the disk.
@@ -264,16 +272,6 @@ pub(crate) fn get_meta<K: Kv, T>(
     };
     let payload = unseal(Column::Meta, key, &sealed)?;
     decode(payload).map(Some).map_err(|source| Error::Undecodable { what, source })
-}
-
-/// Lets the proposals that are on their way reach consensus, so that they become one append and not one each.
-///
-/// Tokio's scheduler for several threads runs a task that is woken before all that wait (its "LIFO slot"), so the first of many
-/// proposals would be written alone, and so would each after it. The one for a single thread has no such slot.
-async fn let_others_catch_up() {
-    if Handle::try_current().is_ok_and(|runtime| runtime.runtime_flavor() == RuntimeFlavor::MultiThread) {
-        tokio::task::yield_now().await;
-    }
 }
 
 fn flusher_is_gone() -> io::Error {

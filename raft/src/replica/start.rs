@@ -28,7 +28,8 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
     let durable = log.durable();
     let stored = log.get_log_state().await.map_err(|error| OpenError::Start(error.to_string()))?;
     let (records, snapshots) = (Records::new(store), Snapshots::keeping(files, options.snapshots_kept));
-    let machine = StateMachine::<E>::open(records, snapshots, &stored, options.speaks, witness).await?;
+    let machine =
+        StateMachine::<E>::open(records, snapshots, &stored, log.committed(), options.speaks, witness).await?;
     let shared = machine.shared();
     let (ended, ended_seen) = watch::channel(None);
     let ended = Arc::new(ended);

@@ -7,12 +7,13 @@ use std::sync::{Arc, RwLock};
 use std::time::Duration;
 
 use futures_util::{Stream, TryStreamExt};
-use openraft::storage::{EntryResponder, LogState, RaftStateMachine};
+use openraft::storage::{ApplyResponder, EntryResponder, LogState, RaftStateMachine};
 use openraft::{EntryPayload, Instant, OptionalSend};
 use prost::Message;
 use quorumfence_machine::{Applied, ControllerId, LogIndex, Reply, State, Version};
 use quorumfence_proto::pb;
-use quorumfence_storage::{Change, Error, Loaded, Records, Snapshots};
+use quorumfence_storage::{Change, Committed, Error, Loaded, Records, Snapshots};
+use sync_wrapper::SyncWrapper;
 use tokio::sync::watch;
 
 use super::Members;
@@ -25,6 +26,25 @@ use crate::{Audited, CodecError, Environment, Link, OpenError, Passage, Point, R
 
 /// Entries in one synced batch: after a long absence the memory must not hold all answers at once.
 const BATCH_ENTRIES_MAX: usize = 1024;
+
+/// So many entries that wait to be applied share a sync. Fewer have one each at worst, and sharing sooner measured no faster.
+const CROWD: u64 = 8;
+
+/// Entries that are applied in memory, and neither durable nor answered.
+struct Unsynced<E: Environment> {
+    entries: usize,
+    members_changed: bool,
+    /// Wrapped, because openraft wants a state machine that threads can share, and its responders are not.
+    answers: Vec<(SyncWrapper<ApplyResponder<Config<E>>>, Answer)>,
+    /// The entry that they wait for, to share its sync.
+    until: u64,
+}
+
+impl<E: Environment> Default for Unsynced<E> {
+    fn default() -> Self {
+        Self { entries: 0, members_changed: false, answers: Vec::new(), until: 0 }
+    }
+}
 
 /// The state and its audit trail, always of the same entry.
 #[derive(Debug)]
@@ -123,6 +143,8 @@ pub(crate) struct StateMachine<E: Environment> {
     snapshot_end: Arc<AtomicU64>,
     applied: Option<LogId>,
     membership: StoredMembership,
+    committed: Committed,
+    unsynced: Unsynced<E>,
     speaks: Version,
     witness: Option<Arc<dyn Witness>>,
 }
@@ -133,6 +155,7 @@ impl<E: Environment> StateMachine<E> {
         records: Records<E::Kv>,
         snapshots: Snapshots<E::Files>,
         log: &LogState<Config<E>>,
+        committed: Committed,
         speaks: Version,
         witness: Option<Arc<dyn Witness>>,
     ) -> Result<Self, OpenError> {
@@ -164,20 +187,21 @@ impl<E: Environment> StateMachine<E> {
         let state = State::from_records(rows);
         let trail = Trail::open(anchor(loaded.records.first().map(|record| record.value.as_slice()))?, &state);
         let shared = Arc::new(Shared::new(state, trail, index(applied.as_ref()), members));
-        let snapshot_end = Arc::default();
-        Ok(Self { shared, records, snapshots, snapshot_end, applied, membership, speaks, witness })
+        let (snapshot_end, unsynced) = Default::default();
+        Ok(Self { shared, records, snapshots, snapshot_end, applied, membership, committed, unsynced, speaks, witness })
     }
 
     /// Reads the records as they are between two entries.
-    pub(super) async fn view(&self) -> Result<Loaded, io::Error> {
+    pub(super) async fn view(&mut self) -> Result<Loaded, io::Error> {
         self.with_records(|records, _| records.load()).await
     }
 
     /// Looks at the records on a thread that may wait for the disk. What keeps the database open MUST keep the job.
     async fn with_records<T: Send + 'static>(
-        &self,
+        &mut self,
         look: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, io::Error> {
+        self.settle().await?;
         let job = self.shared.jobs.begin().ok_or_else(|| io::Error::other("this replica was shut down"))?;
         let records = self.records.clone();
         let look = move || {
@@ -221,6 +245,21 @@ impl<E: Environment> StateMachine<E> {
         Answer { at, reply }
     }
 
+    /// Makes what is applied durable, and answers it. Whoever reads or replaces the records MUST call it first.
+    async fn settle(&mut self) -> Result<(), Error> {
+        let unsynced = std::mem::take(&mut self.unsynced);
+        if unsynced.entries == 0 {
+            return Ok(());
+        }
+        E::pass(Point::ApplyBeforePersist).await;
+        self.persist(unsynced.members_changed).await?;
+        E::pass(Point::ApplyBeforeAnswers).await;
+        for (responder, answer) in unsynced.answers {
+            responder.into_inner().send(answer);
+        }
+        Ok(())
+    }
+
     /// Writes what changed since the last call, with the position that it belongs to.
     async fn persist(&mut self, members_changed: bool) -> Result<(), Error> {
         let Some(applied) = &self.applied else { return Ok(()) };
@@ -256,38 +295,36 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         Ok((self.applied, self.membership.clone()))
     }
 
+    /// Openraft calls this once for each step of the commit index, however many wait. With a sync for each, a disk that is slower than
+    /// the quorum's would fall behind without end. So a crowd shares the sync of its last entry, which is sure to come: openraft hands
+    /// over whatever it has noted as committed.
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Config<E>>, io::Error>> + Unpin + OptionalSend,
     {
         E::pass(Point::ApplyBeforeEntries).await;
-        loop {
-            let mut answers = Vec::new();
-            let mut taken = 0;
-            let mut members_changed = false;
-            while taken < BATCH_ENTRIES_MAX
-                && let Some((entry, responder)) = entries.try_next().await?
-            {
-                if let EntryPayload::Normal(proposal) = &entry.payload {
-                    TooOld::check("the log", proposal.version, self.speaks).map_err(io::Error::other)?;
-                }
-                taken += 1;
-                members_changed |= matches!(entry.payload, EntryPayload::Membership(_));
-                let answer = self.apply_entry(&entry);
-                if let Some(responder) = responder {
-                    answers.push((responder, answer));
-                }
+        let committed = self.committed.index();
+        let waiting = committed.saturating_sub(index(self.applied.as_ref()).0);
+        if self.unsynced.entries == 0 && waiting >= CROWD {
+            self.unsynced.until = committed;
+        }
+        while let Some((entry, responder)) = entries.try_next().await? {
+            if let EntryPayload::Normal(proposal) = &entry.payload {
+                TooOld::check("the log", proposal.version, self.speaks).map_err(io::Error::other)?;
             }
-            if taken == 0 {
-                return Ok(());
-            }
-            E::pass(Point::ApplyBeforePersist).await;
-            self.persist(members_changed).await?;
-            E::pass(Point::ApplyBeforeAnswers).await;
-            for (responder, answer) in answers {
-                responder.send(answer);
+            let answer = self.apply_entry(&entry);
+            self.unsynced.entries += 1;
+            self.unsynced.members_changed |= matches!(entry.payload, EntryPayload::Membership(_));
+            self.unsynced.answers.extend(responder.map(|responder| (responder.into(), answer)));
+            if self.unsynced.entries == BATCH_ENTRIES_MAX {
+                self.settle().await?;
             }
         }
+        // Consensus acts on its members when this returns.
+        if self.unsynced.members_changed || index(self.applied.as_ref()).0 >= self.unsynced.until {
+            self.settle().await?;
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
@@ -302,6 +339,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         let anchor = snapshot::anchor(&data).map_err(io::Error::other)?;
         let state = State::from_records(rows.clone());
         let trail = Trail::open(anchor, &state);
+        self.settle().await?;
         let header = snapshot::header(meta, rows.len() as u64).encode_to_vec();
         // The file first: a crash while the records are replaced leaves it to install from again.
         self.snapshots.publish(index(meta.last_log_id.as_ref()).0, &header, &data).await?;

@@ -28,6 +28,7 @@ use tonic::transport::{Certificate, Server, ServerTlsConfig};
 use tower::{ServiceExt, service_fn};
 
 use crate::certificates::Authority;
+use crate::disk::{Disk, Syncs};
 use crate::witness::Heard;
 
 /// Nothing in these tests takes this long unless it is broken.
@@ -40,7 +41,7 @@ pub(crate) struct Production;
 
 impl Environment for Production {
     type Runtime = TokioRuntime;
-    type Kv = Rocks;
+    type Kv = Disk;
     type Files = Folder;
     type Transport = Lossy;
     type Clock = SystemClock;
@@ -134,6 +135,7 @@ pub(crate) struct Running {
     /// What its witness heard since its start.
     pub(crate) heard: Arc<Heard>,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) syncs: Arc<Syncs>,
     stop: watch::Sender<bool>,
     server: JoinSet<()>,
 }
@@ -205,11 +207,13 @@ impl Group {
         let transport = Lossy::faithful(Grpc::new(credentials).unwrap());
         let faults = Arc::clone(&transport.faults);
         let heard = Arc::new(Heard::default());
+        let kv = Disk::from(open_database(&self.path(id).join("db")).await);
+        let syncs = Arc::clone(&kv.syncs);
         let replica = Replica::<Production>::open(Setup {
             identity: identity(id),
             expect,
             options: self.options.clone(),
-            kv: open_database(&self.path(id).join("db")).await,
+            kv,
             files: Folder::open(&self.path(id).join("snapshots")).unwrap(),
             transport,
             clock: SystemClock,
@@ -232,7 +236,7 @@ impl Group {
             let stopped = async { stopped.changed().await.unwrap_or_default() };
             router.serve_with_incoming_shutdown(answer, incoming, stopped).await.unwrap();
         });
-        self.running.insert(id, Running { replica, faults, heard, streams, stop, server });
+        self.running.insert(id, Running { replica, faults, heard, streams, syncs, stop, server });
     }
 
     /// Stops a node in order and lets go of its database.

@@ -64,7 +64,7 @@ async fn an_empty_database_of_a_known_node_is_refused() {
         identity: Identity { cluster: "test".into(), node: 1 },
         expect: Expect::Existing,
         options: Options::fast(),
-        kv: Rocks::open(&group.path(1).join("db")).unwrap(),
+        kv: Rocks::open(&group.path(1).join("db")).unwrap().into(),
         files: Folder::open(&group.path(1).join("snapshots")).unwrap(),
         transport: Lossy::faithful(group.client("controller-1")),
         clock: SystemClock,

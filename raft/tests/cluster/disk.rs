@@ -1,0 +1,102 @@
+//! A replica whose disk is slower than the quorum's.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use quorumfence_machine::{Change, LogIndex, Millis, Segment, State};
+use quorumfence_raft::{Expect, Options, Rocks};
+use quorumfence_storage::{Batch, Column, Error, Kv, Pair, Pairs, Range};
+use tokio::sync::RwLock;
+use tokio::task::JoinSet;
+
+use crate::group::{DEADLINE, Group, create, eventually, has_segment, operator};
+
+/// Entries that are committed one by one while a disk stands still.
+const ENTRIES: usize = 40;
+
+/// A database whose syncs are counted, and can be held up.
+#[derive(Clone)]
+pub(crate) struct Disk {
+    rocks: Rocks,
+    pub(crate) syncs: Arc<Syncs>,
+}
+
+#[derive(Default)]
+pub(crate) struct Syncs {
+    done: AtomicUsize,
+    /// They wait while somebody holds it for writing.
+    gate: RwLock<()>,
+}
+
+impl From<Rocks> for Disk {
+    fn from(rocks: Rocks) -> Self {
+        Self { rocks, syncs: Arc::default() }
+    }
+}
+
+impl Kv for Disk {
+    fn get(&self, column: Column, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.rocks.get(column, key)
+    }
+
+    fn scan(&self, column: Column, range: &Range) -> Result<Vec<Pair>, Error> {
+        self.rocks.scan(column, range)
+    }
+
+    fn stream(&self, column: Column) -> Result<Pairs, Error> {
+        self.rocks.stream(column)
+    }
+
+    fn write(&self, batch: Batch) -> Result<(), Error> {
+        self.rocks.write(batch)
+    }
+
+    async fn sync(&self) -> Result<(), Error> {
+        drop(self.syncs.gate.read().await);
+        self.syncs.done.fetch_add(1, Ordering::SeqCst);
+        self.rocks.sync().await
+    }
+}
+
+/// Has the followers commit entries one by one, without waiting for the leader's answers.
+async fn commit_apart(group: &Group, (leader, follower): (u64, u64)) -> JoinSet<LogIndex> {
+    let mut answers = JoinSet::new();
+    for number in 0..ENTRIES {
+        let (replica, name) = (group.replica(leader).clone(), format!("s{number}"));
+        let change = Change::SegmentCreate { segment: Segment { id: name.parse().unwrap(), ..Segment::default() } };
+        answers.spawn_local(async move { replica.propose(operator(), None, change).await.unwrap().0 });
+        eventually("it is committed", || async { has_segment(group.replica(follower), &name) }).await;
+    }
+    answers
+}
+
+#[tokio::test(flavor = "local")]
+async fn what_was_committed_while_a_disk_stood_still_shares_one_sync_and_is_answered_after_it() {
+    let call_deadline = Millis(DEADLINE.as_secs() * 1000);
+    let mut group = Group::found_with(3, Options { call_deadline, ..Options::default() }).await;
+    let (leader, follower) = group.leader_and_follower().await;
+    create(group.replica(leader), "before").await;
+    let syncs = Arc::clone(&group.running[&leader].syncs);
+    let held = syncs.gate.write().await;
+    let mut answers = commit_apart(&group, (leader, follower)).await;
+    assert!(answers.try_join_next().is_none(), "nothing is answered before its sync");
+
+    // The lock is fair: only the syncs that wait at this moment get through.
+    let before = syncs.done.load(Ordering::SeqCst);
+    drop(held);
+    let held = syncs.gate.write().await;
+    let first = answers.join_next().await.unwrap().unwrap();
+    let last = format!("s{}", ENTRIES - 1);
+    eventually("the others are applied in one go", || async { has_segment(group.replica(leader), &last) }).await;
+    assert!(answers.try_join_next().is_none(), "they are not durable yet");
+    assert_eq!(*group.replica(leader).applied().borrow(), first);
+
+    drop(held);
+    let at = answers.join_all().await.into_iter().max().unwrap();
+    let needed = syncs.done.load(Ordering::SeqCst) - before;
+    assert!(needed <= 4, "{needed} syncs, where two are the log's and two the records'");
+    let digest = group.digest_at(at).await;
+    group.stop(leader).await;
+    group.start(leader, Expect::Existing).await;
+    assert_eq!(group.replica(leader).read(State::digest), digest);
+}
