@@ -5,13 +5,18 @@ pub mod health;
 pub(crate) mod line;
 pub mod masakari;
 mod metrics;
+pub mod rounds;
 
 use std::fmt;
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::LogIndex;
+use quorumfence_raft::ReadError;
 
+use self::rounds::Rounds;
 use crate::agent::Agent;
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::ControllerDescription;
@@ -44,6 +49,19 @@ pub struct Node<E: Environment> {
     pub laboratory: bool,
     /// Held from the comparison with the settings in force until other ones are: one operator's change comes after another's.
     pub settings_turn: tokio::sync::Mutex<()>,
+    /// Its clients' questions to the quorum.
+    pub rounds: Rounds,
+}
+
+impl<E: Environment> Node<E> {
+    /// Waits until the state holds every change that was acknowledged before this call, together with others who do.
+    async fn linearizable(&self) -> Result<LogIndex, ReadError> {
+        let question = || {
+            let replica = self.controller.replica().clone();
+            async move { replica.linearizable().await }.boxed()
+        };
+        self.rounds.join(question).await
+    }
 }
 
 /// An agent as those see it who watch it.

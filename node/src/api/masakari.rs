@@ -112,10 +112,8 @@ impl<E: Environment> Desk<E> {
 
     /// Looks at a state that holds everything which was acknowledged before. `look` must be short: applying waits for it.
     async fn look<T>(&self, look: impl FnOnce(&quorumfence_machine::State) -> T) -> Result<T, Fault> {
-        let replica = self.node.controller.replica();
-        // Boxed, because the compiler cannot show for a concrete runtime that its timeout is Send.
-        replica.linearizable().boxed().await?;
-        Ok(replica.read(look))
+        self.node.linearizable().await?;
+        Ok(self.node.controller.replica().read(look))
     }
 
     /// Commits a change, and returns the name under which its answer is kept.

@@ -28,6 +28,7 @@ use super::{NetworkProbes, Production, SealedDevices, agent, members, renewal, s
 use crate::api::Node;
 use crate::api::health::Watched;
 use crate::api::masakari::tokens;
+use crate::api::rounds::Rounds;
 use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::{self, ControllerDescription, ControllerDirectory};
 use crate::cluster::identity;
@@ -217,6 +218,7 @@ pub(crate) async fn start_with<E: Wired>(
         description,
         laboratory: config.laboratory,
         settings_turn: tokio::sync::Mutex::default(),
+        rounds: Rounds::default(),
     });
     let (closing, closed) = watch::channel(false);
     let certificates = keep_certificates(&node, &directory, transport);

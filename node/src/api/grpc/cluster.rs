@@ -44,7 +44,7 @@ impl<E: Environment> Face<E> {
         if local {
             return Ok(());
         }
-        self.node.controller.replica().linearizable().await.map_err(refusal::of_read).map(|_| ())
+        self.node.linearizable().await.map_err(refusal::of_read).map(|_| ())
     }
 
     /// As [`Self::fresh`], for what only the leader knows.
