@@ -12,6 +12,9 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::fault::Fault;
 
+/// Most answers fit, and are not copied while they grow.
+const ANSWER_BYTES: usize = 4096;
+
 /// Letters in a name, as Masakari counts them.
 const NAME_LETTERS_MAX: usize = 255;
 
@@ -21,7 +24,8 @@ pub(super) struct Json<T>(pub(super) T);
 impl<T: Serialize, const N: usize> IntoResponse for Json<[(&'static str, T); N]> {
     fn into_response(self) -> Response {
         let object = BTreeMap::from(self.0);
-        let text = serde_json::to_vec(&object).expect("its keys are words, and no value fails");
+        let mut text = Vec::with_capacity(ANSWER_BYTES);
+        serde_json::to_writer(&mut text, &object).expect("its keys are words, and no value fails");
         ([(CONTENT_TYPE, "application/json")], text).into_response()
     }
 }

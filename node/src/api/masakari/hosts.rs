@@ -90,7 +90,7 @@ impl Row for Shown {
         &self.uuid
     }
 
-    fn cell(&self, column: &str) -> Option<Cell> {
+    fn cell(&self, column: &str) -> Option<Cell<'_>> {
         Some(match column {
             "uuid" => self.uuid.as_str().into(),
             "name" => self.name.as_str().into(),

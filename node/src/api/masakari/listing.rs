@@ -1,6 +1,6 @@
 //! What a list may be asked for: filters, an order, and a page.
 
-use std::cmp::Reverse;
+use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
 use axum::response::{IntoResponse, Response};
@@ -45,20 +45,22 @@ impl Stamp {
 
 /// Returns a moment as Masakari writes it: in UTC, without saying so.
 pub(super) fn written(moment: WallMillis) -> String {
-    instant(moment).replace('Z', "000")
+    let mut text = instant(moment);
+    text.pop();
+    text + "000"
 }
 
 /// What can be sorted by.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Cell {
+pub(super) enum Cell<'a> {
     Number(u64),
     Flag(bool),
-    Text(Option<String>),
+    Text(Option<&'a str>),
 }
 
-impl From<&str> for Cell {
-    fn from(text: &str) -> Self {
-        Self::Text(Some(text.into()))
+impl<'a> From<&'a str> for Cell<'a> {
+    fn from(text: &'a str) -> Self {
+        Self::Text(Some(text))
     }
 }
 
@@ -71,15 +73,15 @@ pub(super) trait Row: Serialize {
     fn uuid(&self) -> &str;
 
     /// Returns the value of a column of its own; `None` where there is no such column.
-    fn cell(&self, column: &str) -> Option<Cell>;
+    fn cell(&self, column: &str) -> Option<Cell<'_>>;
 }
 
-fn cell(row: &impl Row, column: &str) -> Option<Cell> {
+fn cell<'a>(row: &'a impl Row, column: &str) -> Option<Cell<'a>> {
     let stamp = row.stamp();
     match column {
         "id" => Some(Cell::Number(stamp.id)),
-        "created_at" => Some(Cell::Text(stamp.created_at.clone())),
-        "updated_at" => Some(Cell::Text(stamp.updated_at.clone())),
+        "created_at" => Some(Cell::Text(stamp.created_at.as_deref())),
+        "updated_at" => Some(Cell::Text(stamp.updated_at.as_deref())),
         "deleted_at" => Some(Cell::Text(None)),
         "deleted" => Some(Cell::Flag(false)),
         _ => row.cell(column),
@@ -159,7 +161,7 @@ impl Wanted {
         }
         keys.extend(["created_at", "id"]);
         let directions = directions.into_iter().chain(std::iter::repeat(first));
-        // A column that is named again decides nothing, and would be copied again for every row.
+        // A column that is named again decides nothing, and would be compared again for every row.
         let mut named = BTreeSet::new();
         Ok(keys.into_iter().zip(directions).filter(|(key, _)| named.insert(*key)).collect())
     }
@@ -172,7 +174,7 @@ impl Wanted {
         {
             return Err(Fault::bad(format!("Sort key supplied is invalid: {unknown}")));
         }
-        rows.sort_by_cached_key(|row| rank(row, &order));
+        rows.sort_by(|one, other| compare(one, other, &order));
         let begin = match self.filter("marker").filter(|marker| !marker.is_empty()) {
             None => 0,
             Some(marker) => {
@@ -181,25 +183,18 @@ impl Wanted {
                 last.ok_or_else(|| Fault::bad(format!("Marker {marker} could not be found.")))? + 1
             }
         };
-        let page: Vec<T> = rows.into_iter().skip(begin).take(limit).collect();
+        let page = &rows[begin..rows.len().min(begin + limit)];
         Ok(Json([(name, page)]).into_response())
     }
 }
 
-/// A cell, where it stands in an order.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Ranked {
-    Ascending(Option<Cell>),
-    Descending(Reverse<Option<Cell>>),
-}
-
-/// Made once for each row: a cell is a copy, and a row is compared with many.
-fn rank(row: &impl Row, order: &[(&str, Direction)]) -> Vec<Ranked> {
-    let ranked = |(key, direction): &(&str, Direction)| match direction {
-        Direction::Ascending => Ranked::Ascending(cell(row, key)),
-        Direction::Descending => Ranked::Descending(Reverse(cell(row, key))),
+/// Compares two rows by the first column in which they differ.
+fn compare<T: Row>(one: &T, other: &T, order: &[(&str, Direction)]) -> Ordering {
+    let by = |(key, direction): &(&str, Direction)| match direction {
+        Direction::Ascending => cell(one, key).cmp(&cell(other, key)),
+        Direction::Descending => cell(other, key).cmp(&cell(one, key)),
     };
-    order.iter().map(ranked).collect()
+    order.iter().map(by).find(|ordering| ordering.is_ne()).unwrap_or(Ordering::Equal)
 }
 
 #[cfg(test)]
@@ -229,7 +224,7 @@ mod tests {
             &self.uuid
         }
 
-        fn cell(&self, column: &str) -> Option<Cell> {
+        fn cell(&self, column: &str) -> Option<Cell<'_>> {
             match column {
                 "name" => Some(self.name.into()),
                 "size" => Some(Cell::Number(self.size)),

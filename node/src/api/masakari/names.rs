@@ -40,7 +40,7 @@ impl Identity {
         // Version 8: made in a way of one's own (RFC 9562).
         uuid[6] = uuid[6] & 0x0f | 0x80;
         uuid[8] = uuid[8] & 0x3f | 0x80;
-        Self { uuid: RequestId(uuid).to_string(), number: u64::from_be_bytes(number) >> 11 }
+        Self { uuid: RequestId(uuid).into(), number: u64::from_be_bytes(number) >> 11 }
     }
 
     /// Returns whether a path or a marker names this. openstacksdk's objects give their number where Masakari wants a UUID.

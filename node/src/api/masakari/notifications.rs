@@ -155,7 +155,7 @@ impl Row for Shown {
         &self.notification_uuid
     }
 
-    fn cell(&self, column: &str) -> Option<Cell> {
+    fn cell(&self, column: &str) -> Option<Cell<'_>> {
         Some(match column {
             "notification_uuid" => self.notification_uuid.as_str().into(),
             "generated_time" => self.generated_time.as_str().into(),

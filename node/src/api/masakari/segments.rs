@@ -45,7 +45,7 @@ impl Shown {
         Self {
             stamp: Stamp::new(&identity, known(made), changed),
             uuid: identity.uuid,
-            name: segment.id.to_string(),
+            name: segment.id.as_str().into(),
             service_type: kind,
             description: Some(text).filter(|text| !text.is_empty()),
             recovery_method: segment.method.name(),
@@ -68,12 +68,12 @@ impl Row for Shown {
         &self.uuid
     }
 
-    fn cell(&self, column: &str) -> Option<Cell> {
+    fn cell(&self, column: &str) -> Option<Cell<'_>> {
         Some(match column {
             "uuid" => self.uuid.as_str().into(),
             "name" => self.name.as_str().into(),
             "service_type" => self.service_type.as_str().into(),
-            "description" => Cell::Text(self.description.clone()),
+            "description" => Cell::Text(self.description.as_deref()),
             "recovery_method" => self.recovery_method.into(),
             "enabled" => Cell::Flag(self.enabled),
             _ => return None,
@@ -159,8 +159,8 @@ pub(super) async fn list<E: Environment>(
 ) -> Result<Response, Fault> {
     let wanted = Wanted::of(query.as_deref())?;
     let enabled = wanted.flag("enabled")?;
-    let segments: Vec<Segment> = desk.look(|state| state.segments().cloned().collect()).await?;
-    let mut rows: Vec<Shown> = segments.iter().map(|segment| Shown::of(desk.cluster(), segment)).collect();
+    let shown = |segment: &Segment| Shown::of(desk.cluster(), segment);
+    let mut rows: Vec<Shown> = desk.look(|state| state.segments().map(shown).collect()).await?;
     rows.retain(|row| {
         wanted.picks("recovery_method", row.recovery_method)
             && wanted.picks("service_type", &row.service_type)

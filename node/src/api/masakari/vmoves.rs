@@ -157,16 +157,16 @@ impl Row for Shown {
         &self.uuid
     }
 
-    fn cell(&self, column: &str) -> Option<Cell> {
+    fn cell(&self, column: &str) -> Option<Cell<'_>> {
         Some(match column {
             "uuid" => self.uuid.as_str().into(),
             "notification_uuid" => self.notification_uuid.as_str().into(),
             "instance_uuid" => self.instance_uuid.as_str().into(),
             "instance_name" => self.instance_name.as_str().into(),
             "source_host" => self.source_host.as_str().into(),
-            "dest_host" => Cell::Text(self.dest_host.clone()),
-            "start_time" => Cell::Text(self.start_time.clone()),
-            "end_time" => Cell::Text(self.end_time.clone()),
+            "dest_host" => Cell::Text(self.dest_host.as_deref()),
+            "start_time" => Cell::Text(self.start_time.as_deref()),
+            "end_time" => Cell::Text(self.end_time.as_deref()),
             "type" => self.kind.into(),
             "status" => self.status.into(),
             _ => return None,
