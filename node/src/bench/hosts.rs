@@ -117,7 +117,7 @@ impl Fleet {
     /// `bar` makes a bar for each of these steps.
     pub async fn raise(program: &Path, size: Size, bar: impl Fn(&'static str) -> ProgressBar) -> Result<Self, Failure> {
         let count = size.hosts as usize;
-        allow_open_files((count.max(3 * count.min(crew::HOSTS_MAX)) + OTHER_FILES) as u64)?;
+        allow_open_files((count.max(line::LINES * count.min(crew::HOSTS_MAX)) + OTHER_FILES) as u64)?;
         let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (address, channel) = admission::reach(&context).await?;

@@ -22,7 +22,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use super::PROFILE;
-use super::line::{Answers, Host, Line};
+use super::line::{Answers, Host, LINES, Line};
 use crate::cli::{Exit, Failure};
 use crate::cluster::identity::Identity;
 
@@ -84,6 +84,8 @@ impl Crew {
     ) -> Result<Self, Failure> {
         let mut command = Command::new(program);
         command.args(["bench", "agents"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
+        // What the agents spend on finding their pages is taken from the controllers, and their memory is not what is measured.
+        command.env("MIMALLOC_ALLOW_THP", "1");
         let mut process = command.spawn().map_err(failed)?;
         let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
         let mut crew = Self { orders, replies: BufReader::new(replies), _process: process };
@@ -189,9 +191,10 @@ impl Agents {
         for (number, Recruit { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
             let identity = Identity::from_pem(&certificate, Secret::new(key), &authority).map_err(failed)?;
             let host = Arc::new(Host::new(id.clone(), identity, instances));
-            for (controller, address) in controllers {
+            for (line, (controller, address)) in (0..LINES).zip(controllers) {
                 let line = Line {
                     host: Arc::clone(&host),
+                    number: line,
                     controller: Peer { id: *controller, address: address.clone() },
                     answers: Arc::clone(self.answers.entry(*controller).or_default()),
                     interval,
@@ -215,8 +218,7 @@ impl Agents {
 
     fn ages(&self, hosts: &[HostId]) -> Ages {
         let ordered = Instant::now();
-        let ages =
-            |host: &Host| host.spoke().into_values().map(|sent| ordered.saturating_duration_since(sent)).collect();
+        let ages = |host: &Host| host.spoke().into_iter().map(|sent| ordered.saturating_duration_since(sent)).collect();
         self.among(hosts).map(|host| (host.id.clone(), ages(host))).collect()
     }
 }

@@ -1,21 +1,21 @@
 //! One simulated agent's line to one controller.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorumfence_machine::{
-    AgentReport, BootId, ControllerId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis,
-};
+use quorumfence_machine::{AgentReport, BootId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::{agent_frame, controller_frame};
 use quorumfence_raft::Peer;
 use tokio::io::AsyncWrite;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::WatchStream;
 
 use super::SILENCE_MAX;
 use crate::agent::{Ack, AgentMessage, BEATS_LOST, Beat, ControllerMessage, LEASE};
@@ -33,6 +33,9 @@ const AGAIN: Duration = Duration::from_secs(1);
 /// What libvirt 9.0 made of a guest with one disk and one network card: 4.3 KB, which compress as real ones do.
 const DEFINITION: &str = include_str!("guest.xml");
 
+/// One to each controller of a measurement.
+pub(super) const LINES: usize = 3;
+
 const MEMORY_MIB: u64 = 256 * 1024;
 const INSTANCE_MEMORY_MIB: u64 = 2048;
 
@@ -46,13 +49,18 @@ pub(super) struct Host {
     list: watch::Sender<Arc<AgentReport>>,
     /// The last entry that it was told of.
     told: AtomicU64,
-    /// When it sent the last heartbeat to each controller.
-    spoke: Mutex<BTreeMap<ControllerId, Instant>>,
-    /// When each answered last.
-    answered: Mutex<BTreeMap<ControllerId, Instant>>,
+    /// Of its lines, by their numbers.
+    last: Mutex<[Last; LINES]>,
     is_silent: AtomicBool,
     was_held_up: AtomicBool,
     began: Instant,
+}
+
+/// When a line last carried a heartbeat, and an answer.
+#[derive(Debug, Default)]
+struct Last {
+    spoke: Option<Instant>,
+    answered: Option<Instant>,
 }
 
 /// How long one controller's answers took.
@@ -63,6 +71,8 @@ pub(super) struct Answers(Mutex<Vec<Duration>>);
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) host: Arc<Host>,
+    /// Below [`LINES`].
+    pub(super) number: usize,
     pub(super) controller: Peer,
     pub(super) answers: Arc<Answers>,
     /// Between two heartbeats.
@@ -86,8 +96,8 @@ impl Host {
             listed: Millis::ZERO,
             as_of: Some(LogIndex::default()),
         }));
-        let (told, spoke, answered, is_silent, was_held_up) = Default::default();
-        Self { id, boot, identity, list, told, spoke, answered, is_silent, was_held_up, began: Instant::now() }
+        let (told, last, is_silent, was_held_up) = Default::default();
+        Self { id, boot, identity, list, told, last, is_silent, was_held_up, began: Instant::now() }
     }
 
     /// Has it say nothing more. Its lines stay open, as those of a host without power seem to.
@@ -105,13 +115,13 @@ impl Host {
     }
 
     /// Returns when it sent the last heartbeat to each controller.
-    pub(super) fn spoke(&self) -> BTreeMap<ControllerId, Instant> {
-        lock(&self.spoke).clone()
+    pub(super) fn spoke(&self) -> Vec<Instant> {
+        lock(&self.last).iter().filter_map(|last| last.spoke).collect()
     }
 
     /// Returns how many controllers have answered it after this moment.
     pub(super) fn answered_since(&self, moment: Option<Instant>) -> usize {
-        lock(&self.answered).values().filter(|at| Some(**at) > moment).count()
+        lock(&self.last).iter().filter(|last| last.answered > moment).count()
     }
 
     fn clock(&self) -> Millis {
@@ -121,6 +131,9 @@ impl Host {
     /// Lists anew what runs when a controller wants a later list than the last.
     fn hear(&self, ack: &Ack) {
         let told = self.told.fetch_max(ack.applied.0, Ordering::SeqCst).max(ack.applied.0);
+        if ack.list_as_of.is_none() {
+            return;
+        }
         self.list.send_if_modified(|list| {
             let is_wanted = ack.list_as_of > list.as_of;
             if is_wanted {
@@ -168,8 +181,7 @@ impl Line {
         let stream = Box::pin(open_line(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
         let mut frames = Frames::new(stream.map_err(io::Error::other)?);
         drop(permit);
-        let mut list = self.host.list.subscribe();
-        list.mark_changed();
+        let mut lists = WatchStream::new(self.host.list.subscribe());
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
         // Each keeps its moment in the interval. Otherwise all that one pause of this process held up would beat together ever after.
         beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
@@ -198,10 +210,7 @@ impl Line {
                     unanswered.push_back((sequence, Instant::now()));
                     AgentMessage::Beat(self.beat(sequence))
                 }
-                changed = list.changed() => {
-                    assert!(changed.is_ok(), "the host holds the sender");
-                    AgentMessage::Report(Arc::clone(&list.borrow_and_update()))
-                }
+                Some(list) = lists.next() => AgentMessage::Report(list),
             };
             self.say(&mut frames, message).await?;
         }
@@ -212,7 +221,7 @@ impl Line {
             return Ok(());
         }
         if let AgentMessage::Beat(_) = message {
-            lock(&self.host.spoke).insert(self.controller.id, Instant::now());
+            lock(&self.host.last)[self.number].spoke = Some(Instant::now());
         }
         frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await
     }
@@ -235,7 +244,7 @@ impl Line {
     fn answered(&self, ack: &Ack, unanswered: &mut VecDeque<(u64, Instant)>) {
         while let Some((_, sent)) = unanswered.pop_front_if(|(sequence, _)| *sequence <= ack.sequence) {
             lock(&self.answers.0).push(sent.elapsed());
-            lock(&self.host.answered).insert(self.controller.id, Instant::now());
+            lock(&self.host.last)[self.number].answered = Some(Instant::now());
         }
         self.host.hear(ack);
     }
