@@ -48,6 +48,10 @@ const JUDGE_PAUSE: Millis = Millis(10);
 /// After a judgement that took long, news waits for so many times as long: heartbeats wait while hosts are judged.
 const REST: u64 = 3;
 
+/// After a look at the lists of all hosts the next one waits a millisecond for so many hosts: a second at ten thousand, where it takes
+/// longer than the judgement. No verdict needs it; a recovery that waits for a list is that much later.
+const HOSTS_PER_MILLISECOND: u64 = 10;
+
 /// Between two judgements, at least and at most.
 const TICK_MIN: Millis = Millis(20);
 const TICK_MAX: Millis = Millis(250);
@@ -102,6 +106,8 @@ struct Watch<E: Environment> {
     suspected: Vec<HostId>,
     /// The last entry as of which it was looked whose list is missing.
     unlisted_at: Option<LogIndex>,
+    /// Lists are not looked at before.
+    lists_rested: Millis,
     leader: Option<ControllerId>,
     last_judgement: Millis,
     /// News is not judged before.
@@ -136,6 +142,7 @@ impl<E: Environment> Watch<E> {
             looks: FuturesUnordered::new(),
             suspected: Vec::new(),
             unlisted_at: None,
+            lists_rested: now,
             leader,
             last_judgement: now,
             rested: now,
@@ -160,6 +167,7 @@ impl<E: Environment> Watch<E> {
             self.shared.board().view.since = now;
         }
         self.follow_members(now);
+        self.follow_lists(now);
         let judged = self.judge(now);
         self.last_judgement = now;
         let took = self.shared.clock.now() - now;
@@ -187,11 +195,15 @@ impl<E: Environment> Watch<E> {
         }
     }
 
-    fn judge(&mut self, now: Millis) -> Judged {
-        let shared = Arc::clone(&self.shared);
+    /// Asks for the lists that are missing, and sorts out those that the state holds. Every controller does: the leader may be the one
+    /// that an agent does not hear.
+    fn follow_lists(&mut self, now: Millis) {
+        if now < self.lists_rested {
+            return;
+        }
+        let shared = &self.shared;
         let applied = *shared.replica.applied().borrow();
-        // Every controller asks: the leader may be the one that an agent does not hear. It looks at every instance, so it is
-        // done once for each change, and before anybody waits for the board.
+        // It looks at every instance, so it is done once for each change, and before anybody waits for the board.
         let has_changed = self.unlisted_at.replace(applied) != Some(applied);
         shared.replica.read(|state| {
             let unlisted = has_changed.then(|| state.unlisted());
@@ -205,6 +217,14 @@ impl<E: Environment> Watch<E> {
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
+        });
+        self.lists_rested = now + Millis(shared.board().attending.len() as u64 / HOSTS_PER_MILLISECOND);
+    }
+
+    fn judge(&mut self, now: Millis) -> Judged {
+        let shared = Arc::clone(&self.shared);
+        shared.replica.read(|state| {
+            let mut board = shared.board();
             let mut verdicts = judge_changes(state, &board.view, self.me, now);
             let is_unprobed =
                 |id: &HostId, sight: &Sight| state.host(id).is_some_and(|host| self.reach.may_answer(host, sight));

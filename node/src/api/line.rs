@@ -152,7 +152,7 @@ impl<E: Environment> Line<E> {
             let said = tokio::select! {
                 biased;
                 errand = errand(self.attendance.as_mut()) => self.for_the_wire(errand.ok_or(Ended::Unseated)?),
-                Some(answer) = self.questions.next() => Some(controller_frame::Kind::Answer(answer)),
+                Some(answer) = self.questions.next(), if !self.questions.is_empty() => Some(controller_frame::Kind::Answer(answer)),
                 frame = receive(frames, &self.is_busy) => {
                     let said = self.hear(frame?).await?;
                     silence.as_mut().reset(Instant::now() + self.interval + PATIENCE);

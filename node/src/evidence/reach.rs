@@ -109,6 +109,7 @@ impl Plan {
     pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<Ask> {
         let half = Millis(state.settings().suspect_after.0 / 2);
         let late = view.of_hosts(state).filter(|(_, sight)| now - view.last_heard(sight) > half);
+        let late = late.filter(|(host, _)| addresses(host).next().is_some());
         let mut late: Vec<(Urgency, &Host)> = late.map(|(host, sight)| (self.urgency(host, sight), host)).collect();
         late.sort_by_key(|(urgency, _)| *urgency);
         let (mut asks, room) = (Vec::new(), self.room(Why::Late));

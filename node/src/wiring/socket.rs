@@ -64,7 +64,11 @@ impl AsyncWrite for Socket {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut *lock(&self.0)).poll_write_vectored(cx, bufs)
+        match bufs {
+            // `send` goes to the socket at once, and `writev` through the layer of files.
+            [one] => self.poll_write(cx, one),
+            _ => Pin::new(&mut *lock(&self.0)).poll_write_vectored(cx, bufs),
+        }
     }
 
     fn is_write_vectored(&self) -> bool {
