@@ -122,6 +122,11 @@ impl<K: Kv> Records<K> {
         Ok(streamed)
     }
 
+    /// Returns [`Error::Stopped`] once a write or a sync has failed, the log's too.
+    pub fn refuse_if_stopped(&self) -> Result<(), Error> {
+        self.store.refuse_if_stopped()
+    }
+
     /// Makes a change durable, all of it or nothing.
     ///
     /// Replies to the applied entries MUST wait for the return.

@@ -51,7 +51,7 @@ impl<K: Kv> Store<K> {
         self.refuse_if_stopped()
     }
 
-    fn refuse_if_stopped(&self) -> Result<(), Error> {
+    pub(crate) fn refuse_if_stopped(&self) -> Result<(), Error> {
         match self.latch.failed.get() {
             Some(reason) => Err(Error::Stopped { reason: reason.clone() }),
             None => Ok(()),

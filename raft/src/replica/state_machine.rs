@@ -303,6 +303,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         S: Stream<Item = Result<EntryResponder<Config<E>>, io::Error>> + Unpin + OptionalSend,
     {
         E::pass(Point::ApplyBeforeEntries).await;
+        // Openraft hears of a disk that fails at a snapshot's beginning only when the builder runs (found by simulation).
+        self.records.refuse_if_stopped()?;
         let committed = self.committed.index();
         let waiting = committed.saturating_sub(index(self.applied.as_ref()).0);
         if self.unsynced.entries == 0 && waiting >= CROWD {
