@@ -32,8 +32,11 @@ const OLDEST: (u32, u32) = (2, 59);
 /// A refused login is not tried again for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(60);
 
-/// While Nova does not tell its version, one login serves for this long.
-const PASS_LIFE_MIN: Duration = Duration::from_secs(10);
+/// An address of Nova that has never told its version is looked up again after this long.
+const WRONG_AFTER: Duration = Duration::from_secs(10);
+
+/// One that has is looked up again when nothing was answered for this long: more likely Nova is down, and a login does not help.
+const MOVED_AFTER: Duration = Duration::from_secs(120);
 
 /// Errors of a client by their number, which say nothing about its login.
 const BUSY: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
@@ -139,7 +142,7 @@ struct Pass {
     endpoint: String,
     /// Settled before the first question to Nova: Keystone's clients are let in while Nova is down.
     version: OnceCell<HeaderValue>,
-    /// Since when Nova is asked for it.
+    /// Since when Nova is asked without an answer.
     sought: std::sync::Mutex<Option<Instant>>,
 }
 
@@ -151,11 +154,22 @@ enum Asked {
 }
 
 impl Pass {
-    /// Notes a question to Nova. Returns true, once in [`PASS_LIFE_MIN`], while it does not tell its version: the address may be wrong.
+    /// Notes a question to Nova. Returns true, now and then, while none is answered: the address may be wrong.
     fn leads_nowhere(&self) -> bool {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.get_or_insert_with(Instant::now);
-        !self.version.initialized() && sought.take_if(|since| since.elapsed() >= PASS_LIFE_MIN).is_some()
+        let patience = if self.version.initialized() { MOVED_AFTER } else { WRONG_AFTER };
+        sought.take_if(|since| since.elapsed() >= patience).is_some()
+    }
+
+    /// Sends a request, and notes whether Nova is still there. A server's error may be that of a proxy with nothing behind it.
+    async fn send(&self, asked: Asked, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+        let answer = send(&self.wire, meter, request).await;
+        let is_refusal = matches!(&answer, Err(Error::Status { status, .. }) if status.is_client_error());
+        if asked == Asked::Nova && (answer.is_ok() || is_refusal) {
+            *self.sought.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        }
+        answer
     }
 
     /// Returns a request to Nova, in the version of its API that was settled, or an older one.
@@ -267,12 +281,12 @@ impl Session {
         request: impl Fn(&Pass) -> Result<Request<Full<Bytes>>, Error>,
     ) -> Result<Response<Bytes>, Error> {
         let pass = self.pass_for(asked, None).await?;
-        let answer = send(&pass.wire, &self.meter, request(&pass)?).await;
+        let answer = pass.send(asked, &self.meter, request(&pass)?).await;
         if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
             return answer;
         }
         let pass = self.pass_for(asked, Some(&pass)).await?;
-        send(&pass.wire, &self.meter, request(&pass)?).await
+        pass.send(asked, &self.meter, request(&pass)?).await
     }
 
     async fn pass_for(&self, asked: Asked, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
@@ -281,8 +295,13 @@ impl Session {
         if asked == Asked::Nova {
             // Only a login reads an address that was corrected. Before asking, as the old one may hang until the caller gives up.
             if pass.leads_nowhere() {
-                // Nova may take the old token while Keystone gives no new one.
-                pass = self.pass(Some(&pass)).await.unwrap_or(pass);
+                match self.pass(Some(&pass)).await {
+                    Ok(new) => pass = new,
+                    Err(error) => tracing::warn!(
+                        error = error.in_full(),
+                        "Nova did not answer, and its address cannot be looked up again; the old one is tried"
+                    ),
+                }
             }
             pass.version.get_or_try_init(|| version(&pass.wire, &self.meter, &pass.endpoint)).await.map_err(unsent)?;
         }

@@ -239,13 +239,61 @@ async fn an_address_of_nova_that_hangs_is_given_up_for_the_one_that_the_catalog_
         answer = north(&nova) => panic!("nobody has said {answer:?}"),
         (_, path) = misled => assert_eq!(path, "/v2.1/"),
     }
-    tokio::time::pause();
-    tokio::time::advance(Duration::from_secs(10)).await;
-    tokio::time::resume();
+    let_pass(10).await;
     tokio::select! {
         answer = north(&nova) => assert_eq!(answer, Outcome::Observed("north".into())),
         _ = question(&deaf) => panic!("the old address is asked again"),
         () = serve(&listener, Keystone::Works, &mut logins) => unreachable!("it serves for ever"),
     }
     assert_eq!(logins, 1);
+}
+
+async fn let_pass(seconds: u64) {
+    tokio::time::pause();
+    tokio::time::advance(Duration::from_secs(seconds)).await;
+    tokio::time::resume();
+}
+
+/// Returns how many logins it takes until Nova has answered there.
+async fn logins_until_answered(nova: &Nova, listener: &TcpListener, keystone: Keystone) -> usize {
+    let mut logins = 0;
+    tokio::select! {
+        answer = north(nova) => assert_eq!(answer, Outcome::Observed("north".into())),
+        () = serve(listener, keystone, &mut logins) => unreachable!("it serves for ever"),
+    }
+    logins
+}
+
+#[tokio::test]
+async fn a_nova_that_moves_after_it_has_answered_is_followed() {
+    let (listener, old) =
+        (TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let nova = nova_at(&listener.local_addr().unwrap().to_string());
+    let led = async {
+        let (mut stream, _) = question(&listener).await;
+        answer(&mut stream, 201, &login(&old.local_addr().unwrap().to_string(), "compute")).await;
+        stream
+    };
+    tokio::join!(led, logins_until_answered(&nova, &old, Keystone::Works));
+    drop(old);
+    assert_eq!(north(&nova).await, Outcome::Unknown(Doubt::Unreachable));
+    let_pass(120).await;
+    assert_eq!(logins_until_answered(&nova, &listener, Keystone::Works).await, 1);
+}
+
+#[tokio::test]
+async fn one_token_serves_through_idle_hours_a_short_outage_and_one_of_keystone_too() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let nova = nova_at(&listener.local_addr().unwrap().to_string());
+    assert_eq!(logins_until_answered(&nova, &listener, Keystone::Works).await, 1);
+    let_pass(7200).await;
+    assert_eq!(logins_until_answered(&nova, &listener, Keystone::Works).await, 0);
+    for (seconds, tried) in [(60, 0), (120, 1)] {
+        tokio::select! {
+            answer = north(&nova) => panic!("nobody has said {answer:?}"),
+            _ = question(&listener) => {}
+        }
+        let_pass(seconds).await;
+        assert_eq!(logins_until_answered(&nova, &listener, Keystone::Answers(503)).await, tried, "after {seconds} s");
+    }
 }
