@@ -14,7 +14,7 @@ local function report()
   local seconds = moment + (what == 'storm' and made % 60 or made * 240)
   local instance = string.format('%08x-%04x-4000-8000-000000000000', made, moment % 65521)
   return '{"notification": {"type": "VM", "hostname": "compute01", "generated_time": "' .. os.date('!%Y-%m-%dT%H:%M:%S', seconds)
-    .. '", "payload": {"event": "LIFECYCLE", "instance_uuid": "' .. instance .. '", "vir_domain_event": "STOPPED_FAILED"}}}'
+    .. '", "payload": {"event": "LIFECYCLE", "instance_uuid": "' .. instance .. '", "vir_domain_event": "STOPPED_SHUTDOWN"}}}'
 end
 
 function request()

@@ -1,10 +1,12 @@
 """Masakari's API beside ours, in one run: compare.py QUORUMFENCE MASAKARI_BIN [SECONDS]
 
-Both answer the same requests of the same clients, in turns, so that whatever else the machine does hits both. Ours are three
-controllers that sync each write to their disks; Masakari is one API with SQLite, as many workers as there are processors, and no
-engine. The clients are wrk's, because Python's would take most of the machine. They keep their connection, as openstacksdk does, or
-open one for each request, as a command line does.
+All answer the same requests of the same clients, in turns, so that whatever else the machine does hits all. Ours are three
+controllers that sync each write to their disks. Masakari runs twice, with SQLite. "masakari" is its API and its engine in one process,
+the only way in which it is whole without a message bus. "its API" has no engine, so its notifications stay new, and as many workers as
+there are processors, which makes it about twice as fast. The clients are wrk's, because Python's would take most of the
+machine. They keep their connection, as openstacksdk does, or open one for each request, as a command line does.
 
+The notifications tell of an event that needs no recovery: its engine and our controllers mark them as ignored, and neither asks Nova.
 Masakari pauses at random before it takes a notification; that is off. It also compares each with all of the last three minutes. A
 "report" spares it that, as four minutes go by from one to the next. Those of a "storm" are all of one minute, as when a rack fails, and
 each round begins a storm anew. Requests come under several tokens in turn: what is measured is what a controller can answer, and not
@@ -26,8 +28,10 @@ import time
 import uuid
 
 # What is asked, over which connections, by how many clients.
-LOADS = [(what, *how) for what in ('list', 'report', 'storm') for how in (('new', 8), ('kept', 8), ('kept', 32))]
+LOADS = [(what, *how) for what in ('list', 'report', 'storm') for how in (('new', 8), ('kept', 8), ('kept', 16), ('kept', 32))]
 PORTS = {'masakari': 25868, 'quorumfence': 25869}
+MEASURED = {'its API': 25867, **PORTS}
+HERE = pathlib.Path(__file__).absolute().parent
 ROUNDS = 3
 HOST = 'compute01'
 PATIENCE = 60
@@ -42,6 +46,7 @@ masakari_api_listen = 127.0.0.1
 masakari_api_listen_port = {port}
 transport_url = fake://
 notification_delay_max = 0
+wait_period_after_service_update = 0
 os_privileged_user_name = masakari
 os_privileged_user_password = x
 os_privileged_user_tenant = service
@@ -77,6 +82,14 @@ def must(port, method, path, body=None):
     return json.loads(text)
 
 
+def until(what, is_so):
+    deadline = time.monotonic() + 3 * PATIENCE
+    while not is_so():
+        if time.monotonic() > deadline:
+            sys.exit(f'not within {3 * PATIENCE} s: {what}')
+        time.sleep(0.05)
+
+
 def wait_for(port):
     """Waits until somebody answers there."""
     for _ in range(PATIENCE * 5):
@@ -89,15 +102,21 @@ def wait_for(port):
     sys.exit(f'nobody answers on port {port}')
 
 
-def start_masakari(place, programs, ending):
-    port = PORTS['masakari']
-    conf = place / 'masakari.conf'
-    conf.write_text(CONF.format(port=port, etc=programs.parent / 'etc/masakari', place=place, keystone='http://127.0.0.1:9'))
+def run_masakari(name, place, programs, ending, keystone='http://127.0.0.1:9'):
+    """Returns its process, once it answers."""
+    port, conf = MEASURED[name], place / 'masakari.conf'
+    command = [programs / 'masakari-api'] if name == 'its API' else [programs / 'python3', HERE / 'engine.py']
+    conf.write_text(CONF.format(port=port, etc=programs.parent / 'etc/masakari', place=place, keystone=keystone))
     with open(place / 'masakari.log', 'wb') as log:
         subprocess.run([programs / 'masakari-manage', '--config-file', conf, 'db', 'sync'], check=True, stdout=log, stderr=log)
-        process = subprocess.Popen([programs / 'masakari-api', '--config-file', conf], stdout=log, stderr=log)
+        process = subprocess.Popen([*command, '--config-file', conf], stdout=log, stderr=log)
     ending.callback(end, process)
     wait_for(port)
+    return process
+
+
+def start_masakari(name, place, programs, ending):
+    process, port = run_masakari(name, place, programs, ending), MEASURED[name]
     make_segments(port)
     segment = must(port, 'GET', '/v1/segments')['segments'][0]['uuid']
     # Masakari asks Nova before it takes a host, and there is none here.
@@ -179,27 +198,30 @@ def make_segments(port):
 def measure(port, load, seconds):
     """Returns wrk's figures: answers a second without those that failed, p50 and p99 in milliseconds, and how many failed."""
     what, connections, clients = load
-    script = pathlib.Path(__file__).with_name('ask.lua')
+    script = HERE / 'ask.lua'
     command = ['wrk', '-t1', f'-c{clients}', f'-d{seconds}s', f'--timeout={PATIENCE}s', '-s', script, f'http://127.0.0.1:{port}']
     command += ['--', what, connections, str(next(MOMENTS)), *TOKENS]
     printed = subprocess.run(command, check=True, capture_output=True, text=True)
     told = json.loads(printed.stdout.splitlines()[-1])
-    # What was under way at the end is done before the other one's turn.
+    # What was under way at the end is done before the next turn, and is not counted against anybody.
     wait_for(port)
+    for status in ('new', 'running') if port in PORTS.values() else ():
+        until(f'no notification is {status}', lambda: not must(port, 'GET', f'/v1/notifications?status={status}&limit=1')['notifications'])
     return (told['answers'] - told['failed']) / told['seconds'], told['p50'], told['p99'], told['failed']
 
 
 def compare(load, seconds):
-    figures = {name: [] for name in PORTS}
+    figures = {name: [] for name in MEASURED}
     for _ in range(ROUNDS):
-        for name, port in PORTS.items():
+        for name, port in MEASURED.items():
             figures[name].append(measure(port, load, seconds))
     rates, asked = {}, '{:8} {:11} {:7}'.format(*load)
     for name, rounds in figures.items():
         *timed, failed = zip(*rounds)
         rates[name], p50, p99 = map(statistics.median, timed)
         print(f'{asked}  {name:12} {rates[name]:9.1f} {p50:7.1f}ms {p99:7.1f}ms {sum(failed):7}')
-    print(f"{asked}  {'ratio':12} {rates['quorumfence'] / rates['masakari']:9.1f}", flush=True)
+    whole, api = (rates['quorumfence'] / rates[name] for name in ('masakari', 'its API'))
+    print(f"{asked}  {'ratio':12} {whole:9.1f}, and {api:.1f} to its API", flush=True)
 
 
 def memory(processes):
@@ -220,16 +242,16 @@ def main():
     program, programs = pathlib.Path(sys.argv[1]).absolute(), pathlib.Path(sys.argv[2]).absolute()
     seconds = int(sys.argv[3]) if len(sys.argv) > 3 else 5
     with tempfile.TemporaryDirectory() as place, contextlib.ExitStack() as ending:
-        places = {name: pathlib.Path(place) / name for name in PORTS}
+        places = {name: pathlib.Path(place) / str(port) for name, port in MEASURED.items()}
         for path in places.values():
             path.mkdir()
-        masakari = start_masakari(places['masakari'], programs, ending)
-        ours = start_ours(places['quorumfence'], program, ending)
+        processes = {name: start_masakari(name, places[name], programs, ending) for name in ('its API', 'masakari')}
+        processes['three controllers'] = start_ours(places['quorumfence'], program, ending)
         print(f'medians of {ROUNDS} rounds of {seconds} s each, in turns')
         print('REQUEST  CONNECTIONS CLIENTS  WHO           A SECOND       P50       P99  FAILED')
         for load in LOADS:
             compare(load, seconds)
-        print(f'memory: masakari {memory(masakari):.0f} MiB, quorumfence {memory(ours):.0f} MiB in three controllers')
+        print('memory:', ', '.join(f'{name} {memory(own):.0f} MiB' for name, own in processes.items()))
 
 
 if __name__ == '__main__':

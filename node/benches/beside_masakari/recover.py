@@ -16,13 +16,11 @@ import time
 import uuid
 
 from cloud import Cloud
-from compare import CONF, PORTS, Ours, end, memory, must, wait_for
+from compare import HERE, PORTS, Ours, end, memory, must, run_masakari, until
 
 SIZES = (1, 10, 100)
 VICTIMS = [f'victim{size}' for size in SIZES]
 HOSTS = VICTIMS + [f'other{number}' for number in range(len(VICTIMS) + 1)]
-PATIENCE = 180
-HERE = pathlib.Path(__file__).absolute().parent
 BMC = HERE.parents[1] / 'drivers/fixtures/ipmi_sim'
 
 CLOUDS = """
@@ -32,23 +30,8 @@ clouds:
 """
 
 
-def until(what, is_so):
-    for _ in range(PATIENCE * 20):
-        if is_so():
-            return
-        time.sleep(0.05)
-    sys.exit(f'not within {PATIENCE} s: {what}')
-
-
 def start_masakari(place, programs, cloud, ending):
-    port, conf = PORTS['masakari'], place / 'masakari.conf'
-    text = CONF.format(port=port, etc=programs.parent / 'etc/masakari', place=place, keystone=cloud.url)
-    conf.write_text(text.replace('[DEFAULT]', '[DEFAULT]\nwait_period_after_service_update = 0'))
-    with open(place / 'masakari.log', 'wb') as log:
-        subprocess.run([programs / 'masakari-manage', '--config-file', conf, 'db', 'sync'], check=True, stdout=log, stderr=log)
-        process = subprocess.Popen([programs / 'python3', HERE / 'engine.py', '--config-file', conf], stdout=log, stderr=log)
-    ending.callback(end, process)
-    wait_for(port)
+    process, port = run_masakari('masakari', place, programs, ending, cloud.url), PORTS['masakari']
     segment = {'name': 'north', 'recovery_method': 'auto', 'service_type': 'COMPUTE'}
     segment = must(port, 'POST', '/v1/segments', {'segment': segment})['segment']['uuid']
     for host in HOSTS:
