@@ -47,6 +47,7 @@ impl Guilt {
             drift: Vec::new(),
             host_drift: Vec::new(),
             snapshot_after: 400,
+            crowded: false,
             one_stays_off: false,
             leader_is_blind: false,
             outage: None,

@@ -39,6 +39,9 @@ pub struct Shape {
     pub host_drift: Vec<i32>,
     /// Entries between two snapshots.
     pub snapshot_after: u64,
+    /// Whether all proposals go into the log in groups, as they do under more load than these few clients make.
+    #[serde(default)]
+    pub crowded: bool,
     /// Whether one host loses its power for good, once everything else is healed and well.
     #[serde(default)]
     pub one_stays_off: bool,
@@ -189,6 +192,7 @@ impl Plan {
             drift: (0..controllers).map(|_| drift(&mut chance)).collect(),
             host_drift: (0..hosts).map(|_| drift(&mut clocks)).collect(),
             snapshot_after: *chance.pick(&[40, 100, 400]).unwrap_or(&100),
+            crowded: Chance::new(seed, "crowd").percent(30),
             one_stays_off: chance.percent(40),
             leader_is_blind: false,
             outage: None,
@@ -337,6 +341,7 @@ mod tests {
             drift: vec![0, -1200, 7],
             host_drift: vec![0, 0, 12, -9],
             snapshot_after: 40,
+            crowded: false,
             one_stays_off: true,
             leader_is_blind: true,
             outage: Some(Outage::EveryHost(Millis(2500))),

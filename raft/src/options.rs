@@ -24,6 +24,8 @@ pub struct Options {
     pub install_timeout: Millis,
     /// How long a proposal, a linearizable read or a change of the members may take as a whole.
     pub call_deadline: Millis,
+    /// From so many proposals under way on, they wait for each other and share their syncs (decision 0011).
+    pub crowd: usize,
     /// The newest cluster version that it speaks. Less than the newest of this release is for tests.
     pub speaks: Version,
 }
@@ -41,6 +43,7 @@ impl Default for Options {
             snapshots_kept: crate::SNAPSHOTS_KEPT_MIN,
             install_timeout: Millis(30_000),
             call_deadline: Millis(10_000),
+            crowd: 6,
             speaks: Version::NEWEST,
         }
     }

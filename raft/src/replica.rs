@@ -4,6 +4,7 @@ mod ask;
 mod backup;
 mod builder;
 mod end;
+mod groups;
 mod handle;
 mod jobs;
 mod leadership;
@@ -32,6 +33,7 @@ pub use witness::{Passage, Said, Witness};
 use crate::codec::Codec;
 use crate::types::TypeConfig;
 use crate::{Audited, Environment, OpenError, Options, Runtime};
+use groups::{Groups, Waiting};
 use leadership::ClusterClock;
 use state_machine::{Shared, StateMachine};
 
@@ -71,6 +73,7 @@ struct Inner<E: Environment> {
     me: ControllerId,
     options: Arc<Options>,
     raft: Raft<E>,
+    groups: Groups<Waiting<E>>,
     durable: DurableLog<TypeConfig<E::Runtime>, E::Kv, Codec>,
     shared: Arc<Shared>,
     transport: E::Transport,

@@ -138,7 +138,7 @@ impl<E: Environment> Replica<E> {
         let version = change.version_after(self.version());
         let command = Command { by, wall: self.inner.clock.wall(), clock, request, change };
         E::pass(Point::ProposeBeforeWrite).await;
-        let write = self.inner.raft.client_write(Proposal { version, command: command.into() });
+        let write = self.write(Proposal { version, command: command.into() });
         let written = E::Runtime::timeout(self.inner.options.call_deadline.into(), write)
             .await
             .map_err(|_| HandleError::Unknown("the entry was not applied in time".into()))?;
@@ -146,7 +146,7 @@ impl<E: Environment> Replica<E> {
         match written {
             Ok(written) => Ok(Response::Propose(pb::ProposeReply {
                 log_id: Some(log_id_to_pb(&written.log_id)),
-                answered: Some(written.data.reply.into()),
+                answered: Some(written.response.reply.into()),
             })),
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Ok(forwarded(forward)),
             Err(RaftError::APIError(error)) => Err(HandleError::Unknown(error.to_string())),

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::leadership::{ClusterClock, Leadership, Publisher};
 use super::state_machine::StateMachine;
-use super::{End, Inner, Replica, Setup};
+use super::{End, Groups, Inner, Replica, Setup};
 use crate::codec::Codec;
 use crate::network::Connections;
 use crate::types::TypeConfig;
@@ -55,6 +55,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
         me: ControllerId(identity.node),
         options,
         raft,
+        groups: Groups::new(),
         durable,
         shared,
         transport,

@@ -1,10 +1,12 @@
-//! A replica whose disk is slower than the quorum's.
+//! Entries that share their syncs: where many are proposed at once, and where a disk is slower than the quorum's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use quorumfence_machine::{Change, LogIndex, Millis, Segment, State};
-use quorumfence_raft::{Expect, Options, Rocks};
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use quorumfence_machine::{Change, LogIndex, Millis, Rejected, Segment, State};
+use quorumfence_raft::{Expect, Options, ProposeError, Rocks};
 use quorumfence_storage::{Batch, Column, Error, Kv, Pair, Pairs, Range};
 use tokio::sync::RwLock;
 use tokio::task::JoinSet;
@@ -58,12 +60,16 @@ impl Kv for Disk {
     }
 }
 
+fn creation(name: &str) -> Change {
+    Change::SegmentCreate { segment: Segment { id: name.parse().unwrap(), ..Segment::default() } }
+}
+
 /// Has the followers commit entries one by one, without waiting for the leader's answers.
 async fn commit_apart(group: &Group, (leader, follower): (u64, u64)) -> JoinSet<LogIndex> {
     let mut answers = JoinSet::new();
     for number in 0..ENTRIES {
         let (replica, name) = (group.replica(leader).clone(), format!("s{number}"));
-        let change = Change::SegmentCreate { segment: Segment { id: name.parse().unwrap(), ..Segment::default() } };
+        let change = creation(&name);
         answers.spawn_local(async move { replica.propose(operator(), None, change).await.unwrap().0 });
         eventually("it is committed", || async { has_segment(group.replica(follower), &name) }).await;
     }
@@ -99,4 +105,24 @@ async fn what_was_committed_while_a_disk_stood_still_shares_one_sync_and_is_answ
     group.stop(leader).await;
     group.start(leader, Expect::Existing).await;
     assert_eq!(group.replica(leader).read(State::digest), digest);
+}
+
+#[tokio::test]
+async fn each_of_a_crowd_gets_its_own_answer_although_the_first_ones_hang_up() {
+    let group = Group::found_with(3, Options::default()).await;
+    let leader = group.leader().await;
+    create(leader, "s13").await;
+    let propose = |number: usize| Box::pin(leader.propose(operator(), None, creation(&format!("s{number}"))));
+    // No other task runs meanwhile: five go by themselves, and the sixth begins the group of all others.
+    let mut crowd: Vec<_> = (0..20).map(propose).collect();
+    assert!(crowd.iter_mut().all(|proposal| proposal.now_or_never().is_none()));
+    drop(crowd.drain(..10));
+    for (number, answer) in (10..).zip(join_all(crowd).await) {
+        match answer {
+            Err(ProposeError::Rejected(Rejected::SegmentExists(_))) => assert_eq!(number, 13),
+            answer => assert!(answer.is_ok() && number != 13, "s{number}: {answer:?}"),
+        }
+    }
+    let missing: Vec<_> = (0..20).filter(|number| !has_segment(leader, &format!("s{number}"))).collect();
+    assert_eq!(missing, [5, 6, 7, 8, 9], "what was given up before its group left is not written");
 }

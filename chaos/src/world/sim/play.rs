@@ -164,7 +164,8 @@ enum Source {
 impl Sim {
     fn equip(&mut self, shape: &Shape) {
         let log_kept = shape.snapshot_after / 4;
-        self.options = Options { snapshot_after: shape.snapshot_after, log_kept, ..Options::default() };
+        let crowd = if shape.crowded { 1 } else { Options::default().crowd };
+        self.options = Options { snapshot_after: shape.snapshot_after, log_kept, crowd, ..Options::default() };
         self.memory_mib = shape.memory_mib();
         self.ping = shape.ping;
         for (drift, id) in shape.drift.iter().zip(1..) {

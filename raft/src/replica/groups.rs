@@ -1,0 +1,182 @@
+//! Group commit of proposals: while many are under way, they wait for each other and go into the log together.
+//!
+//! A round of replication costs each member two syncs, however few entries it carries. Openraft begins one with whatever has arrived, so
+//! clients that were answered together would come back in many small rounds. PostgreSQL's `commit_delay` and `commit_siblings` do the
+//! same, but for the end: here a group leaves as soon as all are there that were under way before.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::raft::WriteResponse;
+use tokio::sync::oneshot;
+
+use super::{Raft, Replica};
+use crate::types::{Proposal, TypeConfig};
+use crate::{Environment, Runtime};
+
+/// The first of a group waits this long for each that is expected: about what it takes to answer a client and to hear it again.
+const LINGER_FOR_EACH: Duration = Duration::from_micros(160);
+
+/// It waits so long at least and at most, where they do not all come. Clients that ask only once pay this.
+const LINGER_MIN: Duration = Duration::from_millis(3);
+const LINGER_MAX: Duration = Duration::from_millis(10);
+
+type Config<E> = TypeConfig<<E as Environment>::Runtime>;
+type Written<E> = Result<WriteResponse<Config<E>>, RaftError<Config<E>, ClientWriteError<Config<E>>>>;
+
+/// A proposal, and who waits for what became of it.
+pub(super) type Waiting<E> = (Proposal, oneshot::Sender<Written<E>>);
+
+impl<E: Environment> Replica<E> {
+    /// Hands a proposal to consensus, and returns when it is applied and durable here.
+    pub(super) async fn write(&self, proposal: Proposal) -> Written<E> {
+        let place = self.inner.groups.enter(self.inner.options.crowd);
+        if !place.is_crowded {
+            return self.inner.raft.client_write(proposal).await.map(WriteResponse::from);
+        }
+        let (answer, answered) = oneshot::channel();
+        if let Some(group) = place.join::<E::Runtime>((proposal, answer)) {
+            // A task of its own, or a client that hangs up would take the others' proposals along. It ends with consensus at the latest.
+            drop(E::Runtime::spawn(write_all::<E>(self.inner.raft.clone(), group)));
+        }
+        answered.await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)))
+    }
+}
+
+/// Where consensus has ended, the answers are dropped: the replica tells why, once.
+async fn write_all<E: Environment>(raft: Raft<E>, group: impl Future<Output = Vec<Waiting<E>>>) {
+    let wanted = group.await.into_iter().filter(|(_, answer)| !answer.is_closed());
+    let (proposals, answers): (Vec<_>, Vec<_>) = wanted.unzip();
+    if proposals.is_empty() {
+        return;
+    }
+    let Ok(mut results) = raft.client_write_many(proposals).await else { return };
+    for answer in answers {
+        let Some(Ok(written)) = results.next().await else { return };
+        // Who went away does not ask any more.
+        drop(answer.send(written.map_err(RaftError::APIError)));
+    }
+}
+
+/// The proposals that are under way at one replica.
+pub(super) struct Groups<T>(Arc<Mutex<Queue<T>>>);
+
+struct Queue<T> {
+    /// Those that wait for their group, and those that wait for their answer.
+    under_way: usize,
+    /// The most that were under way since the last group left.
+    expected: usize,
+    group: Vec<T>,
+    /// The group leaves when this is dropped.
+    lacks: Option<oneshot::Sender<()>>,
+}
+
+/// A proposal is under way until this is dropped.
+struct Place<'a, T> {
+    queue: &'a Arc<Mutex<Queue<T>>>,
+    is_crowded: bool,
+}
+
+impl<T> Groups<T> {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(Queue { under_way: 0, expected: 0, group: Vec::new(), lacks: None })))
+    }
+
+    fn enter(&self, crowd: usize) -> Place<'_, T> {
+        let mut queue = lock(&self.0);
+        queue.under_way += 1;
+        queue.expected = queue.expected.max(queue.under_way);
+        Place { queue: &self.0, is_crowded: queue.expected >= crowd }
+    }
+}
+
+impl<T: Send> Place<'_, T> {
+    /// Joins the next group. Its first member is given the group to come, and MUST see to it that this is awaited.
+    fn join<R: Runtime>(&self, member: T) -> Option<impl Future<Output = Vec<T>> + Send + use<R, T>> {
+        let mut queue = lock(self.queue);
+        let group = queue.group.is_empty().then(|| {
+            let (lacks, complete) = oneshot::channel();
+            queue.lacks = Some(lacks);
+            gather::<R, T>(Arc::clone(self.queue), complete, linger(queue.expected))
+        });
+        queue.group.push(member);
+        if queue.group.len() >= queue.expected {
+            queue.lacks = None;
+        }
+        group
+    }
+}
+
+impl<T> Drop for Place<'_, T> {
+    fn drop(&mut self) {
+        lock(self.queue).under_way -= 1;
+    }
+}
+
+fn linger(expected: usize) -> Duration {
+    LINGER_FOR_EACH.saturating_mul(u32::try_from(expected).unwrap_or(u32::MAX)).clamp(LINGER_MIN, LINGER_MAX)
+}
+
+async fn gather<R: Runtime, T>(
+    queue: Arc<Mutex<Queue<T>>>,
+    complete: oneshot::Receiver<()>,
+    linger: Duration,
+) -> Vec<T> {
+    R::select2(complete, R::sleep(linger)).await;
+    let mut queue = lock(&queue);
+    queue.expected = queue.under_way;
+    std::mem::take(&mut queue.group)
+}
+
+fn lock<T>(queue: &Mutex<Queue<T>>) -> MutexGuard<'_, Queue<T>> {
+    queue.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+    use crate::TokioRuntime;
+
+    /// So many were under way at once and have their answers. Then proposals come at these milliseconds, and are answered when their
+    /// group leaves. Returns when each group left, and how many it held.
+    async fn groups_after(before: usize, arrivals: &[u64]) -> Vec<(u128, usize)> {
+        let (groups, began) = (Groups::<oneshot::Sender<()>>::new(), Instant::now());
+        drop((0..before).map(|_| groups.enter(6)).collect::<Vec<_>>());
+        let propose = async |at: &u64| {
+            sleep(Duration::from_millis(*at)).await;
+            let (place, (answer, answered)) = (groups.enter(6), oneshot::channel());
+            if !place.is_crowded {
+                return Some((began.elapsed().as_millis(), 1));
+            }
+            let Some(group) = place.join::<TokioRuntime>(answer) else {
+                answered.await.expect_err("the group is dropped");
+                return None;
+            };
+            let size = group.await.len();
+            Some((began.elapsed().as_millis(), size))
+        };
+        join_all(arrivals.iter().map(propose)).await.into_iter().flatten().collect()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_few_proposals_wait_for_nobody() {
+        assert_eq!(groups_after(5, &[0, 0, 1]).await, [(0, 1), (0, 1), (1, 1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_group_leaves_as_soon_as_all_are_back() {
+        assert_eq!(groups_after(6, &[0, 0, 1, 1, 1, 2, 7, 7, 7, 8, 8, 8]).await, [(2, 6), (8, 6)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_crowd_that_has_gone_is_waited_for_once_and_briefly() {
+        assert_eq!(groups_after(6, &[0, 2, 20]).await, [(3, 2), (20, 1)]);
+        assert_eq!(groups_after(50, &[0, 2, 20]).await, [(8, 2), (20, 1)]);
+        assert_eq!(groups_after(10_000, &[0, 9, 20]).await, [(10, 2), (20, 1)]);
+    }
+}
