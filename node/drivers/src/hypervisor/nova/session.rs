@@ -142,6 +142,8 @@ struct Pass {
     endpoint: String,
     /// Settled before the first question to Nova: Keystone's clients are let in while Nova is down.
     version: OnceCell<HeaderValue>,
+    /// Whether this address told its version under an earlier login.
+    is_known: bool,
     /// Since when Nova is asked without an answer.
     sought: std::sync::Mutex<Option<Instant>>,
 }
@@ -154,11 +156,15 @@ enum Asked {
 }
 
 impl Pass {
+    fn has_answered(&self) -> bool {
+        self.is_known || self.version.initialized()
+    }
+
     /// Notes a question to Nova. Returns true, now and then, while none is answered: the address may be wrong.
     fn leads_nowhere(&self) -> bool {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.get_or_insert_with(Instant::now);
-        let patience = if self.version.initialized() { MOVED_AFTER } else { WRONG_AFTER };
+        let patience = if self.has_answered() { MOVED_AFTER } else { WRONG_AFTER };
         sought.take_if(|since| since.elapsed() >= patience).is_some()
     }
 
@@ -317,7 +323,7 @@ impl Session {
         if desk.refused.is_some_and(|at| at.elapsed() < LOGIN_PAUSE) {
             return Err(Error::LoginPause);
         }
-        let made = self.login().await;
+        let made = self.login(desk.pass.as_deref()).await;
         let is_refused =
             matches!(&made, Err(Error::Status { status, .. }) if status.is_client_error() && !BUSY.contains(status));
         desk.refused = is_refused.then(Instant::now);
@@ -325,7 +331,7 @@ impl Session {
         desk.pass.clone().ok_or(Error::LoginPause)
     }
 
-    async fn login(&self) -> Result<Pass, Error> {
+    async fn login(&self, old: Option<&Pass>) -> Result<Pass, Error> {
         let cloud = (self.source)().map_err(Error::Source)?;
         let wire = Wire::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
         let url = format!("{}/auth/tokens", cloud.auth_url);
@@ -343,7 +349,9 @@ impl Session {
             }
         };
         let endpoint = endpoint.trim_end_matches('/').to_string();
-        Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version: OnceCell::new(), sought: None.into() })
+        let is_known = old.is_some_and(|old| old.endpoint == endpoint && old.has_answered());
+        let (version, sought) = Default::default();
+        Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
     }
 }
 

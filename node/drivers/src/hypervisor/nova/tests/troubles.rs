@@ -297,3 +297,30 @@ async fn one_token_serves_through_idle_hours_a_short_outage_and_one_of_keystone_
         assert_eq!(logins_until_answered(&nova, &listener, Keystone::Answers(503)).await, tried, "after {seconds} s");
     }
 }
+
+#[tokio::test]
+async fn a_nova_that_stays_down_costs_no_more_than_a_login_in_two_minutes() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (nova, catalog, mut logins, mut open) = (nova_at(&address), login(&address, "compute"), 0, Vec::new());
+    logins_until_answered(&nova, &listener, Keystone::Works).await;
+    let proxy = async {
+        loop {
+            let (mut stream, path) = question(&listener).await;
+            logins += usize::from(path == LOGIN);
+            answer(&mut stream, if path == LOGIN { 201 } else { 503 }, &catalog).await;
+            open.push(stream);
+        }
+    };
+    let five_minutes = async {
+        for _ in 0..=10 {
+            assert_eq!(north(&nova).await, Outcome::Unknown(Doubt::Busy));
+            let_pass(30).await;
+        }
+    };
+    tokio::select! {
+        () = five_minutes => {}
+        () = proxy => unreachable!("it serves for ever"),
+    }
+    assert_eq!(logins, 2);
+}
