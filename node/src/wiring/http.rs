@@ -28,8 +28,14 @@ use super::crowd::{Crowd, Number};
 use super::https::{Certificate, Shown};
 use crate::api::masakari::certificates::ClientCertificate;
 
-/// Many times what a few scrapers, probes and monitors open at once.
-const CONNECTIONS_MAX: usize = 64;
+/// Many times what a few scrapers and probes open at once.
+const PROBES_MAX: usize = 64;
+
+/// When a host dies, the monitors of all others report it at once, and behind a proxy from one address.
+const CLIENTS_MAX: usize = 256;
+
+/// What is held of a request's head, which anybody may send. Hyper's own limit is four times as much.
+const HEAD_BYTES_MAX: usize = 100 << 10;
 
 /// How long a connection may live that asks how this node is: the answer and a slow network fit in many times over.
 const PROBE_LIFE: Duration = Duration::from_secs(10);
@@ -70,6 +76,14 @@ pub(crate) enum Callers {
 }
 
 impl Callers {
+    /// Returns how many connections there are at most.
+    fn places(self) -> usize {
+        match self {
+            Self::Probes => PROBES_MAX,
+            Self::Clients => CLIENTS_MAX,
+        }
+    }
+
     /// Returns how long a connection lives at most.
     fn life(self) -> Duration {
         match self {
@@ -156,7 +170,7 @@ async fn said_to_be_secured(mut request: Request) -> Request {
 
 async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
     let mut connections = JoinSet::new();
-    let mut crowd = Crowd::new(CONNECTIONS_MAX);
+    let mut crowd = Crowd::new(site.borrow().callers.places());
     let mut inside: BTreeMap<Number, (IpAddr, AbortHandle)> = BTreeMap::new();
     loop {
         tokio::select! {
@@ -199,7 +213,7 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
         tracing::debug!(%error, "short answers over HTTP may wait");
     }
     // Connections that wait for a further request must not be why one with a request under way is pushed out.
-    let is_kept = callers == Callers::Clients && others <= CONNECTIONS_MAX / 2;
+    let is_kept = callers == Callers::Clients && others <= CLIENTS_MAX / 2;
     let answered = async {
         let Some(tls) = tls else { return exchange(stream, routes, is_kept, None, site).await };
         let Some(acceptor) = tls.acceptor() else { return };
@@ -240,7 +254,8 @@ async fn exchange(
         })
     });
     let mut server = Builder::new(TokioExecutor::new()).http1_only();
-    server.http1().keep_alive(is_kept).timer(TokioTimer::new()).header_read_timeout(HEAD_PATIENCE);
+    server.http1().keep_alive(is_kept).max_buf_size(HEAD_BYTES_MAX);
+    server.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_PATIENCE);
     let mut connection = pin!(server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
     let ended = tokio::select! {
         biased;
@@ -252,5 +267,36 @@ async fn exchange(
     };
     if let Err(error) = ended {
         tracing::debug!(%error, "a request over HTTP was not answered");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::sync::Barrier;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn two_hundred_monitors_behind_one_proxy_all_get_their_answer() {
+        const MONITORS: usize = 200;
+        let all = Arc::new(Barrier::new(MONITORS));
+        let routes = Router::new().fallback(move || async move { all.wait().map(drop).await });
+        let listener = listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let port = Claim::Taken { address, listener }.serve(None, Site::plain(routes, Callers::Clients));
+        let mut monitors = Vec::new();
+        for _ in 0..MONITORS {
+            let mut monitor = TcpStream::connect(&port.address).await.unwrap();
+            monitor.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
+            monitors.push(monitor);
+        }
+        for (number, mut monitor) in monitors.into_iter().enumerate() {
+            let mut answer = String::new();
+            monitor.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 200"), "monitor {number}: {answer:?}");
+        }
     }
 }
