@@ -28,7 +28,7 @@ import time
 import uuid
 
 # What is asked, over which connections, by how many clients.
-LOADS = [(what, *how) for what in ('list', 'report', 'storm') for how in (('new', 8), ('kept', 8), ('kept', 16), ('kept', 32))]
+LOADS = [(what, *how) for what in ('list', 'report', 'storm') for how in (('kept', 1), ('new', 8), ('kept', 8), ('kept', 16), ('kept', 32))]
 PORTS = {'masakari': 25868, 'quorumfence': 25869}
 MEASURED = {'its API': 25867, **PORTS}
 HERE = pathlib.Path(__file__).absolute().parent
@@ -205,7 +205,7 @@ def measure(port, load, seconds):
     told = json.loads(printed.stdout.splitlines()[-1])
     # What was under way at the end is done before the next turn, and is not counted against anybody.
     wait_for(port)
-    for status in ('new', 'running') if port in PORTS.values() else ():
+    for status in ('new', 'running', 'error', 'failed') if port in PORTS.values() else ():
         until(f'no notification is {status}', lambda: not must(port, 'GET', f'/v1/notifications?status={status}&limit=1')['notifications'])
     return (told['answers'] - told['failed']) / told['seconds'], told['p50'], told['p99'], told['failed']
 
