@@ -9,6 +9,7 @@
 //! it and it carries no order out, so that one machine bears ten thousand.
 
 mod admission;
+mod bmcs;
 pub mod crew;
 mod history;
 mod line;
@@ -23,6 +24,7 @@ use quorumfence_machine::{ControllerId, HostId, Millis};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::time::{Instant, sleep};
 
+use self::bmcs::Bmcs;
 use self::crew::{Crew, Took};
 use self::history::History;
 use super::load::at_most;
@@ -56,12 +58,31 @@ pub struct Size {
     pub instances: u32,
 }
 
+/// Whether the controllers may fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fencing {
+    /// No, and no host has a BMC.
+    Disarmed,
+    /// Yes. Each host has a BMC, which falls silent once it is enrolled.
+    Armed,
+}
+
+/// What an armed cluster did about the hosts that it lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Fences {
+    /// How many fences it decided.
+    pub decided: u64,
+    /// Whether the storm brake holds all others back.
+    pub brake_is_closed: bool,
+}
+
 /// Simulated hosts that attend three controllers of their own. Dropping it ends them all.
 #[derive(Debug)]
 pub struct Fleet {
     // In the order in which things end.
     crews: Vec<Crew>,
     history: History,
+    _bmcs: Option<Bmcs>,
     controllers: Controllers,
     context: Context,
     speaking: Vec<HostId>,
@@ -115,14 +136,22 @@ pub struct WronglyLost {
 impl Fleet {
     /// Starts three controllers of this `quorumfence` program, lets all hosts join and attend, and waits until they are admitted.
     /// `bar` makes a bar for each of these steps.
-    pub async fn raise(program: &Path, size: Size, bar: impl Fn(&'static str) -> ProgressBar) -> Result<Self, Failure> {
+    pub async fn raise(
+        program: &Path,
+        size: Size,
+        fencing: Fencing,
+        bar: impl Fn(&'static str) -> ProgressBar,
+    ) -> Result<Self, Failure> {
         let count = size.hosts as usize;
         allow_open_files((count.max(line::LINES * count.min(crew::HOSTS_MAX)) + OTHER_FILES) as u64)?;
         let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (address, channel) = admission::reach(&context).await?;
         let mut history = History::follow(channel.clone()).await?;
-        let mut hosts = admission::join_all(&controllers, size, &address, channel, &bar("hosts join")).await?;
+        let bmcs = (fencing == Fencing::Armed).then(|| Bmcs::start(&controllers)).transpose()?;
+        let mut hosts =
+            admission::join_all(&controllers, size, bmcs.as_ref(), &address, channel.clone(), &bar("hosts join"))
+                .await?;
         let speaking = hosts.iter().map(|host| host.id.clone()).collect();
         let mut crews = Vec::new();
         while !hosts.is_empty() {
@@ -130,7 +159,10 @@ impl Fleet {
             crews.push(Crew::start(program, context.controllers.clone(), some).await?);
         }
         history.all_are_admitted(size.hosts.into(), &bar("hosts are admitted")).await?;
-        Ok(Self { crews, history, controllers, context, speaking, rightly_lost: BTreeSet::new() })
+        if fencing == Fencing::Armed {
+            admission::arm(channel).await?;
+        }
+        Ok(Self { crews, history, _bmcs: bmcs, controllers, context, speaking, rightly_lost: BTreeSet::new() })
     }
 
     /// Returns what each controller bears in about this time.
@@ -200,6 +232,12 @@ impl Fleet {
         late.sort_unstable();
         let rank = |percent| at_most(&late, percent);
         Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
+    }
+
+    /// Waits until the fences of so many hosts are decided or the storm brake closes, and returns what was decided.
+    pub async fn fences(&mut self, hosts: u32, bar: &ProgressBar) -> Result<Fences, Failure> {
+        self.history.all_are_decided(hosts.into(), bar).await?;
+        Ok(self.history.fences())
     }
 
     /// Returns how many hosts were ever called lost while they spoke.

@@ -5,16 +5,18 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, SystemUuid};
 
 use super::bootstrap;
 use super::console::Console;
 use super::daemon::Daemon;
+use super::embedded::bmc;
+pub(crate) use super::embedded::bmc::Bmc;
 use super::place::{Leftovers, Place, remove_leftovers};
 use super::processes::{Processes, free_addresses};
 use super::shell::Shell;
 use super::stage::Seats;
-use crate::cli::Failure;
+use crate::cli::{Exit, Failure};
 use crate::config::Profile;
 
 /// Three controllers that vote. Dropping it ends them and removes their files.
@@ -105,6 +107,16 @@ impl Controllers {
     /// Runs the command line as an operator does, and returns what it printed.
     pub async fn operate(&self, arguments: &[&str]) -> Result<String, Failure> {
         self.shell.run_unseen(arguments).await
+    }
+
+    /// Starts a BMC that switches nothing, with its files among theirs.
+    pub(crate) fn start_bmc(&self) -> Result<Bmc, Failure> {
+        if !bmc::is_installed() {
+            let message =
+                "no BMC can be simulated without ipmi_sim and setpriv; install the packages openipmi and util-linux";
+            return Err(Failure::new(Exit::Failed, message));
+        }
+        Bmc::start(&self.place.path().join("bmc"), SystemUuid(rand::random()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Embedded mode: one process. Controllers and agents are the real ones over TLS on loopback, with RocksDB; hosts,
 //! hypervisors and instances are the laboratory's. BMCs are `ipmi_sim` where it is installed, else the laboratory's.
 
-mod bmc;
+pub(super) mod bmc;
 mod cable;
 
 use std::collections::BTreeMap;

@@ -25,10 +25,10 @@ pub struct Guest {
 
 /// How to reach a host's BMC.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct BmcAccess {
-    pub(super) address: SocketAddr,
-    pub(super) user: String,
-    pub(super) password: String,
+pub(crate) struct BmcAccess {
+    pub(crate) address: SocketAddr,
+    pub(crate) user: String,
+    pub(crate) password: String,
 }
 
 /// Places for controllers.

@@ -45,6 +45,13 @@ fn the_measurement_goes_on_after_a_pause_of_all_controllers() {
 }
 
 #[test]
+fn the_storm_brake_holds_when_many_hosts_fall_silent_with_their_bmcs() {
+    let rows = Lab::empty().items(&["bench", "hosts", "--hosts", "40", "--lasts", "2s", "--lose", "30%", "--armed"]);
+    let armed = &rows[0]["armed"];
+    assert_eq!((&armed["fencesDecided"], &armed["stormBrakeClosed"]), (&5.into(), &true.into()), "{armed}");
+}
+
+#[test]
 fn controllers_are_not_made_to_take_themselves_for_cut_off() {
     let refused = "error: 3 of 4 hosts would be silent in the end. Controllers that hear less than half of the hosts take \
                    themselves for cut off and call nobody lost; give --lose less, or --hosts more\n";

@@ -12,6 +12,7 @@ use quorumfence_proto::pb::join_client::JoinClient;
 use tonic::transport::Channel;
 
 use super::Size;
+use super::bmcs::Bmcs;
 use super::crew::Recruit;
 use crate::cli::client::mutation;
 use crate::cli::{Exit, Failure, join};
@@ -41,10 +42,11 @@ pub(super) async fn reach(context: &Context) -> Result<(String, Channel), Failur
     Ok((address.clone(), connect(address, tls, CONNECT_LIMIT).await?))
 }
 
-/// Lets all hosts join through one controller, and enrols them in one segment, without a BMC.
+/// Lets all hosts join through one controller, and enrols them in one segment.
 pub(super) async fn join_all(
     controllers: &Controllers,
     size: Size,
+    bmcs: Option<&Bmcs>,
     address: &str,
     operator: Channel,
     bar: &ProgressBar,
@@ -74,7 +76,12 @@ pub(super) async fn join_all(
             let (operator, segment) = (operator.clone(), segment.id.to_string());
             async move {
                 let host = joined?;
-                enrol(operator, &host.id, segment).await?;
+                match bmcs {
+                    Some(bmcs) => {
+                        bmcs.answer(async |device| enrol(operator, &host.id, segment, Some(device)).await).await?
+                    }
+                    None => enrol(operator, &host.id, segment, None).await?,
+                }
                 bar.inc(1);
                 Ok::<Recruit, Failure>(host)
             }
@@ -82,6 +89,12 @@ pub(super) async fn join_all(
         hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<Recruit>>().await?);
     }
     Ok(hosts)
+}
+
+/// Lets the cluster fence. No doctor is asked, who would wait for each BMC.
+pub(super) async fn arm(operator: Channel) -> Result<(), Failure> {
+    ClusterClient::new(operator).arm(mutation("bench hosts")).await?;
+    Ok(())
 }
 
 fn name(number: u32) -> HostId {
@@ -95,14 +108,19 @@ async fn join_one(mut joining: JoinClient<Channel>, token: &JoinToken, host: &Ho
     join::complete(token, pending, &reply, &Peer::Agent(host.clone()))
 }
 
-async fn enrol(mut operator: ClusterClient<Channel>, host: &HostId, segment: String) -> Result<(), Failure> {
+async fn enrol(
+    mut operator: ClusterClient<Channel>,
+    host: &HostId,
+    segment: String,
+    device: Option<pb::ClearDevice>,
+) -> Result<(), Failure> {
     let request = pb::HostEnrolRequest {
         mutation: Some(mutation("")),
         host: host.to_string(),
         segment,
         ping: None,
         health: None,
-        levels: Vec::new(),
+        levels: device.into_iter().map(|device| pb::ClearLevel { devices: vec![device] }).collect(),
     };
     operator.host_enrol(request).await?;
     Ok(())

@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use tonic::Streaming;
 use tonic::transport::Channel;
 
+use super::Fences;
 use crate::cli::{Exit, Failure};
 
 /// What was told so far.
@@ -23,6 +24,7 @@ struct Told {
     /// The hosts that are lost, and when that was told.
     lost: BTreeMap<HostId, Instant>,
     ever_lost: BTreeSet<HostId>,
+    fences: Fences,
 }
 
 /// Listens to the log for as long as it lives.
@@ -70,6 +72,17 @@ impl History {
         lock(&self.told).ever_lost.clone()
     }
 
+    /// Waits until so many fences are decided, or the storm brake closes.
+    pub(super) async fn all_are_decided(&mut self, hosts: u64, bar: &ProgressBar) -> Result<(), Failure> {
+        let count = |told: &Told| if told.fences.brake_is_closed { hosts } else { told.fences.decided };
+        self.reach("decided on", hosts, bar, count).await
+    }
+
+    /// Returns what was decided so far.
+    pub(super) fn fences(&self) -> Fences {
+        lock(&self.told).fences
+    }
+
     async fn reach(
         &mut self,
         what: &str,
@@ -102,6 +115,10 @@ impl Told {
             self.lost.insert(host, Instant::now());
         } else if let Event::HostRegained { host } = event {
             self.lost.remove(&host);
+        } else if let Event::FenceDecided { .. } = event {
+            self.fences.decided += 1;
+        } else if let Event::StormBrakeClosed { .. } = event {
+            self.fences.brake_is_closed = true;
         }
     }
 }

@@ -19,8 +19,8 @@ pub enum Verb {
     /// Measure what simulated hosts cost, and how soon a silent one is missed.
     ///
     /// Starts three controllers of its own on this machine, and ends them again; no other cluster is touched. Each host joins,
-    /// is enrolled without a BMC, and sends one heartbeat a second to each controller over connections of its own. Nothing is
-    /// fenced. The simulated agents share the machine: what is measured holds while cores are left idle.
+    /// is enrolled, and sends one heartbeat a second to each controller over connections of its own. Nothing is switched
+    /// off. The simulated agents share the machine: what is measured holds while cores are left idle.
     Hosts(hosts::Args),
     /// Play the agents that `bench hosts` hands over.
     #[command(hide = true)]

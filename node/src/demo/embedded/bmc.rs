@@ -17,7 +17,7 @@ use super::super::stage::BmcAccess;
 use crate::cli::{Exit, Failure};
 
 /// Whether BMCs can be processes on this machine.
-pub(super) fn is_installed() -> bool {
+pub(crate) fn is_installed() -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let has = |program: &str| std::env::split_paths(&path).any(|directory| directory.join(program).is_file());
     has("ipmi_sim") && has("setpriv")
@@ -41,14 +41,14 @@ const EMULATION: &str = "mc_setbmc 0x20\n\
 
 /// One BMC.
 #[derive(Debug)]
-pub(super) struct Bmc {
-    pub(super) access: BmcAccess,
+pub(crate) struct Bmc {
+    pub(crate) access: BmcAccess,
     process: Option<Daemon>,
 }
 
 impl Bmc {
     /// Starts the BMC of a host, whose files are in `directory`.
-    pub(super) fn start(directory: &Path, machine: SystemUuid) -> Result<Self, Failure> {
+    pub(crate) fn start(directory: &Path, machine: SystemUuid) -> Result<Self, Failure> {
         let failed = |error: std::io::Error| Failure::of(Exit::Failed, &error);
         let state = directory.join("state");
         fs::create_dir_all(&state).map_err(failed)?;

@@ -8,7 +8,7 @@ use serde::Serialize;
 use super::super::super::output::{self, Printed};
 use super::super::super::{Exit, Failure, Globals, duration};
 use super::{millis, progress};
-use crate::bench::hosts::{Borne, Fleet, Missed, Size};
+use crate::bench::hosts::{Borne, Fencing, Fleet, Missed, Size};
 
 /// Arguments of `bench hosts`.
 #[derive(Debug, clap::Args)]
@@ -28,6 +28,10 @@ pub struct Args {
     /// How many hosts fall silent at once, as a number or a share; one measurement for each.
     #[arg(long, value_name = "COUNT|PERCENT%", value_delimiter = ',', default_value = "1,10%,30%")]
     lose: Vec<Share>,
+    /// Give each host a BMC that does not answer, arm the cluster, and tell how many fences the brakes let through. The
+    /// controllers are then watched once more. Needs OpenIPMI's simulator.
+    #[arg(long)]
+    armed: bool,
 }
 
 /// Some of the hosts.
@@ -71,6 +75,8 @@ struct Measured {
     /// From the end of the pause until every agent had an answer from each controller.
     back_after_us: Option<u128>,
     silenced: Vec<Silenced>,
+    /// Null where the cluster was not armed.
+    armed: Option<Armed>,
     /// Hosts that spoke and were called lost all the same.
     wrongly_lost: usize,
     /// Those of them whose agent this machine had once kept from speaking.
@@ -98,6 +104,15 @@ struct Silenced {
     late_max_us: Option<u128>,
 }
 
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Armed {
+    fences_decided: u64,
+    storm_brake_closed: bool,
+    /// What they bear while the silent hosts are lost.
+    controllers: Vec<Controller>,
+}
+
 impl Printed for Measured {
     const KIND: &'static str = "HostBench";
 }
@@ -115,7 +130,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let size = Size { hosts: args.hosts, instances: args.instances.unwrap_or(2 * args.hosts) };
     let program = std::env::current_exe().map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let mut fleet = Fleet::raise(&program, size, |step| progress(step, size.hosts.into())).await?;
+    let fencing = if args.armed { Fencing::Armed } else { Fencing::Disarmed };
+    let mut fleet = Fleet::raise(&program, size, fencing, |step| progress(step, size.hosts.into())).await?;
     let borne = fleet.bear(args.lasts).await?;
     let back_after = match args.pause {
         Some(lasts) => Some(fleet.pause(lasts, &progress("hosts are answered", size.hosts.into())).await?),
@@ -125,6 +141,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     for group in groups {
         missed.push(fleet.lose(group as usize, &progress("hosts are lost", group.into())).await?);
     }
+    let armed = if args.armed { Some(Armed::of(&mut fleet, silent, args.lasts).await?) } else { None };
     let wrongly_lost = fleet.wrongly_lost().await?;
     let measured = Measured {
         hosts: size.hosts,
@@ -132,10 +149,28 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         controllers: borne.iter().map(Into::into).collect(),
         back_after_us: back_after.map(|time| time.as_micros()),
         silenced: missed.iter().map(Into::into).collect(),
+        armed,
         wrongly_lost: wrongly_lost.hosts,
         held_up: wrongly_lost.held_up,
     };
     output::print(globals.output, &[measured], |rows| rows.iter().map(text).collect())
+}
+
+impl Armed {
+    async fn of(fleet: &mut Fleet, silent: u32, lasts: Duration) -> Result<Self, Failure> {
+        let bar = progress("fences are decided or held", silent.into());
+        fleet.fences(silent, &bar).await?;
+        let controllers = fleet.bear(lasts).await?.iter().map(Into::into).collect();
+        // A brake that closed and does not hold shows only afterwards.
+        let fences = fleet.fences(silent, &bar).await?;
+        Ok(Self { fences_decided: fences.decided, storm_brake_closed: fences.brake_is_closed, controllers })
+    }
+
+    fn text(&self) -> String {
+        let brake = if self.storm_brake_closed { "closed" } else { "open" };
+        let (decided, controllers) = (self.fences_decided, controllers(&self.controllers));
+        format!("{decided} fences were decided, and the storm brake is {brake}; since then:\n\n{controllers}\n")
+    }
 }
 
 impl From<&Borne> for Controller {
@@ -163,8 +198,8 @@ impl From<&Missed> for Silenced {
     }
 }
 
-fn text(measured: &Measured) -> String {
-    let controllers = measured.controllers.iter().map(|row| {
+fn controllers(rows: &[Controller]) -> String {
+    let controllers = rows.iter().map(|row| {
         vec![
             row.controller.clone(),
             format!("{:.2}", row.cores),
@@ -176,7 +211,12 @@ fn text(measured: &Measured) -> String {
         ]
     });
     let columns = ["CONTROLLER", "CORES", "MEMORY", "PEAK", "HEARTBEATS/S", "ANSWER P50", "P99"];
-    let controllers = output::table(&columns, controllers.collect(), "no controller was measured");
+    output::table(&columns, controllers.collect(), "no controller was measured")
+}
+
+fn text(measured: &Measured) -> String {
+    let controllers = controllers(&measured.controllers);
+    let armed = measured.armed.as_ref().map(Armed::text).unwrap_or_default();
     let late = |micros: Option<u128>| micros.map_or_else(|| "too soon".into(), millis);
     let silenced = measured
         .silenced
@@ -192,7 +232,7 @@ fn text(measured: &Measured) -> String {
         _ => format!("; this machine is too busy, and had kept the agents of {held_up} of them from speaking"),
     };
     format!(
-        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{wrongly_lost} hosts were called lost while they spoke{why}\n"
+        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{armed}{wrongly_lost} hosts were called lost while they spoke{why}\n"
     )
 }
 
