@@ -157,10 +157,12 @@ async fn a_message_one_byte_beyond_its_services_limit_is_refused() {
     let pinned = fetch_authority(&callers.address, callers.token.authority, PATIENCE).await.expect("a controller");
     let stranger = connect(&callers.address, pinned.client_tls(), PATIENCE).await.expect("it listens");
     let operator = callers.connect(&callers.operator).await;
+    let controller = callers.connect(&callers.controller).await;
     for (channel, method, limit, once_read) in [
         (&stranger, "/fencing.v1.Join/Authority", 32 << 10, Ok(())),
         (&stranger, "/fencing.v1.Join/Join", 32 << 10, Err(Code::InvalidArgument)),
         (&operator, "/fencing.v1.Cluster/Status", 4 << 20, Ok(())),
+        (&controller, "/fencing.v1.Raft/Speaks", 16 << 20, Ok(())),
     ] {
         let send = async |bytes| call(channel, method, Padded::to(bytes)).await.map_err(|status| status.code());
         assert_eq!([send(limit + 1).await, send(limit).await], [Err(Code::OutOfRange), once_read], "{method}");
