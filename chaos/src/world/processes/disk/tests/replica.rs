@@ -1,5 +1,5 @@
 //! A replica on the disk, harmed at every call that changes anything there: founding, append, vote, apply, snapshots, purge,
-//! and the installation of a snapshot.
+//! the installation of a snapshot, and a follower's votes, appends and truncations.
 //!
 //! Whatever happened, the next life has all that was acknowledged (S6), no entry leads to another state than it did before
 //! (S8), and the replica goes on. A life that a fault ends says why.
@@ -34,6 +34,7 @@ const DIVERGED: i32 = 4;
 /// Changes that one life makes: with these options they bring snapshots and purges.
 const CHANGES: usize = 12;
 const SNAPSHOTS: u64 = 3;
+const TERMS: u64 = 4;
 /// Calls that the gate harms in each way, for each part.
 const SAMPLE: u64 = 24;
 /// Most of a life is waiting.
@@ -244,11 +245,74 @@ async fn follow(folder: &Path) {
     replica.shutdown().await;
 }
 
+/// Returns the last term in which this was acknowledged; 0 where it never was.
+fn last_term(folder: &Path, what: &str) -> u64 {
+    acknowledged(folder).iter().filter_map(|line| line.strip_prefix(what)?.trim().parse().ok()).max().unwrap_or(0)
+}
+
+/// Asks for a vote, as a candidate whose log is ahead and whom no lease holds up.
+async fn is_granted(replica: &Replica<Alone>, node_id: u64, term: u64) -> bool {
+    let request = pb::VoteRequest {
+        vote: Some(pb::RaftVote { term, node_id, committed: false }),
+        last_log_id: Some(pb::LogId { term, node_id: 0, index: u32::MAX.into() }),
+        leadership_transfer: true,
+    };
+    let reply = replica.handle(ControllerId(node_id), Request::Vote(request)).await.unwrap_or_else(|error| stop(error));
+    matches!(reply, Response::Vote(reply) if reply.granted)
+}
+
+/// Sends blank entries of this term, as its leader.
+async fn is_appended(replica: &Replica<Alone>, term: u64, behind: Option<pb::LogId>, count: u64) -> bool {
+    let first = behind.map_or(0, |id| id.index + 1);
+    let blank = |index| pb::Entry {
+        format: Version::FIRST.0,
+        id: Some(pb::LogId { term, node_id: 0, index }),
+        payload: Some(pb::entry::Payload::Blank(pb::Unit {})),
+    };
+    let request = Request::AppendEntries(pb::AppendEntriesRequest {
+        vote: Some(pb::RaftVote { term, node_id: 1, committed: true }),
+        prev_log_id: behind,
+        entries: (first..first + count).map(blank).collect(),
+        leader_commit: None,
+    });
+    let reply = replica.handle(ControllerId(1), request).await.unwrap_or_else(|error| stop(error));
+    let success = Some(pb::append_entries_reply::Kind::Success(pb::Unit {}));
+    matches!(reply, Response::AppendEntries(reply) if reply.kind == success)
+}
+
+/// A follower that grants a vote in each term and takes two entries, of which the next term replaces the second.
+async fn vote(folder: &Path) {
+    let replica = open(folder, 2).await;
+    let voted = last_term(folder, "voted");
+    assert!(voted == 0 || !is_granted(&replica, 3, voted).await, "it votes twice in term {voted}");
+    for term in voted + 1..=voted + TERMS {
+        assert!(is_granted(&replica, 1, term).await, "it does not vote in term {term}");
+        acknowledge(folder, &format!("voted {term}"));
+        let kept = acknowledged(folder).iter().filter(|line| line.starts_with("appended")).count() as u64;
+        let appended = last_term(folder, "appended");
+        let of_then = |index| pb::LogId { term: appended, node_id: 0, index };
+        // Only an append that was cut short since may have replaced the second.
+        if kept > 0 && appended + 1 == term {
+            assert!(is_appended(&replica, term, Some(of_then(kept)), 0).await, "acknowledged and lost: #{kept}");
+        }
+        let behind = kept.checked_sub(1).map(of_then);
+        assert!(is_appended(&replica, term, behind, 2).await, "acknowledged and lost: {behind:?}");
+        acknowledge(folder, &format!("appended {term}"));
+    }
+    replica.shutdown().await;
+}
+
 /// Plays one life, in this process.
 fn live(part: &str, folder: &Path) {
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
     runtime.block_on(async {
-        let life = async { if part == "leader" { lead(folder).await } else { follow(folder).await } };
+        let life = async {
+            match part {
+                "leader" => lead(folder).await,
+                "learner" => follow(folder).await,
+                _ => vote(folder).await,
+            }
+        };
         tokio::time::timeout(PATIENCE, life).await.expect("a replica works or stops, and does not hang");
     });
 }
@@ -327,4 +391,9 @@ fn a_leader_keeps_its_promises_whatever_its_disk_does() {
 #[test]
 fn a_learner_keeps_its_promises_whatever_its_disk_does() {
     harm_calls("learner");
+}
+
+#[test]
+fn a_follower_keeps_its_promises_whatever_its_disk_does() {
+    harm_calls("follower");
 }
