@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{HostId, InstanceId, InstanceState, Outcome, Power, SystemUuid, Token};
 
-pub use self::evacuator::{Called, ComputeServices, Condition, Consent, Evacuator, Leave, Restarter, Sight};
+pub use self::evacuator::{Called, ComputeServices, Condition, Consent, Disks, Evacuator, Leave, Restarter, Sight};
 use crate::secret::Secret;
 
 /// A device that can cut the power of one host.

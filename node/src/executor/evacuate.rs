@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, Consent, Evacuator, Leave, Sight};
+use quorumfence_drivers::order::{Called, Consent, Disks, Evacuator, Leave, Sight};
 use quorumfence_machine::{
     Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
     TagsWork, Version,
@@ -32,6 +32,9 @@ const TAGS_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Time for one look.
 pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Time for Nova's words about a failure. The result waits for them.
+const FAULT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Nova has this long to take a call, or half the intent's life where that is shorter.
 const CALL_DEADLINE: Millis = Millis(10_000);
@@ -159,6 +162,11 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
         (None, None) => return E::Runtime::sleep(REFUSED_PAUSE).await,
     };
     let Some(outcome) = outcome else { return };
+    if let (Some(nova), Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear)) = (nova, &outcome)
+        && let Outcome::Observed(Some(fault)) = nova.fault(&work, FAULT_DEADLINE).await
+    {
+        tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed, and this is what Nova said last");
+    }
     tracing::info!(host = %work.host, %instance, %token, ?outcome, "an evacuation ended");
     let result = Change::EvacuationResult { token, instance, intent, outcome, is_settled };
     leader::report_result(&shared, result).await;
@@ -207,15 +215,16 @@ pub(super) async fn ask_intent<E: Environment>(
 
 /// Calls Nova once, unless the intent ends first. What is on its way already, by whatever hands, is as good as taken.
 async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &EvacuateWork, intent: &Intent) -> Called {
-    loop {
+    let disks = loop {
         match nova.look(work, LOOK_DEADLINE).await {
-            Outcome::Observed(Sight::Untouched) => break,
+            Outcome::Observed(Sight::Untouched(Disks::WantedBack)) => return Called::Refused(Refusal::PermitEnded),
+            Outcome::Observed(Sight::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
             Outcome::Observed(Sight::Moving | Sight::Ended(_)) => return Called::Taken,
             Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return Called::Refused(refusal),
             Outcome::Unknown(_) if shared.clock.now() >= intent.until => return Called::NotSent,
             Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(LOOK_AGAIN).await,
         }
-    }
+    };
     if shared.clock.now() >= intent.until || shared.replica.read(|state| state.lives_again(&work.host)) {
         return Called::NotSent;
     }
@@ -225,6 +234,10 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Ev
         evacuee.map(|row| row.route.to.clone())
     });
     let Some(to) = to else { return Called::NotSent };
+    if disks == Disks::GivenUp {
+        let EvacuateWork { host, instance, token, .. } = work;
+        tracing::warn!(%host, %instance, %token, "Nova is asked to move it also without its disks, which its owner gave up");
+    }
     nova.evacuate(work, to.as_ref(), &intent.leave(shared), intent.deadline.into()).await
 }
 
@@ -251,12 +264,12 @@ async fn follow<E: Environment>(
                 LOOK_AGAIN
             }
             Outcome::Observed(Sight::Ended(ending)) => return Some(ending),
-            Outcome::Observed(Sight::Untouched) if now >= quiet_from => return Some(Ending::NeverBegan),
+            Outcome::Observed(Sight::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
             Outcome::Observed(Sight::Moving) if now >= quiet_from.after(STUCK_AFTER) => return Some(Ending::Unclear),
             Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
                 return Some(Ending::Unclear);
             }
-            Outcome::Observed(Sight::Untouched | Sight::Moving) | Outcome::Unknown(_) => LOOK_AGAIN,
+            Outcome::Observed(Sight::Untouched(_) | Sight::Moving) | Outcome::Unknown(_) => LOOK_AGAIN,
             Outcome::Refused(_) => REFUSED_PAUSE,
         };
         E::Runtime::sleep(pause).await;

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use super::cloud::Guests;
 use super::entering::{horizon, openstack, sdk_vmoves};
+use super::lab::write;
 use super::site::{HOSTS, Site};
 
 /// Requests for a host, however many servers it has: taking its service down, the survey, and the first list of evacuations.
@@ -30,6 +31,12 @@ fn check_requests(site: &Site, servers: usize, failed: SystemTime) {
     eprintln!("{} requests of at most {most}, of which {naming_a_server} name a server", requests.len());
 }
 
+fn check_each_was_asked_for_once(site: &Site, servers: impl IntoIterator<Item = String>) {
+    let mut calls = site.cloud.calls();
+    calls.sort();
+    assert_eq!(calls, BTreeSet::from_iter(servers).into_iter().map(|server| (server, 200)).collect::<Vec<_>>());
+}
+
 /// Everything that is on some host in a state.
 fn in_state<'a>(guests: &'a Guests, state: &str) -> BTreeSet<&'a str> {
     let all = guests.values().flatten();
@@ -51,11 +58,11 @@ fn servers_of_a_failed_host_run_elsewhere_and_what_was_stopped_is_stopped() {
     assert_eq!(in_state(&guests, "stopped"), BTreeSet::from([batch.as_str()]));
     assert_eq!(in_state(&guests, "running"), BTreeSet::from([&*web, &*other, &*apart[0], &*apart[1]]));
     assert!(guests["cmp-3"].contains_key(&apart[0]), "its group's other member is on cmp-2");
-    let mut calls = site.cloud.calls();
-    calls.sort();
-    let mut expected = vec![(web, 200), (batch, 200), (apart[0].clone(), 200)];
-    expected.sort();
-    assert_eq!(calls, expected, "each is asked for once");
+    check_each_was_asked_for_once(&site, [web, batch, apart[0].clone()]);
+    let names: Vec<String> = site.cloud.ask("names");
+    let token = names[0].trim_start_matches(|letter| "req-0".contains(letter));
+    assert_eq!(names, [names[0].as_str(); 4], "the service and each server are changed under one name");
+    assert_eq!(site.events(&format!("fence cmp-1 decided, token #{token}")), 1, "{names:?}");
     let (requests, tokens): (u32, u32) = site.cloud.ask("asked");
     assert_eq!(tokens, 1, "one token serves for all {requests} requests");
     assert_eq!(site.lab.must(&["instance", "list"]).matches("cmp-").count(), 0, "agents claim nothing");
@@ -81,6 +88,7 @@ fn what_nova_finds_no_host_for_is_moved_when_there_is_one() {
     site.recovered();
     let explained = site.lab.must(&["explain", "host", "cmp-1"]);
     assert!(explained.contains("1 instance(s) of Nova stay: Nova finds no host for it"), "{explained}");
+    assert!(site.log().contains("No valid host was found"), "Nova's own words are passed on: {}", site.log());
     site.cloud.ask::<()>(&format!("delete/{}", apart[2]));
     site.wait_for_event(&format!("Nova moved {} from cmp-1 to cmp-3", apart[0]));
     let guests = site.each_on_one_host();
@@ -109,18 +117,71 @@ fn two_hosts_fail_while_nova_fails_hangs_and_loses_answers_and_no_call_is_repeat
     assert_eq!(in_state(&guests, "running"), servers.iter().map(String::as_str).collect());
     assert!(guests.values().all(|guests| guests.len() < 2), "they are of one anti-affinity group: {guests:?}");
     assert_eq!(site.cloud.ask::<Vec<String>>("ail"), Vec::<String>::new(), "Nova has suffered all of it");
-    let mut calls = site.cloud.calls();
-    calls.sort();
-    assert_eq!(calls, servers.into_iter().map(|server| (server, 200)).collect::<Vec<_>>());
+    check_each_was_asked_for_once(&site, servers);
 }
 
 #[test]
-fn what_was_made_from_an_image_stays_where_disks_are_not_shared() {
+fn what_was_made_from_an_image_stays_where_disks_are_not_shared_unless_its_owner_gives_them_up() {
     let mut site = Site::open("nova", "password");
-    site.cloud.boot("cmp-1", "web");
+    site.cloud.ask::<()>("unshare");
+    let [_, cache, spare, dear] = ["web", "cache", "spare", "dear"].map(|name| site.cloud.boot("cmp-1", name));
+    for server in [&cache, &spare, &dear] {
+        site.cloud.ask::<()>(&format!("tag/{server}/quorumfence:local-disk/rebuild"));
+    }
+    site.cloud.ask::<()>(&format!("stop/{spare}"));
+    site.cloud.ask::<()>(&format!("regret/{dear}"));
+    // Each further try would first listen for the dead host, for half a minute.
+    let policy = site.lab.must(&["settings", "export"]).replace("max_restart_attempts = 3", "max_restart_attempts = 1");
+    write(&site.lab.path("policy.toml"), &policy);
+    site.lab.must(&["settings", "apply", "policy.toml", "--yes"]);
+    let fate = site.lab.must(&["instance", "explain", &cache, "--config", "c1/controller.toml"]);
+    assert!(fate.contains("its data is lost, by metadata quorumfence:local-disk=rebuild"), "{fate}");
     site.fail_first_host();
-    site.recovered();
-    assert_eq!(site.cloud.calls(), []);
+    let guests = site.recovered();
+    assert_eq!((in_state(&guests, "running"), in_state(&guests, "stopped")), ([&*cache].into(), [&*spare].into()));
+    check_each_was_asked_for_once(&site, [cache, spare]);
+    assert_eq!(site.log().matches("also without its disks").count(), 2, "{}", site.log());
     let explained = site.lab.must(&["explain", "host", "cmp-1"]);
+    assert!(explained.contains("1 instance(s) of Nova stay: its owner no longer gives up"), "{explained}");
     assert!(explained.contains("1 instance(s) of Nova stay: a disk of it is on the dead host"), "{explained}");
+}
+
+#[test]
+fn a_disk_that_was_said_to_be_shared_and_is_not_is_never_begun_anew() {
+    let mut site = Site::open("nova-shared-disks", "password");
+    site.cloud.ask::<()>("unshare");
+    let web = site.cloud.boot("cmp-1", "web");
+    site.fail_first_host();
+    site.wait_for_a_call();
+    let failed = [(web, "failed".to_string())];
+    site.lab.eventually(&["status"], |_| site.cloud.ask::<Vec<(String, String)>>("evacuations") == failed);
+    assert_eq!(site.cloud.guests().values().flatten().count(), 0);
+}
+
+#[test]
+fn another_leader_ends_what_a_dead_one_began_and_clients_are_told_all_of_it() {
+    let mut site = Site::open("nova-shared-disks", "password");
+    let [second, _] = [2, 3].map(|number| site.add_voter(number));
+    // Members of a group are moved one after the other: two are left to the next leader.
+    let servers = ["one", "two", "three"].map(|name| site.cloud.boot_apart("cmp-1", name, "soft"));
+    site.cloud.ask::<()>("trap/done/POST/action");
+    site.lab.must(&["leader", "transfer", "2"]);
+    site.fail_first_host();
+    site.wait_until_trapped(1);
+    // It leads already, unless a busy machine has caused an election.
+    site.lab.must(&["leader", "transfer", "2"]);
+    site.lab.kill(second);
+    let words = |more: &[&str]| {
+        let arguments = [&["notification"], more, &["-f", "value"]].concat();
+        openstack(&site.lab, "password", &arguments).expect("it is answered").trim().to_string()
+    };
+    let payload = r#"{"event": "STOPPED"}"#;
+    let taken = words(&["create", "COMPUTE_HOST", "cmp-1", "2026-12-24T01:38:50", payload, "-c", "notification_uuid"]);
+    assert_eq!(in_state(&site.recovered(), "running"), servers.iter().map(String::as_str).collect());
+    check_each_was_asked_for_once(&site, servers);
+    assert!(site.cloud.ask::<(u32, u32)>("asked").1 >= 2, "more than one leader asked, each under its token");
+    let moves = words(&["vmove", "list", &taken, "-c", "uuid"]);
+    let told: Vec<String> = moves.lines().map(|id| words(&["vmove", "show", &taken, id, "-c", "status"])).collect();
+    assert_eq!(told, ["succeeded"; 3]);
+    assert_eq!(words(&["show", &taken, "-c", "status"]), "finished");
 }

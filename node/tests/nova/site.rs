@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::bmc::Bmc;
 use super::cloud::{Cloud, Guests};
-use super::lab::{Lab, write};
+use super::lab::{Lab, free_address, write};
 
 /// Everything here takes far less, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -17,6 +17,8 @@ pub(crate) const HOSTS: [&str; 3] = ["cmp-1", "cmp-2", "cmp-3"];
 pub(crate) struct Site {
     pub(crate) lab: Lab,
     pub(crate) cloud: Cloud,
+    /// Where the first controller listens.
+    known: String,
     controller: u32,
     agents: Vec<u32>,
     _bmcs: Vec<Bmc>,
@@ -64,7 +66,22 @@ impl Site {
         }
         lab.eventually(&["host", "list"], |ran| ran.out.matches(" up ").count() == hosts.len());
         lab.must(&["arm", "--reason", "tests", "--despite", "some hosts have no BMC"]);
-        Self { lab, cloud, controller, agents, _bmcs: bmcs }
+        Self { lab, cloud, known, controller, agents, _bmcs: bmcs }
+    }
+
+    /// Lets one more controller join and vote, and returns its process. Masakari's clients stay with the first.
+    pub(crate) fn add_voter(&mut self, number: u32) -> u32 {
+        let token = self.lab.must(&["token", "create", "--role", "controller"]);
+        let (address, place) = (free_address(), format!("c{number}"));
+        let join = ["controller", "join", "--token", token.trim(), "--controller", &self.known];
+        let listen = ["--listen", &address, "--advertise", &address, "--data-dir", &place, "--profile", "fast"];
+        self.lab.must(&[&join[..], &listen].concat());
+        let config = self.lab.path(&format!("{place}/controller.toml"));
+        let text = std::fs::read_to_string(&config).expect("it was written");
+        write(&config, &format!("{text}\n[openstack]\nclouds = \"clouds.yaml\"\ncloud = \"password\"\n"));
+        let process = self.lab.start_controller(&place);
+        self.lab.must(&["member", "add", &number.to_string(), "--promote", "--wait"]);
+        process
     }
 
     /// Lets the first host fall silent, as one does that fails.
@@ -135,8 +152,12 @@ impl Site {
             }
             std::thread::park_timeout(Duration::from_millis(500));
         }
-        let log = std::fs::read_to_string(self.lab.path("c1.log")).unwrap_or_default();
-        panic!("it did not end: {}\n{log}", self.lab.run(&["event", "list"]).out);
+        panic!("it did not end: {}\n{}", self.lab.run(&["event", "list"]).out, self.log());
+    }
+
+    /// Returns what the first controller has logged.
+    pub(crate) fn log(&self) -> String {
+        std::fs::read_to_string(self.lab.path("c1.log")).unwrap_or_default()
     }
 
     /// Waits until an event says so.

@@ -15,7 +15,9 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
     POST /_box/delete/UUID            deletes a server, as its owner would
     POST /_box/cut/HOST               cuts a host's power: its nova-compute and its guests are gone
     POST /_box/start/HOST             starts its nova-compute again
+    POST /_box/unshare                from now on no host reaches another one's disks
     POST /_box/tag/UUID/KEY/VALUE     writes a server's metadata
+    POST /_box/regret/UUID            its owner deletes all of that, just before the server is next read alone
     POST /_box/make/UUID/HOW          leaves a server paused, locked or broken
     GET  /_box/locked/UUID            whether a server is locked
     POST /_box/gather/HOST            makes an aggregate of one host
@@ -29,6 +31,7 @@ are Nova's own fakes. They are the ground truth of what runs where, behind a sid
                                       ("done") or not ("undone"); or it is not carried out and answered with 500 ("fails")
     GET  /_box/trapped                how many requests went into a trap
     GET  /_box/asked                  how many requests Nova was sent, and under how many tokens
+    GET  /_box/names                  the global request ids that Nova took
     GET  /_box/requests               those requests: ["GET /path?query"]
 """
 
@@ -70,7 +73,7 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
             self.flags(group='quota', **{quota: -1})
         self.cut, self.groups, self.calls, self.to_lose = set(), {}, [], 0
         self.ailments, self.traps, self.trapped, self.tokens = [], [], 0, []
-        self.queries, self.requests = set(), []
+        self.queries, self.requests, self.regrets, self.names = set(), [], set(), []
 
     def test_serve(self):
         for host in hosts:
@@ -91,7 +94,10 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         roles = environ.get('HTTP_X_ROLES', '')
         environ['HTTP_X_AUTH_USER'] = 'admin' if 'admin' in roles.split(',') else 'somebody'
         environ['HTTP_X_AUTH_PROJECT_ID'] = environ.get('HTTP_X_PROJECT_ID', '')
-        return self.api_fixture.app()(environ, start)
+        answer = self.api_fixture.app()(environ, start)
+        if name := environ.get('openstack.global_request_id'):
+            self.names.append(name)
+        return answer
 
     def answer(self, environ, start):
         path = environ['PATH_INFO']
@@ -106,6 +112,9 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         self.tokens.append(environ.get('HTTP_X_AUTH_TOKEN'))
         request = f"{environ['REQUEST_METHOD']} {path}?{environ.get('QUERY_STRING', '')}"
         self.requests.append(request)
+        if (uuid := path.split('/')[-1]) in self.regrets:
+            self.regrets.remove(uuid)
+            self.admin_api.api_put(f'/servers/{uuid}/metadata', {'metadata': {}})
         # The word "after-UUID" stands for: the last call that Nova answered was for that server.
         request += f' after-{self.calls[-1][0]}' if self.calls else ''
         trap = next((trap for trap in self.traps if all(word in request for word in trap[1:])), None)
@@ -199,8 +208,17 @@ class Box(integrated_helpers.ProviderUsageBaseTestCase):
         self.computes[host] = self.restart_compute_service(self.computes[host])
         self.cut.discard(host)
 
+    def box_unshare(self):
+        fake.FakeDriver.instance_on_disk = lambda self, instance: False
+
     def box_tag(self, uuid, key, value):
         self.admin_api.api_post(f'/servers/{uuid}/metadata', {'metadata': {key: value}})
+
+    def box_regret(self, uuid):
+        self.regrets.add(uuid)
+
+    def box_names(self):
+        return self.names
 
     def box_make(self, uuid, how):
         action, state = {'paused': ({'pause': None}, 'PAUSED'), 'locked': ({'lock': None}, 'ACTIVE'),

@@ -16,7 +16,8 @@ pub struct NovaInstance {
     pub name: String,
     /// What Nova says that it does.
     pub state: NovaState,
-    /// Whether a disk of it was made on the host. Where the hosts do not share their disks, it is lost with the host.
+    /// Whether a disk of it was made on the host, and its owner has not given it up. Where the hosts do not share their disks, it is
+    /// lost with the host.
     pub has_local_disk: bool,
     /// The server group that it is in. Nova places members one by one, or refuses both of two.
     pub group: Option<String>,
@@ -101,7 +102,7 @@ pub enum Stay {
     NoHost,
     /// No host that Nova chose took it; tried again.
     Failed,
-    /// Nova refuses to move it; tried again.
+    /// Nova refuses to move it, or with [`Refusal::PermitEnded`] its owner wants its disks after all; tried again.
     Refused(Refusal),
     /// It may run on another host already. Only a person can tell.
     Unclear,
@@ -168,6 +169,9 @@ impl fmt::Display for Stay {
             Self::HostIsBack => f.pad("the host came back before it was moved; start it there if it is off"),
             Self::NoHost => f.pad("Nova finds no host for it; it is tried again"),
             Self::Failed => f.pad("no host that Nova chose took it; it is tried again"),
+            Self::Refused(Refusal::PermitEnded) => {
+                f.pad("its owner no longer gives up its disk on the dead host; it is tried again")
+            }
             Self::Refused(refusal) => write!(f, "Nova refuses to move it, {refusal}; it is tried again"),
             Self::Unclear => f.pad("it was on its way to another host and may run there; look before you evacuate it"),
             Self::NoAnswer => f.pad("Nova does not take the call, and does not say why; it is tried again"),

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_drivers::lab::{Fact, Happening, Laboratory};
-use quorumfence_drivers::order::{Domain, Sight};
+use quorumfence_drivers::order::{Disks, Domain, Sight};
 use quorumfence_machine::{
     Duty, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
     ServiceState, ServiceWork, SurveyWork,
@@ -264,7 +264,7 @@ impl Nova {
             return Outcome::Observed(Sight::Ended(Ending::On(server.host.clone())));
         }
         Outcome::Observed(match later().last() {
-            None => Sight::Untouched,
+            None => Sight::Untouched(Disks::Kept),
             Some((_, Migration { status: Status::Broken, .. })) => Sight::Ended(Ending::Unclear),
             Some((number, Migration { status: Status::Failed, .. })) => Sight::Ended(Ending::Failed(number)),
             Some((number, _)) => Sight::Ended(Ending::NoHost(number)),

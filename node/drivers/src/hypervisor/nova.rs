@@ -83,7 +83,7 @@ impl fmt::Debug for Nova {
 
 impl Evacuator for Nova {
     async fn take_down(&self, work: &SurveyWork, leave: &Leave, deadline: Duration) -> Outcome<()> {
-        told("take down", &work.host, timeout(deadline, self.try_take_down(work, leave)).await)
+        told("take down", &work.host, timeout(deadline, self.try_take_down(work, &leave.under(work.token))).await)
     }
 
     async fn survey(&self, work: &SurveyWork, deadline: Duration) -> Outcome<Vec<NovaInstance>> {
@@ -104,8 +104,16 @@ impl Evacuator for Nova {
                 Outcome::Unknown(_) => return Called::NotSent,
             },
         };
-        let answer = timeout(deadline, self.try_evacuate(work, Target { host }, leave)).await;
+        let answer = timeout(deadline, self.try_evacuate(work, Target { host }, &leave.under(work.token))).await;
         called("evacuate", &work.host, answer)
+    }
+
+    async fn fault(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Option<String>> {
+        let fault = async {
+            let OneServer { server } = self.session.get(&format!("/servers/{}", work.instance)).await?;
+            Ok(server.fault.map(|fault| fault.message))
+        };
+        told("read a fault", &work.host, timeout(deadline, fault).await)
     }
 
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{
     Ending, EvacuateWork, HostId, NovaInstance, Outcome, Refusal, RestartEnding, RestartWork, Rules, ServiceState,
-    ServiceWork, SurveyWork, TagsWork,
+    ServiceWork, SurveyWork, TagsWork, Token,
 };
 
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
@@ -46,6 +46,9 @@ pub trait Evacuator: Send + Sync + 'static {
         leave: &Leave,
         deadline: Duration,
     ) -> impl Future<Output = Called> + Send;
+
+    /// Reads what went wrong with an instance last, in the cloud's words. They are for people, and nothing is decided by them.
+    fn fault(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Option<String>>> + Send;
 
     /// Returns when a host's compute service spoke last, in words that differ whenever the moment does.
     fn heard(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
@@ -106,11 +109,22 @@ pub enum Condition {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sight {
     /// Nothing was done for it since the host was fenced.
-    Untouched,
+    Untouched(Disks),
     /// It is being moved.
     Moving,
     /// Its evacuation ended.
     Ended(Ending),
+}
+
+/// What a call would do to the disks that an instance has on its host (rule 33).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Disks {
+    /// It has none, or is moved only with them.
+    Kept,
+    /// They may begin anew, as its owner allows.
+    GivenUp,
+    /// They may begin anew, which its owner allowed when the host was listed and allows no more. It MUST NOT be moved.
+    WantedBack,
 }
 
 /// What came of one call that must not be repeated.
@@ -128,17 +142,26 @@ pub enum Called {
 
 /// Whether a request may be sent. It is asked once the connection stands, right before the first byte.
 #[derive(Clone)]
-pub struct Leave(Arc<dyn Fn() -> bool + Send + Sync>);
+pub struct Leave {
+    lasts: Arc<dyn Fn() -> bool + Send + Sync>,
+    /// The fence that the request rests on, where it does on one.
+    pub(crate) token: Option<Token>,
+}
 
 impl Leave {
     /// Returns leave for as long as `lasts` says so.
     pub fn new(lasts: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self(Arc::new(lasts))
+        Self { lasts: Arc::new(lasts), token: None }
+    }
+
+    /// Returns the same leave for a request that rests on this fence.
+    pub(crate) fn under(&self, token: Token) -> Self {
+        Self { token: Some(token), ..self.clone() }
     }
 
     /// Returns whether the request may still be sent.
     pub fn lasts(&self) -> bool {
-        (self.0)()
+        (self.lasts)()
     }
 }
 

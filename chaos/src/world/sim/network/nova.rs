@@ -99,6 +99,11 @@ impl Evacuator for SimNova {
         self.order("evacuate", (leave, deadline), move |nova| nova.evacuate(instance, to.clone())).await
     }
 
+    /// This Nova explains nothing.
+    async fn fault(&self, _: &EvacuateWork, _: Duration) -> Outcome<Option<String>> {
+        Outcome::Observed(None)
+    }
+
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let host = host.clone();
         self.ask("heard", deadline, move |nova| nova.heard(&host)).await

@@ -23,8 +23,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Why a server with an emulated TPM stays.
 pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
 
+/// What a server loses whose owner gave up its disks.
+pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach begins anew and its data is lost, by metadata quorumfence:local-disk=rebuild";
+
 /// What was found out.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Examination {
     /// Who logged in; `None` where nobody could.
     pub user: Option<User>,
@@ -34,6 +37,8 @@ pub struct Examination {
     pub hosts: Vec<ComputeHost>,
     /// The servers whose flavor gives them an emulated TPM: Nova refuses to evacuate them. An image can ask for one too, unseen here.
     pub with_tpm: BTreeSet<InstanceId>,
+    /// The servers whose owners gave up the disks on their hosts.
+    pub giving_up_disks: BTreeSet<InstanceId>,
 }
 
 /// One question, and whether it would be answered.
@@ -71,6 +76,11 @@ impl Found {
     /// Returns whether it is one of [`Examination::with_tpm`].
     pub fn has_tpm(&self) -> bool {
         self.0.has_tpm()
+    }
+
+    /// Returns whether it is one of [`Examination::giving_up_disks`].
+    pub fn gives_up_disks(&self) -> bool {
+        tags::gives_up_disks(&self.0)
     }
 }
 
@@ -125,7 +135,7 @@ impl Nova {
         let mut trials = Vec::new();
         let login = self.session.own();
         let Some(user) = judged(&mut trials, "log in", login).await.map(User::from) else {
-            return Examination { user: None, trials, hosts: Vec::new(), with_tpm: BTreeSet::new() };
+            return Examination { trials, ..Examination::default() };
         };
         let services = self.session.get::<Services>("/os-services?binary=nova-compute");
         let services = judged(&mut trials, "list the compute services", services).await;
@@ -165,10 +175,12 @@ impl Nova {
             is_enabled: service.status == "enabled",
             name: service.host,
         });
-        let with_tpm = servers.iter().filter(|server| server.has_tpm());
         // An id that is no UUID is in no list of instances either.
-        let with_tpm = with_tpm.filter_map(|server| server.id.parse().ok()).collect();
-        Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm }
+        let those = |is: fn(&Server) -> bool| {
+            servers.iter().filter(|server| is(server)).filter_map(|server| server.id.parse().ok()).collect()
+        };
+        let (with_tpm, giving_up_disks) = (those(Server::has_tpm), those(tags::gives_up_disks));
+        Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm, giving_up_disks }
     }
 
     /// Asks what a controller asks under some rules only.

@@ -4,7 +4,7 @@ use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance
 
 use super::messages::{Fault, Image, Migration, Server};
 use super::tags;
-use crate::order::Sight;
+use crate::order::{Disks, Sight};
 
 /// How Nova explains an evacuation that it stopped before it touched anything: there is no room, or a member of the same group.
 const EARLY_FAULTS: [&str; 2] = ["aborted: ", "group policy was violated"];
@@ -24,7 +24,7 @@ pub(super) fn instance<'a>(
         name: server.name.clone(),
         // No tag hides that it may run elsewhere: the return of its host depends on that.
         state: excluded.filter(|_| !server.is_on_its_way()).unwrap_or_else(|| state(server)),
-        has_local_disk: !matches!(&server.image, Image::None(none) if none.is_empty()) || server.flavor.ephemeral > 0,
+        has_local_disk: server.has_local_disk() && !tags::gives_up_disks(server),
         group: group.cloned(),
         last_migration: before.max().unwrap_or(0),
         harmless_to: 0,
@@ -91,6 +91,11 @@ impl Server {
     /// Returns whether an evacuation still works on it, on whatever host.
     fn is_being_rebuilt(&self) -> bool {
         self.task_state.as_deref().is_some_and(|task| task.starts_with("rebuild"))
+    }
+
+    /// Returns whether a disk of it was made on its host: from an image, or as a flavor's second one.
+    pub(super) fn has_local_disk(&self) -> bool {
+        !matches!(&self.image, Image::None(none) if none.is_empty()) || self.flavor.ephemeral > 0
     }
 
     pub(super) fn has_tpm(&self) -> bool {
@@ -176,6 +181,8 @@ pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migratio
         Some(last) if ended("failed") => Sight::Ended(Ending::Failed(last)),
         Some(last) => Sight::Ended(Ending::NoHost(last)),
         None if work.was_stopped && server.is_broken() => Sight::Ended(Ending::NoHost(work.last_migration)),
-        None => Sight::Untouched,
+        None if work.takes_disk || !server.has_local_disk() => Sight::Untouched(Disks::Kept),
+        None if tags::gives_up_disks(server) => Sight::Untouched(Disks::GivenUp),
+        None => Sight::Untouched(Disks::WantedBack),
     }
 }

@@ -10,7 +10,7 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use quorumfence_machine::{Doubt, Outcome, Refusal};
+use quorumfence_machine::{Doubt, Outcome, Refusal, Token};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OnceCell};
@@ -201,6 +201,13 @@ impl Pass {
     }
 }
 
+/// Returns the name under which OpenStack's services log what they do for a fence. They take nothing but a UUID, so the token is its
+/// last digits, as the history writes them.
+fn request_id(token: Token) -> HeaderValue {
+    let text = format!("req-00000000-0000-0000-0000-{:012}", token.0.0);
+    text.try_into().expect("letters and digits are a header")
+}
+
 impl Session {
     pub(super) fn new(source: Source) -> Self {
         Self { source, desk: Mutex::default(), meter: Meter::default() }
@@ -234,6 +241,9 @@ impl Session {
         let request = |pass: &Pass| {
             let mut request = pass.request(method, path, version, body.clone())?;
             request.extensions_mut().insert(leave.clone());
+            if let Some(token) = leave.token {
+                request.headers_mut().insert("X-OpenStack-Request-ID", request_id(token));
+            }
             Ok(request)
         };
         self.ask(Asked::Nova, request).await.map(drop)

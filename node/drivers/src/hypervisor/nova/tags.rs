@@ -203,6 +203,13 @@ pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
     nearer(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
 }
 
+/// Returns whether a server has a disk on its host that its owner would rather lose than have the server stay off (rule 33).
+///
+/// Data is at stake, so only the very word counts, and only on the server itself: a flavor or an image is somebody else's.
+pub(super) fn gives_up_disks(server: &Server) -> bool {
+    server.has_local_disk() && server.metadata.get("quorumfence:local-disk").is_some_and(|word| word == "rebuild")
+}
+
 /// Returns what one tag says, if it is there and says anything. Its value is a tenant's, and ends up on an operator's terminal.
 fn read<T>((place, tags): (&str, &Tags), key: &str, meaning: impl Fn(&str) -> Option<T>) -> Option<Decided<T>> {
     let text = tags.get(key)?.trim();
@@ -241,6 +248,21 @@ mod tests {
         let decided = servers.each_ref().map(|server| priority_among(server, &servers, &Rules::default()));
         assert_eq!(decided.each_ref().map(|decided| decided.value), [900, 900, USUAL, USUAL, USUAL]);
         assert_eq!(decided[1].by, "another server with metadata instanceha:restart_group=shop");
+    }
+
+    #[test]
+    fn disks_are_given_up_by_the_owners_very_word_alone() {
+        let gives_up = |metadata: &[(&str, &str)], flavor: &[(&str, &str)]| {
+            gives_up_disks(&Server { image: Image::Some { id: "155d900f".into() }, ..tagged(metadata, flavor) })
+        };
+        let tag = |word| [("quorumfence:local-disk", word)];
+        assert!(gives_up(&tag("rebuild"), &[]));
+        assert!(!gives_up(&[("quorumfence:policy", "restart"), ("HA_Enabled", "True")], &tag("rebuild")));
+        for word in ["skip", "true", "no rebuild", ""] {
+            assert!(!gives_up(&tag(word), &[]), "{word}");
+        }
+        let on_a_volume = Server { image: Image::None(String::new()), ..tagged(&tag("rebuild"), &[]) };
+        assert!(!gives_up_disks(&on_a_volume), "it has none to lose");
     }
 
     #[test]

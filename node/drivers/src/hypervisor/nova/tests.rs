@@ -2,6 +2,7 @@ use quorumfence_machine::{ClusterTime, LogIndex, Token};
 
 use super::messages::{Fault, Flavor, Image};
 use super::*;
+use crate::order::Disks;
 
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
@@ -65,8 +66,8 @@ fn what_became_of_an_evacuation_is_told_by_its_migrations_and_where_the_server_i
     let away = server("Cmp-2", "active", None);
     let seen = |server: &Server, migrations: &[Migration]| judge(&work(), server, migrations);
     let on = Sight::Ended(Ending::On(host("cmp-2")));
-    assert_eq!(seen(&here, &[]), Sight::Untouched);
-    assert_eq!(seen(&here, &[migration(7, "error")]), Sight::Untouched, "it is of an earlier fence");
+    assert_eq!(seen(&here, &[]), Sight::Untouched(Disks::Kept));
+    assert_eq!(seen(&here, &[migration(7, "error")]), Sight::Untouched(Disks::Kept), "it is of an earlier fence");
     assert_eq!(seen(&server("cmp-1", "active", Some("rebuilding")), &[]), Sight::Moving, "somebody has just begun");
     for under_way in ["accepted", "pre-migrating", "done", "of a later release"] {
         assert_eq!(seen(&here, &[migration(8, under_way)]), Sight::Moving, "{under_way}");
@@ -104,7 +105,7 @@ fn what_was_stopped_is_not_moved_once_nova_takes_it_for_broken() {
         Sight::Ended(Ending::NoHost(8)),
         "it would start"
     );
-    assert_eq!(judge(&again, &server("cmp-1", "stopped", None), &failed), Sight::Untouched);
+    assert_eq!(judge(&again, &server("cmp-1", "stopped", None), &failed), Sight::Untouched(Disks::Kept));
 }
 
 #[test]
@@ -139,7 +140,7 @@ fn beside_somebody_elses_evacuation_nobody_calls() {
 #[test]
 fn where_a_server_was_evacuated_from_before_does_not_matter() {
     let elsewhere = Migration { source_compute: Some("cmp-9".into()), ..migration(12, "done") };
-    assert_eq!(judge(&work(), &server("cmp-1", "active", None), &[elsewhere]), Sight::Untouched);
+    assert_eq!(judge(&work(), &server("cmp-1", "active", None), &[elsewhere]), Sight::Untouched(Disks::Kept));
 }
 
 #[test]

@@ -1,6 +1,5 @@
 //! `quorumfence doctor openstack`
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, TPM_STAYS, Trial};
@@ -60,6 +59,8 @@ struct HostRow {
     can_be_named: bool,
     /// Servers that would run elsewhere.
     moves: usize,
+    /// The names of those among them whose owners gave up the disks on this host.
+    giving_up_disks: Vec<String>,
     stays: Vec<Staying>,
 }
 
@@ -93,10 +94,10 @@ impl Diagnosis {
     fn of(found: Examination, platform: Platform) -> Self {
         let question = |Trial { what, why_not, only_for }| Question { question: what, why_not, only_for };
         Self {
+            hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found)).collect(),
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
             user: found.user.map(|user| user.name),
             questions: found.trials.into_iter().map(question).collect(),
-            hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found.with_tpm)).collect(),
         }
     }
 
@@ -133,7 +134,7 @@ impl Diagnosis {
         if self.hosts.is_empty() {
             return who + &asked;
         }
-        who + &asked + "\n" + &self.fate(format) + &self.staying(format)
+        who + &asked + "\n" + &self.fate(format) + &self.staying(format) + &self.giving_up(format)
     }
 
     /// Returns what would become of the servers of each host.
@@ -147,6 +148,16 @@ impl Diagnosis {
         let rows = self.hosts.iter().map(row).collect();
         let rows = shortened(rows, format);
         table(&["IF IT DIES", "SERVICE", "SERVERS MOVE", "AND STAY"], rows, "")
+    }
+
+    fn giving_up(&self, format: Format) -> String {
+        let of = |host: &HostRow, name: &String| vec![name.escape_debug().to_string(), host.host.clone()];
+        let rows = self.hosts.iter().flat_map(|host| host.giving_up_disks.iter().map(move |name| of(host, name)));
+        let rows = shortened(rows.collect(), format);
+        if rows.is_empty() {
+            return String::new();
+        }
+        format!("\n{}", table(&["MAY LOSE ITS DISKS, AS ITS OWNER ALLOWS", "ON"], rows, ""))
     }
 
     fn staying(&self, format: Format) -> String {
@@ -172,18 +183,20 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 }
 
 impl HostRow {
-    fn of(host: &ComputeHost, platform: Platform, with_tpm: &BTreeSet<InstanceId>) -> Self {
+    fn of(host: &ComputeHost, platform: Platform, found: &Examination) -> Self {
         let fate = |instance: &NovaInstance| {
-            let refused = with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
+            let refused = found.with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
             let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
             Some(Staying { server: instance.id, name: instance.name.clone(), why })
         };
         let stays: Vec<Staying> = host.instances.iter().filter_map(fate).collect();
+        let gives_up = |row: &&NovaInstance| found.giving_up_disks.contains(&row.id) && fate(row).is_none();
         Self {
             host: host.name.clone(),
             enabled: host.is_enabled,
             can_be_named: host.name.to_ascii_lowercase().parse::<HostId>().is_ok(),
             moves: host.instances.len() - stays.len(),
+            giving_up_disks: host.instances.iter().filter(gives_up).map(|row| row.name.clone()).collect(),
             stays,
         }
     }
@@ -222,6 +235,7 @@ mod tests {
             trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into), only_for: None }],
             hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
             with_tpm: [InstanceId([4; 16])].into(),
+            giving_up_disks: [1, 3].map(|number| InstanceId([number; 16])).into(),
         }
     }
 
@@ -236,7 +250,9 @@ mod tests {
                         STAYS  ON     BECAUSE THEN\n\
                         vm2    Cmp-1  a disk of it is on the dead host, and elsewhere it would begin anew\n\
                         vm3    Cmp-1  it neither ran nor was stopped, and Nova does not move it so\n\
-                        vm4    Cmp-1  Nova evacuates no server with a vTPM\n";
+                        vm4    Cmp-1  Nova evacuates no server with a vTPM\n\n\
+                        MAY LOSE ITS DISKS, AS ITS OWNER ALLOWS  ON\n\
+                        vm1                                      Cmp-1\n";
         assert_eq!(text, expected);
         let shared = Diagnosis::of(found(true, None), Platform::NovaSharedDisks);
         assert_eq!((shared.hosts[0].moves, shared.hosts[0].stays.len()), (2, 2));

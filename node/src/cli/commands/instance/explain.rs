@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::examination::{Explanation, TPM_STAYS};
+use quorumfence_drivers::hypervisor::nova::examination::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -36,6 +36,8 @@ struct Fate {
     method: &'static str,
     /// Null where it would be moved.
     stays: Option<String>,
+    /// Whether its owner gave up the disks on its host, should it be moved.
+    gives_up_disks: bool,
     /// The tag or rule that says whether it takes part.
     decided_by: String,
     priority: u16,
@@ -51,6 +53,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let fate = fate(&nova, &mut globals.client()?, args.instance).await?;
     let then = match &fate.stays {
         Some(why) => format!("it stays: {why}"),
+        None if fate.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", fate.method),
         None => format!("it is evacuated by method {}", fate.method),
     };
     let lines = [
@@ -83,6 +86,7 @@ async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, 
     let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
     Ok(Fate {
         stays: switched_off.or(left).or_else(|| found.has_tpm().then(|| TPM_STAYS.into())),
+        gives_up_disks: found.gives_up_disks(),
         name: instance.name,
         host,
         segment: segment.id,
