@@ -24,6 +24,9 @@ const RETURN: Millis = Millis(3000);
 /// What is left of a length of time on the fastest clock, in percent.
 const FAST_CLOCK_PERCENT: u64 = 95;
 
+/// How long a host is waited for when the others are back: the five seconds that README promises, on the fastest clock.
+const GRACE: Millis = Millis(5000 / 100 * FAST_CLOCK_PERCENT);
+
 /// What is known of the ways between hosts and controllers.
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
@@ -150,8 +153,12 @@ impl Hearing {
         if back.is_some_and(|back| back + CALM <= at) {
             return Err("although it lives and is back on the network for long".into());
         }
-        let lost_with_it =
-            |other: &&Seat| other.cut.is_some_and(|(other, _)| (other - cut).max(cut - other) <= TOGETHER);
+        // One that is back for a while shows that the controllers can hear, and excuses nobody who stays away.
+        let lost_with_it = |other: &&Seat| {
+            other.cut.is_some_and(|(since, back)| {
+                (since - cut).max(cut - since) <= TOGETHER && back.is_none_or(|back| at < back + GRACE)
+            })
+        };
         let together = self.hosts.values().filter(|other| other.is_well(at)).filter(lost_with_it).count();
         let is_their_network = 2 * together > self.hosts.len();
         if is_their_network && back.is_none_or(|back| at <= back + RETURN) {
@@ -361,6 +368,16 @@ mod tests {
         convicts::<QuorumOnly>(&loses_a(back.clone().at(52_000)), "2 of 3 hosts lost the network with it");
         acquits::<QuorumOnly>(&loses_a(back.clone().at(54_000)));
         convicts::<QuorumOnly>(&loses_a(back.at(71_000)), "is back on the network for long");
+    }
+
+    #[test]
+    fn a_host_that_stays_away_is_excused_until_most_are_heard_again() {
+        let all = ["a", "b", "c"].iter().fold(calm(), |story, name| fault(story, &format!("isolate host {name}")));
+        let one_is_back = fault(all.at(45_000), "rejoin host b").at(90_000);
+        convicts::<QuorumOnly>(&loses_a(one_is_back.clone()), "2 of 3 hosts lost the network with it");
+        let two_are_back = fault(one_is_back, "rejoin host c");
+        convicts::<QuorumOnly>(&loses_a(two_are_back.clone().at(94_749)), "2 of 3 hosts lost the network with it");
+        acquits::<QuorumOnly>(&loses_a(two_are_back.at(94_750)));
     }
 
     #[test]
