@@ -115,6 +115,7 @@ struct State {
     /// The sync of a file that fails: 1 is the next one.
     failing: Option<u64>,
     trap: Trap,
+    read_trap: Trap,
     /// A sync that began before a power cut tells nothing afterwards.
     power_cuts: u64,
     is_closing: bool,
@@ -161,9 +162,21 @@ impl Disk {
         self.shared.lock().trap.set(nth, harm);
     }
 
+    /// Fails the `nth` read from here on, once, as a broken disk does; 1 is the next one.
+    pub fn harm_read(&self, nth: u64) {
+        self.shared.lock().read_trap.set(nth, Harm::Broken);
+    }
+
+    /// Returns how many reads there were so far.
+    pub fn reads(&self) -> u64 {
+        self.shared.lock().read_trap.calls()
+    }
+
     /// Harms no call any more, also when the one that was to be harmed has not come.
     pub fn harm_no_call(&self) {
-        self.shared.lock().trap.take_away();
+        let mut state = self.shared.lock();
+        state.trap.take_away();
+        state.read_trap.take_away();
     }
 
     /// Returns how many calls changed something so far, or tried to.

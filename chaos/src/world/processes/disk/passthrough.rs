@@ -211,7 +211,10 @@ impl Passthrough {
 
     fn read_bytes(&self, handle: u64, at: i64, size: u32) -> io::Result<Vec<u8>> {
         // A power cut or a flipped bit is seen as a whole or not at all.
-        let _state = self.shared.lock();
+        let mut state = self.shared.lock();
+        if state.read_trap.pass().is_some() {
+            return Err(io::Error::from_raw_os_error(libc::EIO));
+        }
         let (file, at) = (self.file(handle)?, unsigned(at)?);
         let mut bytes = vec![0; usize::try_from(size).map_err(io::Error::other)?];
         let mut length = 0;

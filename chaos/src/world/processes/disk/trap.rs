@@ -1,4 +1,4 @@
-//! A trap at one call: what a process meets at each place at which it changes anything on its disk.
+//! A trap at one call: what a process meets at each place at which it reads or changes anything on its disk.
 
 use std::io;
 
@@ -18,7 +18,7 @@ pub enum Harm {
     Kill,
 }
 
-/// Counts the calls that change something, and waits for one of them.
+/// Counts the calls of one kind, and waits for one of them.
 #[derive(Debug, Default)]
 pub(super) struct Trap {
     calls: u64,
@@ -26,7 +26,7 @@ pub(super) struct Trap {
 }
 
 impl Trap {
-    /// Returns how many calls changed something or tried to.
+    /// Returns how many calls there were.
     pub(super) fn calls(&self) -> u64 {
         self.calls
     }
@@ -41,7 +41,8 @@ impl Trap {
         self.waits_for = None;
     }
 
-    fn pass(&mut self) -> Option<Harm> {
+    /// Counts a call, and returns what happens to it.
+    pub(super) fn pass(&mut self) -> Option<Harm> {
         self.calls += 1;
         let (_, harm) = self.waits_for.filter(|(call, _)| *call == self.calls)?;
         self.waits_for = None;

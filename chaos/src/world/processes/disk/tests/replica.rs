@@ -1,5 +1,5 @@
 //! A replica on the disk, harmed at every call that changes anything there: founding, append, vote, apply, snapshots, purge,
-//! the installation of a snapshot, and a follower's votes, appends and truncations.
+//! the installation of a snapshot, and a follower's votes, appends and truncations. Also at every read of a second life.
 //!
 //! Whatever happened, the next life has all that was acknowledged (S6), no entry leads to another state than it did before
 //! (S8), and the replica goes on. A life that a fault ends says why.
@@ -328,10 +328,28 @@ fn told(output: &Output) -> String {
     format!("{}\n{}{}", output.status, String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
 }
 
+/// What is done to one call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Blow {
+    Change(Harm),
+    Read,
+}
+
+fn live_well(part: &str, bench: &Bench) {
+    let whole = start(part, bench);
+    assert!(whole.status.success(), "{}", told(&whole));
+}
+
 /// Harms one call of a life, and perhaps cuts the power as well; the next life must go well.
-fn harm(part: &str, nth: u64, harm: Harm, cuts_power: bool) {
+fn harm(part: &str, nth: u64, harm: Blow, cuts_power: bool) {
     let bench = bench();
-    bench.disk.harm_call(nth, harm);
+    match harm {
+        Blow::Change(harm) => bench.disk.harm_call(nth, harm),
+        Blow::Read => {
+            live_well(part, &bench);
+            bench.disk.harm_read(nth);
+        }
+    }
     let first = start(part, &bench);
     // Not every life makes as many calls as the one in which they were counted.
     bench.disk.harm_no_call();
@@ -340,7 +358,7 @@ fn harm(part: &str, nth: u64, harm: Harm, cuts_power: bool) {
         Some(0) => true,
         Some(STOPPED) => text.contains("stopped: ") && !text.contains("panicked"),
         Some(_) => false,
-        None => harm == Harm::Kill,
+        None => harm == Blow::Change(Harm::Kill),
     };
     assert!(is_explained, "{part}, call {nth}, {harm:?}: {text}");
     if cuts_power {
@@ -354,22 +372,29 @@ fn harm(part: &str, nth: u64, harm: Harm, cuts_power: bool) {
     );
 }
 
+/// Returns which of so many calls are harmed.
+fn chosen(part: &str, kind: &str, calls: u64) -> impl Iterator<Item = u64> {
+    assert!(calls > 0, "{part}: no {kind}");
+    let step = if std::env::var_os(EVERY_CALL).is_some() { 1 } else { (calls / SAMPLE).max(1) };
+    let first = u64::from(std::process::id()) % step + 1;
+    eprintln!("{part}: {calls} {kind}; harming every {step}th from the {first}th on");
+    (first..=calls).step_by(usize::try_from(step).unwrap())
+}
+
 fn harm_calls(part: &str) {
     if let Some(folder) = std::env::var_os(PLACE) {
         return live(part, Path::new(&folder));
     }
     let bench = bench();
-    let whole = start(part, &bench);
-    assert!(whole.status.success(), "{}", told(&whole));
-    let calls = bench.disk.calls();
+    live_well(part, &bench);
+    let (calls, reads_before) = (bench.disk.calls(), bench.disk.reads());
+    live_well(part, &bench);
+    let reads = bench.disk.reads() - reads_before;
     drop(bench);
-    let step = if std::env::var_os(EVERY_CALL).is_some() { 1 } else { (calls / SAMPLE).max(1) };
-    let first = u64::from(std::process::id()) % step + 1;
-    eprintln!("{part}: {calls} calls; harming every {step}th from the {first}th on");
     let harms = [Harm::Broken, Harm::Full, Harm::Kill].into_iter().flat_map(|harm| [(harm, false), (harm, true)]);
-    let cases: Vec<(u64, Harm, bool)> = (first..=calls)
-        .step_by(usize::try_from(step).unwrap())
-        .flat_map(|nth| harms.clone().map(move |(harm, cuts_power)| (nth, harm, cuts_power)))
+    let cases: Vec<(u64, Blow, bool)> = chosen(part, "calls", calls)
+        .flat_map(|nth| harms.clone().map(move |(harm, cuts_power)| (nth, Blow::Change(harm), cuts_power)))
+        .chain(chosen(part, "reads", reads).map(|nth| (nth, Blow::Read, false)))
         .collect();
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
