@@ -3,6 +3,8 @@
 //! Any controller may be asked: what only the leader knows comes back as a hint to it. A request that changes the
 //! state carries its own name, so that asking again after silence changes the state once.
 
+mod doubt;
+
 use std::collections::BTreeMap;
 use std::error::Error;
 use std::path::PathBuf;
@@ -18,11 +20,12 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
+use self::doubt::{is_unclear, telling, was_not_sent};
 use super::{Exit, Failure};
 use crate::api::grpc::RENEW_HEADER;
 use crate::cluster::identity::Peer;
 use crate::cluster::operator::Context;
-use crate::wiring::dial::{NotConnected, connect, is_foreign};
+use crate::wiring::dial::{connect, is_foreign};
 use crate::wiring::renewal;
 
 /// A controller that does not take a connection in this time is passed over.
@@ -163,7 +166,8 @@ impl Client {
                 };
                 let verdict = verdict(&status);
                 somebody_answered |= !was_not_sent(&status);
-                asked.insert(target.clone(), status.clone());
+                let earlier = asked.remove(&target).filter(|_| purpose == Purpose::Change);
+                asked.insert(target.clone(), telling(earlier, status.clone()));
                 match verdict {
                     Verdict::Final => return Err(status.into()),
                     Verdict::AskLeader(leader) if leader != target && hints < HINTS_MAX => {
@@ -445,55 +449,8 @@ fn verdict(status: &Status) -> Verdict {
     }
 }
 
-/// Returns whether no connection was made, so that the controller cannot have heard the request.
-///
-/// A connection that was lost later is another matter, also where tonic calls it unavailable: when keep-alives go
-/// unanswered, the request may be under way or done.
-fn was_not_sent(status: &Status) -> bool {
-    let causes = std::iter::successors(status.source(), |&cause| cause.source());
-    let mut causes = causes.map(|cause| cause.is::<NotConnected>() || cause.is::<tonic::ConnectError>());
-    status.code() == Code::Unavailable && causes.any(|is_of_the_connection| is_of_the_connection)
-}
-
-/// Returns whether the request may have been heard although nothing was answered: in time, or before the connection broke.
-fn is_unclear(status: &Status) -> bool {
-    status.code() == Code::DeadlineExceeded || (status.source().is_some() && !was_not_sent(status))
-}
-
 /// The words of a status and the deepest cause, which is the one that helps.
 fn told(status: &Status) -> String {
     let deepest = std::iter::successors(status.source(), |&cause| cause.source()).last();
     deepest.map_or_else(|| status.message().to_string(), |cause| format!("{} ({cause})", status.message()))
-}
-
-#[cfg(test)]
-mod tests {
-    use std::io;
-    use std::sync::Arc;
-
-    use super::*;
-    use crate::wiring::dial::unreachable;
-
-    fn unavailable(source: Option<Arc<dyn Error + Send + Sync>>) -> Status {
-        let mut status = Status::unavailable("it cannot be reached");
-        if let Some(source) = source {
-            status.set_source(source);
-        }
-        status
-    }
-
-    #[test]
-    fn only_a_connection_that_was_never_made_shows_that_nothing_was_done() {
-        let refused = || io::Error::from(io::ErrorKind::ConnectionRefused);
-        let never_made =
-            [unreachable(refused()), unavailable(Some(Arc::new(tonic::ConnectError(Box::new(refused())))))];
-        for status in never_made {
-            assert_eq!((was_not_sent(&status), is_unclear(&status)), (true, false), "{status:?}");
-        }
-        // What tonic makes of keep-alives that nobody answered: the request may be under way.
-        let lost = unavailable(Some(Arc::new(io::Error::from(io::ErrorKind::TimedOut))));
-        assert_eq!((was_not_sent(&lost), is_unclear(&lost)), (false, true));
-        let own_word = unavailable(None);
-        assert_eq!((was_not_sent(&own_word), is_unclear(&own_word)), (false, false));
-    }
 }
