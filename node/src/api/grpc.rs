@@ -20,6 +20,7 @@ mod hosts;
 mod instances;
 mod join;
 mod members;
+mod receipt;
 pub(crate) mod refusal;
 mod renewal;
 mod settings;

@@ -12,9 +12,8 @@ use super::foresight::foreseen;
 use super::{Exit, Failure};
 use crate::cluster::identity::Peer;
 
-/// What the verbs understand that make one change in the log.
-///
-/// Not `token create`: a secret is drawn from the name of its request, so a token that was revoked would come back.
+/// What the verbs understand that change the cluster. One of several steps gives the frame to its last, so that it can go on when it
+/// was cut off.
 #[derive(Debug, clap::Args)]
 pub(super) struct Once {
     /// Any text. The same command under the same text changes nothing more, says what became of the first, and ends with
@@ -47,6 +46,16 @@ impl Once {
         given: &impl Serialize,
     ) -> Result<pb::Mutation, Failure> {
         self.frame(client, words(verb, given).as_bytes(), "").await
+    }
+
+    /// As [`Self::mutation`], for a change that a few words tell, such as `member demote controller-2`.
+    pub(super) async fn mutation_to(
+        &self,
+        client: &mut Client,
+        wish: &str,
+        reason: &str,
+    ) -> Result<pb::Mutation, Failure> {
+        self.frame(client, wish.as_bytes(), reason).await
     }
 
     /// Returns whether a text was given.

@@ -101,6 +101,16 @@ fn the_reason_for_taking_something_away_is_in_the_trail_once_whatever_comes_of_i
     }
     let trail = lab.must(&["audit", "export"]);
     let lines = trail.lines().map(|line| serde_json::from_str::<Value>(line).expect("JSON"));
-    let given: Vec<_> = lines.filter_map(|line| line["event"].get("ReasonGiven").cloned()).collect();
+    let asked = lines.filter_map(|line| line["event"].get("ReasonGiven").cloned());
+    let (given, receipts): (Vec<_>, Vec<_>) = asked.partition(|asked| asked["reason"] == "it was sold");
+    let done = [
+        "make controller-2 a member",
+        "give controller-2 a vote",
+        "make controller-3 a member",
+        wishes[0].2,
+        wishes[1].2,
+    ];
+    let receipts: Vec<_> = receipts.iter().map(|receipt| receipt["wish"].clone()).collect();
+    assert_eq!(receipts, done.map(|wish| json!(format!("{wish}, which is so now"))));
     assert_eq!(given, wishes.map(|(_, _, wish)| serde_json::json!({ "wish": wish, "reason": "it was sold" })));
 }

@@ -24,6 +24,7 @@ mod probing;
 mod reading;
 mod recovering;
 mod reloading;
+mod repeating;
 mod roles;
 mod seen;
 mod service;

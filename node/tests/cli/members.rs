@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::lab::{Lab, Ran, failed, free_address, write};
 
-fn roles(lab: &Lab) -> Vec<String> {
+pub(crate) fn roles(lab: &Lab) -> Vec<String> {
     let members = lab.items(&["member", "list"]);
     let rows = members.as_array().expect("a list").iter();
     rows.map(|row| format!("{} {}", row["name"].as_str().expect("a name"), row["role"].as_str().expect("a role")))
@@ -12,7 +12,7 @@ fn roles(lab: &Lab) -> Vec<String> {
 }
 
 /// Returns a laboratory with three controllers that vote, the first one's address, and the processes.
-fn three() -> (Lab, String, [u32; 2]) {
+pub(crate) fn three() -> (Lab, String, [u32; 2]) {
     let (mut lab, known) = Lab::with_one_controller();
     let others = ["2", "3"].map(|number| join(&mut lab, &known, number));
     (lab, known, others)
@@ -25,7 +25,7 @@ pub(crate) fn join(lab: &mut Lab, known: &str, number: &str) -> u32 {
 }
 
 /// Lets a controller join, which is no member yet.
-fn enter(lab: &mut Lab, known: &str, number: &str) -> u32 {
+pub(crate) fn enter(lab: &mut Lab, known: &str, number: &str) -> u32 {
     let token = lab.must(&["token", "create", "--role", "controller"]);
     let (address, place) = (free_address(), format!("c{number}"));
     let listen = ["--listen", &address, "--advertise", &address, "--data-dir", &place, "--profile", "fast"];

@@ -120,17 +120,17 @@ fn an_authority_is_replaced_once_under_one_request_id() {
     none_again(&lab, &[retire]);
 }
 
-const REQUEST_ID: [&str; 2] = ["--request-id", "ticket-4711"];
+pub(crate) const REQUEST_ID: [&str; 2] = ["--request-id", "ticket-4711"];
 
 /// Gives all commands under one text, which makes each a request of its own, and then all of them again.
-fn each_once(lab: &Lab, commands: &[&str]) {
+pub(crate) fn each_once(lab: &Lab, commands: &[&str]) {
     for command in commands {
         lab.must(&command.split(' ').chain(REQUEST_ID).collect::<Vec<_>>());
     }
     none_again(lab, commands);
 }
 
-fn none_again(lab: &Lab, commands: &[&str]) {
+pub(crate) fn none_again(lab: &Lab, commands: &[&str]) {
     let done = || {
         let events = lab.items(&["event", "list"]);
         events.as_array().expect("a list").iter().filter(|event| event["by"] == "operator admin").count()

@@ -198,7 +198,7 @@ impl Board {
     fn issue(&self, call: u64, uses: u32, life_ms: u64) -> Errand {
         let mutation = pb::Mutation { request: self.request(call), reason: String::new() };
         let role = pb::Role::Agent.into();
-        let request = pb::TokenCreateRequest { mutation: Some(mutation), role, life_ms, uses };
+        let request = pb::TokenCreateRequest { mutation: Some(mutation), role, life_ms, uses, remembered_as: None };
         let object = object(&format!("join token of call {call}"));
         Errand { object, operation: Operation::Issue(uses), effect: None, ask: Ask::Token(request) }
     }

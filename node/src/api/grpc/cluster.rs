@@ -8,12 +8,14 @@ use quorumfence_machine::{
     Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, Millis, RequestId, Segment, ServiceStep,
 };
 use quorumfence_proto::{convert, pb, status as detail};
+use sha2::{Digest, Sha256};
 use tonic::{Request, Response, Status};
 
 use super::super::Node;
 use super::audit::AuditStream;
 use super::backup::BackupStream;
 use super::events::EventStream;
+use super::receipt::Receipt;
 use super::{
     audit, authority, backup, caller, certificates, enrolment, events, examination, fences, foresight, hosts,
     instances, members, refusal, settings, status, tokens, upgrade,
@@ -66,6 +68,18 @@ impl<E: Environment> Face<E> {
         self.change(by, mutation, change).await
     }
 
+    /// As [`Self::take_away`], for what consensus changes and not the state machine.
+    async fn change_members(
+        &self,
+        by: Actor,
+        mutation: Option<&pb::Mutation>,
+        wish: String,
+        change: impl Future<Output = Result<pb::MutationReply, Status>>,
+    ) -> Answer<pb::MutationReply> {
+        self.give_reason(&by, mutation, || wish.clone()).await?;
+        Receipt::new(&self.node, by, mutation, wish)?.once(change).await.map(Response::new)
+    }
+
     /// Commits why somebody asks, where they say so. It goes first: no crash leaves a change without its reason.
     async fn give_reason(
         &self,
@@ -76,9 +90,11 @@ impl<E: Environment> Face<E> {
         if mutation.is_none_or(|mutation| mutation.reason.is_empty()) {
             return Ok(());
         }
-        // Another name than that of the change, and the same whenever the request is repeated.
-        let request = RequestId(request_id(mutation)?.0.map(|byte| !byte));
-        let change = Change::ReasonGive { wish: wish(), reason: reason(mutation)? };
+        // Another name than that of the change, and the same whenever the request is repeated for the same reason.
+        let reason = reason(mutation)?;
+        let hash = Sha256::new().chain_update(request_id(mutation)?.0).chain_update(&reason).finalize();
+        let request = RequestId(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
+        let change = Change::ReasonGive { wish: wish(), reason };
         if self.node.controller.replica().version() < change.since() {
             tracing::warn!(%by, %change, "the history takes no reason before 'quorumfence cluster upgrade'");
             return Ok(());
@@ -142,24 +158,20 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
 
     async fn member_add(&self, request: Request<pb::MemberRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
-        let id = ControllerId(request.into_inner().controller);
-        tracing::info!(controller = %id, %by, "asked to make a controller a learner");
-        members::add(&self.node, id).await.map(Response::new)
+        let (id, mutation) = (ControllerId(request.get_ref().controller), request.get_ref().mutation.as_ref());
+        self.change_members(by, mutation, format!("make {id} a member"), members::add(&self.node, id)).await
     }
 
     async fn member_promote(&self, request: Request<pb::MemberRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
-        let id = ControllerId(request.into_inner().controller);
-        tracing::info!(controller = %id, %by, "asked to make a learner a voter");
-        members::promote(&self.node, id).await.map(Response::new)
+        let (id, mutation) = (ControllerId(request.get_ref().controller), request.get_ref().mutation.as_ref());
+        self.change_members(by, mutation, format!("give {id} a vote"), members::promote(&self.node, id)).await
     }
 
     async fn member_demote(&self, request: Request<pb::MemberRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
-        let id = ControllerId(request.get_ref().controller);
-        tracing::info!(controller = %id, %by, "asked to take a voter's vote");
-        self.give_reason(&by, request.get_ref().mutation.as_ref(), || format!("take the vote of {id}")).await?;
-        members::demote(&self.node, id).await.map(Response::new)
+        let (id, mutation) = (ControllerId(request.get_ref().controller), request.get_ref().mutation.as_ref());
+        self.change_members(by, mutation, format!("take the vote of {id}"), members::demote(&self.node, id)).await
     }
 
     async fn member_remove(&self, request: Request<pb::MemberRequest>) -> Answer<pb::MutationReply> {
@@ -175,17 +187,16 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
         let (old, new) = (ControllerId(request.old), ControllerId(request.new));
-        tracing::info!(%old, %new, %by, "asked to give a voter's vote to a learner");
-        self.give_reason(&by, request.mutation.as_ref(), || format!("replace {old} by {new}")).await?;
-        members::replace(&self.node, old, new).await.map(Response::new)
+        let change = members::replace(&self.node, old, new);
+        self.change_members(by, request.mutation.as_ref(), format!("replace {old} by {new}"), change).await
     }
 
     async fn leader_transfer(&self, request: Request<pb::LeaderTransferRequest>) -> Answer<pb::LeaderTransferReply> {
         let by = caller::operator(&request)?;
-        let wish = request.into_inner().wish.ok_or_else(|| Status::invalid_argument("field 'wish': it is missing"))?;
+        let pb::LeaderTransferRequest { mutation, wish } = request.into_inner();
+        let wish = wish.ok_or_else(|| Status::invalid_argument("field 'wish': it is missing"))?;
         self.fresh_at_leader(false).await?;
-        tracing::info!(?wish, %by, "asked to change who leads");
-        members::transfer(&self.node, wish).await.map(Response::new)
+        members::transfer(&self.node, by, mutation.as_ref(), wish).await.map(Response::new)
     }
 
     async fn token_create(&self, request: Request<pb::TokenCreateRequest>) -> Answer<pb::TokenCreateReply> {

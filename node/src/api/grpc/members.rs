@@ -13,6 +13,7 @@ use tonic::Status;
 use super::super::Node;
 use super::cluster::propose;
 use super::foresight::told;
+use super::receipt::Receipt;
 use super::refusal;
 use crate::environment::Environment;
 
@@ -154,16 +155,30 @@ pub(super) async fn replace<E: Environment>(
 }
 
 /// Says who leads, if that is as wished. Otherwise this leader hands over, and its successor is asked instead.
-pub(super) async fn transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::LeaderTransferReply, Status> {
+pub(super) async fn transfer<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    wish: Wish,
+) -> Result<pb::LeaderTransferReply, Status> {
+    let words = match wish {
+        Wish::To(id) => format!("let {} lead", ControllerId(id)),
+        Wish::AwayFrom(id) => format!("let another than {} lead", ControllerId(id)),
+    };
+    let receipt = Receipt::new(node, by, mutation, words)?;
     let replica = node.controller.replica();
     let leadership = replica.leadership().borrow().clone();
     let leader = leadership.leader.as_ref().map(refusal::peer);
     let Some(term) = leadership.lead_term else { return Err(status::not_leader(leader)) };
     let me = replica.id().0;
+    let reply = pb::LeaderTransferReply { leader, term: term.0 };
+    if receipt.earlier()?.is_some() {
+        return Ok(reply);
+    }
     match wish {
         Wish::To(id) if id != me => Err(succeeded(node, Some(ControllerId(id))).await),
         Wish::AwayFrom(id) if id == me => Err(succeeded(node, None).await),
-        Wish::To(_) | Wish::AwayFrom(_) => Ok(pb::LeaderTransferReply { leader, term: term.0 }),
+        Wish::To(_) | Wish::AwayFrom(_) => receipt.commit().await.map(|()| reply),
     }
 }
 

@@ -30,10 +30,25 @@ pub(super) async fn create<E: Environment>(
     let (id, secret) = drawn(node, name);
     let secret_hash = SecretHash::of(&secret).0;
     let change = Change::JoinTokenCreate { id: id.clone(), secret_hash, role, life, uses: request.uses };
-    let proposed = node.controller.replica().propose(by, Some(name), change).await;
+    let chosen = request.remembered_as.map(|name| convert::uuid(name, "remembered_as")).transpose()?.map(RequestId);
+    let proposed = node.controller.replica().propose(by, chosen.or(Some(name)), change).await;
     let (at, _) = proposed.map_err(refusal::of_proposal)?;
+    if chosen.is_some() {
+        require_kept(node, secret_hash).await?;
+    }
     let ca_fingerprint = node.authority()?.fingerprint().0.to_vec();
     Ok(pb::TokenCreateReply { at: at.0, id: id.into(), secret, ca_fingerprint })
+}
+
+/// Refuses to hand out a secret that opens nothing: the log's answer may be that to another request under the same chosen name.
+async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Status> {
+    node.linearizable().await.map_err(|error| Status::deadline_exceeded(error.to_string()))?;
+    if node.controller.replica().read(|state| state.join_tokens().any(|token| token.secret_hash == secret_hash)) {
+        return Ok(());
+    }
+    Err(Status::already_exists(
+        "this request was carried out before, and its token is not shown again; another --request-id makes another one",
+    ))
 }
 
 /// Returns every join token that is kept.

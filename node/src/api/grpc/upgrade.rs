@@ -6,6 +6,7 @@ use tonic::Status;
 
 use super::super::Node;
 use super::cluster::propose;
+use super::receipt::Receipt;
 use crate::environment::Environment;
 
 /// Puts the newest version in force that every member speaks.
@@ -14,8 +15,14 @@ pub(super) async fn upgrade<E: Environment>(
     by: Actor,
     mutation: &pb::Mutation,
 ) -> Result<pb::UpgradeReply, Status> {
+    let in_force = || pb::UpgradeReply { version: node.controller.replica().version().0, at: None };
+    let receipt = Receipt::new(node, by.clone(), Some(mutation), "have the newest cluster version in force".into())?;
+    if receipt.earlier()?.is_some() {
+        return Ok(in_force());
+    }
     let Some(to) = next(node).await? else {
-        return Ok(pb::UpgradeReply { version: node.controller.replica().version().0, at: None });
+        // Or the same request would find something to do behind the next release, and there is no way back from that.
+        return receipt.commit().await.map(|()| in_force());
     };
     let reply = propose(node, by, Some(mutation), Change::ClusterUpgrade { to }).await?;
     Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })

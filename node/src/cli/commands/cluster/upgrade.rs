@@ -4,9 +4,9 @@ use quorumfence_machine::LogIndex;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::mutation;
 use super::super::super::confirm::typed_name;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::once::Once;
 use super::super::super::output::{self, Printed};
 use super::super::super::{Failure, Globals};
 
@@ -15,6 +15,8 @@ use super::super::super::{Failure, Globals};
 pub struct Args {
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 #[derive(Debug, Serialize)]
@@ -39,7 +41,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
                    release.";
     let name = client.cluster_name().to_string();
     typed_name(globals, &name, meaning)?;
-    let reply = client.change(mutation(""), |mut client, request| async move { client.upgrade(request).await }).await?;
+    let mutation = args.once.mutation_to(&mut client, "cluster upgrade", "").await?;
+    let reply = client.change(mutation, |mut client, request| async move { client.upgrade(request).await }).await?;
     let upgrade = Upgrade { cluster_version: reply.version, log_index: reply.at };
     output::print(globals.output, &[upgrade], |upgrades| upgrades.iter().map(told).collect())
 }

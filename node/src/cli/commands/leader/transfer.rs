@@ -5,11 +5,12 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
 use serde::Serialize;
 
-use super::super::super::client::{Client, mutation};
+use super::super::super::client::Client;
 use super::super::super::foresight::{DryRun, foreseen};
+use super::super::super::once::Once;
 use super::super::super::output::{self, Printed};
 use super::super::super::view::carried;
-use super::super::super::{Failure, Globals};
+use super::super::super::{Exit, Failure, Globals};
 use super::super::member::listed;
 
 /// Arguments of `leader transfer`.
@@ -19,6 +20,8 @@ pub struct Args {
     controller: Option<ControllerId>,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 #[derive(Serialize)]
@@ -34,15 +37,22 @@ impl Printed for Leader {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    if args.once.is_wanted() && args.controller.is_none() {
+        let message =
+            "with --request-id, name who shall lead: a transfer that was cut off would else move the leadership twice";
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let mut client = globals.client()?;
     let wish = match args.controller {
         Some(controller) => Wish::To(controller.0),
         None => Wish::AwayFrom(leading(&mut client).await?),
     };
-    let request = pb::LeaderTransferRequest { mutation: Some(mutation("")), wish: Some(wish) };
+    let mut request = pb::LeaderTransferRequest { mutation: None, wish: Some(wish) };
     if args.dry_run.is_wanted {
         return foreseen(&mut client, pb::foresee_request::Wish::LeaderTransfer(request)).await?.print(globals);
     }
+    let to = args.controller.map_or_else(String::new, |controller| controller.to_string());
+    request.mutation = Some(args.once.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);
     let reply =
         client.change(request, |mut client, request| async move { client.leader_transfer(request).await }).await?;
     let id = carried(reply.leader)?.id;

@@ -6,6 +6,7 @@ use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foreseen_member};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::promote;
@@ -24,6 +25,8 @@ pub struct Args {
     wait: bool,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -31,13 +34,16 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&args, globals).await;
     }
     let mut client = globals.client()?;
-    let request = pb::MemberRequest { mutation: Some(mutation("")), controller: args.controller.0 };
+    let wish = format!("member add {}{}", args.controller, if args.promote { " --promote" } else { "" });
+    let last = args.once.mutation_to(&mut client, &wish, "").await?;
+    let first = if args.promote { mutation("") } else { last.clone() };
+    let request = pb::MemberRequest { mutation: Some(first), controller: args.controller.0 };
     let reply = client.change(request, |mut client, request| async move { client.member_add(request).await }).await?;
     if !args.promote {
         return print_change(globals.output, reply.at, format!("{} follows the log as a learner", args.controller));
     }
     let patience = if args.wait { Patience::Wait } else { Patience::None };
-    let reply = vote::give(&mut client, args.controller, Vote::Another, patience).await?;
+    let reply = vote::give(&mut client, args.controller, Vote::Another, last, patience).await?;
     print_change(globals.output, reply.at, format!("{} votes", args.controller))
 }
 

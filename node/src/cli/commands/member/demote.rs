@@ -6,6 +6,7 @@ use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee_member};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 
@@ -18,6 +19,8 @@ pub struct Args {
     why: Why,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -26,8 +29,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let meaning = format!("{} loses its vote, and the cluster bears fewer failures.", args.controller);
     typed_name(globals, &args.controller.to_string(), &meaning)?;
-    let request = pb::MemberRequest { mutation: Some(args.why.mutation()), controller: args.controller.0 };
     let mut client = globals.client()?;
+    let wish = format!("member demote {}", args.controller);
+    let mutation = args.once.mutation_to(&mut client, &wish, args.why.words()).await?;
+    let request = pb::MemberRequest { mutation: Some(mutation), controller: args.controller.0 };
     let reply =
         client.change(request, |mut client, request| async move { client.member_demote(request).await }).await?;
     print_change(globals.output, reply.at, format!("{} follows the log as a learner", args.controller))

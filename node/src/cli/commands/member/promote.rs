@@ -4,6 +4,7 @@ use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::foresight::{DryRun, Foreseen, foreseen_member};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 use super::vote::{self, Patience, Vote};
@@ -18,6 +19,8 @@ pub struct Args {
     wait: bool,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -25,7 +28,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(args.controller, args.wait, globals).await;
     }
     let patience = if args.wait { Patience::Wait } else { Patience::None };
-    let reply = vote::give(&mut globals.client()?, args.controller, Vote::Another, patience).await?;
+    let mut client = globals.client()?;
+    let mutation = args.once.mutation_to(&mut client, &format!("member promote {}", args.controller), "").await?;
+    let reply = vote::give(&mut client, args.controller, Vote::Another, mutation, patience).await?;
     print_change(globals.output, reply.at, format!("{} votes", args.controller))
 }
 

@@ -6,6 +6,7 @@ use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee_member, foreseen_member};
+use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
 
@@ -21,6 +22,8 @@ pub struct Args {
     why: Why,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -32,16 +35,18 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         args.controller
     );
     typed_name(globals, &args.controller.to_string(), &meaning)?;
-    // Each under a name of its own, or the reason of the second would pass for a repetition.
-    let request = || pb::MemberRequest { mutation: Some(args.why.mutation()), controller: args.controller.0 };
+    let request = |mutation| pb::MemberRequest { mutation: Some(mutation), controller: args.controller.0 };
     let mut client = globals.client()?;
+    let wish = format!("member remove {}", args.controller);
+    let last = args.once.mutation_to(&mut client, &wish, args.why.words()).await?;
     if args.demote {
-        let demoted =
-            client.change(request(), |mut client, request| async move { client.member_demote(request).await });
+        // Under a name of its own, or the removal would pass for a repetition.
+        let first = request(args.why.mutation());
+        let demoted = client.change(first, |mut client, request| async move { client.member_demote(request).await });
         unless_gone(demoted.await)?;
     }
     let reply =
-        client.change(request(), |mut client, request| async move { client.member_remove(request).await }).await?;
+        client.change(request(last), |mut client, request| async move { client.member_remove(request).await }).await?;
     print_change(globals.output, reply.at, format!("{} is out of the cluster", args.controller))
 }
 

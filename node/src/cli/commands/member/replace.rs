@@ -7,6 +7,7 @@ use quorumfence_proto::pb::member_wish::Wish;
 use super::super::super::client::{Client, mutation};
 use super::super::super::confirm::{Why, typed_name};
 use super::super::super::foresight::{DryRun, foresee_member};
+use super::super::super::once::Once;
 use super::super::super::view::print_step;
 use super::super::super::{Exit, Failure, Globals};
 use super::list::listed;
@@ -23,11 +24,13 @@ pub struct Args {
     why: Why,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 /// Every step may be repeated, so that the same command goes on where an earlier one was interrupted.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { old, new, why, dry_run } = args;
+    let Args { old, new, why, dry_run, once } = args;
     if old == new {
         return Err(Failure::new(Exit::Usage, format!("{old} cannot take its own place; name the one that does")));
     }
@@ -41,6 +44,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     );
     typed_name(globals, &old.to_string(), &meaning)?;
     let mut client = globals.client()?;
+    let last = once.mutation_to(&mut client, &format!("member replace {old} {new}"), "").await?;
     let members = listed(&mut client, false).await?;
     let role = |id: ControllerId| {
         let row = members.iter().find(|member| member.peer.as_ref().is_some_and(|peer| peer.id == id.0));
@@ -51,17 +55,16 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let message = format!("{old} never joined; 'quorumfence member list' shows who did");
         return Err(Failure::new(Exit::NotFound, message));
     }
-    let request =
-        |controller: ControllerId| pb::MemberRequest { mutation: Some(mutation("")), controller: controller.0 };
+    let request = |id: ControllerId, mutation| pb::MemberRequest { mutation: Some(mutation), controller: id.0 };
     if !matches!(role(new), Some(pb::MemberRole::Learner | pb::MemberRole::Voter)) {
-        let added =
-            client.change(request(new), |mut client, request| async move { client.member_add(request).await }).await?;
+        let first = request(new, mutation(""));
+        let added = client.change(first, |mut client, request| async move { client.member_add(request).await }).await?;
         print_step(globals.output, added.at, format!("{new} follows the log as a learner"))?;
     }
-    let voting = vote::give(&mut client, new, Vote::Of(old, &why.mutation()), Patience::Wait).await?;
+    let voting = vote::give(&mut client, new, Vote::Of(old), why.mutation(), Patience::Wait).await?;
     print_step(globals.output, voting.at, format!("{new} votes in place of {old}"))?;
-    let removed =
-        client.change(request(old), |mut client, request| async move { client.member_remove(request).await }).await?;
+    let last = request(old, last);
+    let removed = client.change(last, |mut client, request| async move { client.member_remove(request).await }).await?;
     print_step(globals.output, removed.at, format!("{old} is out of the cluster"))
 }
 

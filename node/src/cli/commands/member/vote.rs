@@ -6,7 +6,7 @@ use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
-use super::super::super::client::{Client, mutation};
+use super::super::super::client::Client;
 use super::super::super::progress::Progress;
 use super::super::super::{Exit, Failure};
 use super::list::listed;
@@ -16,11 +16,11 @@ const PAUSE: Duration = Duration::from_millis(300);
 
 /// Which vote a learner gets.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Vote<'a> {
+pub(super) enum Vote {
     /// One more than there are.
     Another,
-    /// This voter's, which becomes a learner in the same change. Every try has one frame, so its reason is told once.
-    Of(ControllerId, &'a pb::Mutation),
+    /// This voter's, which becomes a learner in the same change.
+    Of(ControllerId),
 }
 
 /// Whether to wait for a learner that is behind.
@@ -31,16 +31,19 @@ pub(super) enum Patience {
 }
 
 /// Gives a learner a vote. One that is behind, or another change under way, is waited for.
+///
+/// Every try has one frame, so its reason is told once.
 pub(super) async fn give(
     client: &mut Client,
     learner: ControllerId,
-    vote: Vote<'_>,
+    vote: Vote,
+    mutation: pb::Mutation,
     patience: Patience,
 ) -> Result<pb::MutationReply, Failure> {
     let until = Instant::now() + client.limit();
     let mut progress = Progress::of(learner);
     loop {
-        let refused = match ask(client, learner, vote).await {
+        let refused = match ask(client, learner, vote, mutation.clone()).await {
             Err(failure) if failure.exit == Exit::Conflict && patience == Patience::Wait => failure,
             answer => return answer,
         };
@@ -54,14 +57,19 @@ pub(super) async fn give(
     }
 }
 
-async fn ask(client: &mut Client, learner: ControllerId, vote: Vote<'_>) -> Result<pb::MutationReply, Failure> {
+async fn ask(
+    client: &mut Client,
+    learner: ControllerId,
+    vote: Vote,
+    mutation: pb::Mutation,
+) -> Result<pb::MutationReply, Failure> {
     match vote {
         Vote::Another => {
-            let request = pb::MemberRequest { mutation: Some(mutation("")), controller: learner.0 };
+            let request = pb::MemberRequest { mutation: Some(mutation), controller: learner.0 };
             client.change(request, |mut client, request| async move { client.member_promote(request).await }).await
         }
-        Vote::Of(old, mutation) => {
-            let request = pb::MemberReplaceRequest { mutation: Some(mutation.clone()), old: old.0, new: learner.0 };
+        Vote::Of(old) => {
+            let request = pb::MemberReplaceRequest { mutation: Some(mutation), old: old.0, new: learner.0 };
             client.change(request, |mut client, request| async move { client.member_replace(request).await }).await
         }
     }

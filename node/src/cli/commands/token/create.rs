@@ -8,6 +8,7 @@ use serde::Serialize;
 
 use super::super::super::client::mutation;
 use super::super::super::foresight::{DryRun, foresee};
+use super::super::super::once::Once;
 use super::super::super::output::{self, Printed};
 use super::super::super::view::carried;
 use super::super::super::{Exit, Failure, Globals, duration};
@@ -28,6 +29,8 @@ pub struct Args {
     uses: u32,
     #[command(flatten)]
     dry_run: DryRun,
+    #[command(flatten)]
+    once: Once,
 }
 
 /// Stands for the id that a controller draws, which has hexadecimal digits only.
@@ -74,7 +77,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&mut client, globals, change).await;
     }
     let role = pb::Role::from(role).into();
-    let request = pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms, uses: args.uses };
+    let wish = format!("token create {role_name} {life_ms} {}", args.uses);
+    let chosen = args.once.mutation_to(&mut client, &wish, "").await?.request;
+    // The secret is not drawn from a chosen name, or a token that was revoked would come back when the cluster has forgotten that.
+    let remembered_as = args.once.is_wanted().then_some(chosen);
+    let request =
+        pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms, uses: args.uses, remembered_as };
     let reply = client.change(request, |mut client, request| async move { client.token_create(request).await }).await?;
     let token = token(reply)?;
     let created =
