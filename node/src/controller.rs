@@ -12,6 +12,7 @@
 
 mod attendance;
 mod backlog;
+mod blocked;
 mod board;
 mod foresight;
 mod inventory;
@@ -33,6 +34,7 @@ use tokio::sync::{Notify, watch};
 
 pub use self::attendance::Attendance;
 pub use self::backlog::Backlog;
+pub(crate) use self::blocked::newly_blocked;
 pub(crate) use self::board::{Board, Errand, HungUp, Question, share_definitions};
 pub use self::foresight::Foresight;
 pub(crate) use self::inventory::{differs, listed_in};
@@ -210,7 +212,7 @@ impl<E: Environment> Controller<E> {
 
     /// Returns what this controller counted by itself since the start.
     pub fn noticed(&self) -> Noticed {
-        self.shared.board().noticed
+        self.shared.board().noticed.clone()
     }
 
     /// Returns what this controller sees of a host.

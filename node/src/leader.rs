@@ -24,7 +24,7 @@ use quorumfence_raft::{Clock, Leadership, Point, ProposeError, Replica, Runtime,
 use tokio::sync::watch::Receiver;
 
 use self::proposals::{About, Ended, Proposals};
-use crate::controller::{Shared, differs};
+use crate::controller::{Shared, differs, newly_blocked};
 use crate::environment::{self, Environment};
 use crate::executor::{Post, Tasks, evacuate, fence, of_leader, restart, service, start, stop};
 
@@ -267,13 +267,14 @@ impl<E: Environment> Leading<E> {
     }
 
     fn publish(&self, report: Report) {
-        self.shared.report.send_if_modified(|shown| {
-            let differs = **shown != report;
-            if differs {
-                *shown = Arc::new(report);
-            }
-            differs
-        });
+        let shown = Arc::clone(&self.shared.report.borrow());
+        if *shown == report {
+            return;
+        }
+        for (reason, hosts) in newly_blocked(&shown, &report) {
+            *self.shared.board().noticed.blocked.entry(reason).or_default() += hosts;
+        }
+        self.shared.report.send_replace(Arc::new(report));
     }
 
     /// Proposes agents' reports that the state does not hold, in their agents' names.

@@ -48,7 +48,7 @@ pub struct Tally {
 }
 
 /// What this controller counted by itself since its start; no event tells of it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Noticed {
     /// How often another controller led than the one before.
     pub leader_changes: u64,
@@ -56,6 +56,8 @@ pub struct Noticed {
     pub heartbeat_gaps: Durations,
     /// How often a host was silent for too long and was not condemned, because it may have been waiting for this controller.
     pub verdicts_withheld: u64,
+    /// How often each kind of reason began to hold a host back while this controller led.
+    pub blocked: BTreeMap<&'static str, u64>,
 }
 
 /// How long things took.

@@ -45,6 +45,7 @@ async fn host_without_power_is_fenced_and_its_instance_starts_elsewhere() {
     assert_eq!((of, instance, to), (host("a"), VM, host("b")));
     assert!(since_proof.expect("the proof was noted") < LATE);
     assert!(world.controller.report().borrow().hosts.contains_key(&host("a")), "it waits for a new boot");
+    world.wait("that is counted", |world| world.controller.noticed().blocked.contains_key("waits_for_new_boot")).await;
     world.end().await;
 }
 

@@ -11,7 +11,7 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 38] = [
+pub(crate) const CONTROLLER: [&str; 39] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -47,7 +47,8 @@ pub(crate) const CONTROLLER: [&str; 38] = [
     "quorumfence_recovery_duration_seconds",
     "quorumfence_vms_unprotected",
     "quorumfence_capacity_host_failures_tolerated",
-    "quorumfence_decision_blocked",
+    "quorumfence_hosts_blocked",
+    "quorumfence_decision_blocked_total",
     "quorumfence_cloud_api_requests_total",
     "quorumfence_cloud_api_request_duration_seconds",
 ];

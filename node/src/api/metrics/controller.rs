@@ -6,14 +6,13 @@ mod cloud;
 mod cover;
 mod phases;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Traffic;
 use quorumfence_machine::{
-    ControllerId, HostId, HostState, Millis, ProofClass, Reason, RecoveryStage, Report, Stage, State,
-    silence_that_condemns,
+    ControllerId, HostId, HostState, Millis, ProofClass, RecoveryStage, Report, Stage, State, silence_that_condemns,
 };
 use quorumfence_raft::Status;
 
@@ -21,7 +20,7 @@ use self::cover::Cover;
 use super::{Kind, Metric, Samples, expiry, seconds};
 use crate::api::Node;
 use crate::cluster::validity::Validity;
-use crate::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally};
+use crate::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally, newly_blocked};
 use crate::environment::Environment;
 
 /// Writes what a controller tells at this moment. Must be called inside the environment's runtime.
@@ -132,32 +131,6 @@ fn state_name(state: HostState) -> &'static str {
         HostState::Lost { .. } => lost,
         HostState::Fencing { .. } => fencing,
         HostState::Fenced { .. } => fenced,
-    }
-}
-
-fn reason_name(reason: &Reason) -> &'static str {
-    match reason {
-        Reason::Disarmed => "disarmed",
-        Reason::Maintenance => "maintenance",
-        Reason::NotEnrolled => "not_enrolled",
-        Reason::NoFencingLevel => "no_fencing_level",
-        Reason::FencesInFlight { .. } => "fences_in_flight",
-        Reason::StormBrake => "storm_brake",
-        Reason::MinimumHealthy { .. } => "minimum_healthy",
-        Reason::WaitsForNewBoot => "waits_for_new_boot",
-        Reason::WaitsForPermits => "waits_for_permits",
-        Reason::WaitsForInstances { .. } => "waits_for_instances",
-        Reason::WaitsForHeartbeats { .. } => "waits_for_heartbeats",
-        Reason::NeedsHuman { .. } => "needs_human",
-        Reason::ProofNotEnough { .. } => "proof_not_enough",
-        Reason::WaitsForCopies { .. } => "waits_for_copies",
-        Reason::NobodyCanTell { .. } => "nobody_can_tell",
-        Reason::BreaksQuorum { .. } => "breaks_quorum",
-        Reason::Parked { .. } => "parked",
-        Reason::WaitsForNova { .. } => "waits_for_nova",
-        Reason::InstancesStay { .. } => "instances_stay",
-        Reason::InstancesMove { .. } => "instances_move",
-        Reason::WaitsForService { .. } => "waits_for_service",
     }
 }
 
@@ -456,17 +429,22 @@ const METRICS: &[Metric<Reading>] = &[
         },
     },
     Metric {
-        name: "quorumfence_decision_blocked",
+        name: "quorumfence_hosts_blocked",
         kind: Kind::Gauge,
         help: "Hosts that are not fenced, recovered or admitted, by what holds it back. Told by the leader.",
         read: |reading, samples| {
-            let mut blocked: BTreeMap<&str, u64> = BTreeMap::new();
-            for reasons in reading.report.hosts.values() {
-                let names: BTreeSet<&str> = reasons.iter().map(reason_name).collect();
-                names.into_iter().for_each(|name| *blocked.entry(name).or_default() += 1);
-            }
-            for (reason, hosts) in blocked {
+            for (reason, hosts) in newly_blocked(&Report::default(), &reading.report) {
                 samples.labelled([("reason", reason)], hosts);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_decision_blocked_total",
+        kind: Kind::Counter,
+        help: "How often something began to hold a host back while this controller led.",
+        read: |reading, samples| {
+            for (reason, count) in &reading.noticed.blocked {
+                samples.labelled([("reason", *reason)], *count);
             }
         },
     },

@@ -1,5 +1,6 @@
 #![expect(clippy::print_stdout, reason = "figures for the one who runs it")]
 
+use std::collections::BTreeSet;
 use std::time::SystemTime;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Requests;
