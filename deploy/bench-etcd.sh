@@ -5,7 +5,8 @@
 #   ./deploy/bench-etcd.sh --rounds 9 --clients 64
 #
 # Prints medians for commits and linearizable reads, for the pause when the leader is killed, and for memory. Commits are
-# synced by both. Ours travel over mutual TLS, those of etcd in clear unless --etcd-wire tls is given.
+# synced by both. Ours travel over mutual TLS, those of etcd in clear unless --etcd-wire tls is given. Ours are built as they are
+# packaged, with the profile 'dist'.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
@@ -14,4 +15,4 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 . "$root/deploy/target.sh"
 export QUORUMFENCE_BENCH_ETCD="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/etcd/usr/bin/etcd"
 cd "$root"
-exec cargo bench --quiet --locked -p quorumfence-node --bench beside_etcd -- "$@"
+exec cargo bench --quiet --locked --profile dist -p quorumfence-node --bench beside_etcd -- "$@"

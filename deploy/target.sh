@@ -7,9 +7,12 @@ mkdir -p "$CARGO_TARGET_DIR"
 if [ "$(cat "$CARGO_TARGET_DIR/quorumfence-clone" 2>/dev/null)" != "$root" ]; then
     (
         cd "$root"
-        # The words are separate arguments: no name of a crate has a blank.
-        # shellcheck disable=SC2046
-        cargo clean --quiet --locked --release $(sed -n 's/^name = "\(quorumfence-[a-z]*\)"$/-p \1/p' ./*/Cargo.toml ./*/*/Cargo.toml)
+        crates=$(sed -n 's/^name = "\(quorumfence-[a-z]*\)"$/-p \1/p' ./*/Cargo.toml ./*/*/Cargo.toml)
+        for profile in release dist; do
+            # The words are separate arguments: no name of a crate has a blank.
+            # shellcheck disable=SC2086
+            cargo clean --quiet --locked --profile "$profile" $crates
+        done
     )
     echo "$root" >"$CARGO_TARGET_DIR/quorumfence-clone"
 fi
