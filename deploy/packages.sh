@@ -4,6 +4,7 @@
 #   deploy/packages.sh build        compile the product
 #   deploy/packages.sh test         compile it and run every test
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
+#   deploy/packages.sh package      compile it and make its Debian package
 #   deploy/packages.sh etcd         compile it and measure it beside etcd
 #   deploy/packages.sh masakari     compile it and measure it beside Masakari
 set -eu
@@ -14,7 +15,7 @@ test_packages="dpkg-dev lintian python3 python3-venv systemd"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|demo|etcd|masakari" >&2
+    echo "usage: $0 build|test|demo|package|etcd|masakari" >&2
     exit 2
 }
 
@@ -68,6 +69,17 @@ install_nextest() {
     cargo install --locked cargo-nextest
 }
 
+# Older ones cannot make links, so it is not taken from the PATH.
+install_cargo_deb() {
+    place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/cargo-deb"
+    version=3.8.0
+    if [ "$("$place/bin/cargo-deb" --version 2>/dev/null)" = "cargo-deb $version" ]; then
+        return 0
+    fi
+    echo "packages: building cargo-deb with cargo install, into $place"
+    CARGO_PROFILE_RELEASE_LTO=off cargo install --quiet --locked --root "$place" "cargo-deb@$version"
+}
+
 # Takes one program out of a Debian package: with the whole package a server would start on this machine.
 #
 #   take_program promtool prometheus        Prometheus' own tool, which tests the alerts
@@ -100,11 +112,16 @@ test)
     install_packages $build_packages $host_packages $test_packages
     install_guest_kernel
     install_nextest
+    install_cargo_deb
     take_program promtool prometheus
     ;;
 demo)
     install_packages $build_packages $host_packages
     install_guest_kernel
+    ;;
+package)
+    install_packages $build_packages dpkg-dev
+    install_cargo_deb
     ;;
 etcd)
     install_packages $build_packages

@@ -102,7 +102,7 @@ fn package(place: &Path) -> String {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package/build.sh");
     let mut build = Command::new(script);
     // To pack it tightly takes half a minute.
-    build.arg(env!("CARGO_BIN_EXE_quorumfence")).arg(place).env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
+    build.arg(place).args([env!("CARGO_BIN_EXE_quorumfence"), "--fast"]);
     let built = build.output().expect("a shell");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     String::from_utf8(built.stdout).expect("a path").trim().into()
@@ -130,6 +130,9 @@ fn a_package_is_installed_started_upgraded_removed_and_purged() {
         assert_eq!(machine.run(&format!("systemctl is-active {unit}")).stdout, b"inactive\n");
     }
     machine.must("id quorumfence-agent");
+    assert_eq!(machine.must("stat --format %a /var/lib/quorumfence /var/lib/quorumfence-agent"), "700\n700\n");
+    let depends = machine.must("dpkg-deb --field /quorumfence.deb Depends");
+    assert!(depends.contains("libvirt0 (>= "), "{depends}");
     let files = machine.must("dpkg --listfiles quorumfence");
     assert!(files.contains("/man1/quorumfence-host-confirm-dead.1.gz\n"), "{files}");
 
