@@ -69,7 +69,7 @@ install_nextest() {
     cargo install --locked cargo-nextest
 }
 
-# Older ones cannot make links, so it is not taken from the PATH.
+# In the version that the package is tested with, whichever is on the PATH.
 install_cargo_deb() {
     place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/cargo-deb"
     version=3.8.0
