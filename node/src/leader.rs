@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
     Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, Millis, Report, Work, decide, lost_under,
     successors,
@@ -24,7 +25,7 @@ use quorumfence_raft::{Clock, Leadership, Point, ProposeError, Replica, Runtime,
 use tokio::sync::watch::Receiver;
 
 use self::proposals::{About, Ended, Proposals};
-use crate::controller::{Shared, differs, newly_blocked};
+use crate::controller::{Shared, newly_blocked};
 use crate::environment::{self, Environment};
 use crate::executor::{Post, Tasks, evacuate, fence, of_leader, restart, service, start, stop};
 

@@ -16,6 +16,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
+use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
     Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, Sight, State, Vote, judge_changes, outage,
     suspects,
@@ -26,7 +27,7 @@ use tokio::sync::watch::Receiver;
 use self::ballot::Ballot;
 use self::behind::Behind;
 use crate::agent::Controllers;
-use crate::controller::{Kind, Mark, Shared, differs, listed_in, share_definitions};
+use crate::controller::{Kind, Mark, Shared, share_definitions};
 use crate::environment::Environment;
 use crate::evidence::{bmc, reach};
 

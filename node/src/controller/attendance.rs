@@ -6,13 +6,13 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, CALL_AGAIN, HostId, LogIndex, Millis, State, late_after, outage,
+    AgentReport, Answer, BootId, CALL_AGAIN, HostId, LogIndex, Millis, State, inventory, late_after, outage,
 };
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
 use super::board::{Errand, HungUp, Question, share_definitions};
-use super::{Backlog, Shared, inventory};
+use super::{Backlog, Shared};
 use crate::agent::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 use crate::environment::Environment;
 

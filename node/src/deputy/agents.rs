@@ -7,9 +7,10 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{AgentReport, HostId, Millis, State, Work, WorkId};
 
-use crate::controller::{Board, differs};
+use crate::controller::Board;
 
 /// What the leader has left undone for so long the first voter does, and each further one as much later.
 const PATIENCE: Millis = Millis(1500);

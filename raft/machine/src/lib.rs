@@ -9,6 +9,7 @@ mod command;
 mod evacuation;
 mod event;
 mod id;
+pub mod inventory;
 mod notice;
 mod outcome;
 mod policy;

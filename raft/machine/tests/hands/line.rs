@@ -1,9 +1,9 @@
 //! What the controllers keep of one agent's lists, by the rules of `node/src/controller/board.rs`.
 
+use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{AgentReport, HostId, LogIndex, Millis, State};
 
 use crate::chance::Chance;
-use crate::inventory::{differs, listed_in};
 
 /// Lists of one host that are on their way into the log at once.
 const PROPOSED_MAX: usize = 3;

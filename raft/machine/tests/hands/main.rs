@@ -12,7 +12,6 @@
 //! | `duty.rs` | what agents and controllers do | `node/src/leader.rs` |
 //! | `machine.rs` | a host as it is, and its agent's lists | `node/src/agent/inventory.rs` |
 //! | `line.rs` | which lists are proposed | `node/src/controller/board.rs` |
-//! | `inventory.rs` | whether a list is news | a copy of `node/src/controller/inventory.rs` |
 //! | `ending.rs`, `promise.rs` | how every story ends, and what it is judged by | |
 //!
 //! An agent carries an order out in the moment in which the log says that it is due, or stands still for a while before it does;
@@ -26,7 +25,6 @@ mod cluster;
 mod duty;
 mod ending;
 mod guilty;
-mod inventory;
 mod life;
 mod line;
 mod machine;
@@ -86,17 +84,7 @@ fn an_instance_that_people_move_runs_once_and_runs_in_the_end() {
     }
     panic!(
         "{message}Stories that broke a promise: {}. This tells the shortest again:\n\
-         HANDS_SEED={shortest} cargo test --release -p quorumfence-machine --test hands",
+         HANDS_SEED={shortest} ./deploy/cargo.sh test -p quorumfence-machine --test hands",
         failures.len()
-    );
-}
-
-#[test]
-fn a_list_is_news_here_when_it_is_to_the_controllers() {
-    let theirs = include_str!("../../../../node/src/controller/inventory.rs");
-    let (theirs, _) = theirs.split_once("\n#[cfg(test)]").expect("its tests come last");
-    assert!(
-        theirs == include_str!("inventory.rs"),
-        "copy node/src/controller/inventory.rs, without its tests, to inventory.rs"
     );
 }

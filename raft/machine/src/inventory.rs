@@ -1,14 +1,14 @@
-//! Which agents' reports say something that the state does not hold.
+//! Inventory comparison: whether an agent's report would change the state, and so has to be proposed.
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{
+use crate::{
     AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState, LogIndex,
     Millis, State, SystemUuid,
 };
 
 /// Returns whether applying a report would change the state. It mirrors what the machine does with one.
-pub(crate) fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
+pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     let Some(host) = state.host(id) else { return false };
     let report = &*state.claims(id, report);
     let machine = host.agent.as_ref().and_then(|facts| facts.system_uuid);
@@ -48,7 +48,7 @@ pub(crate) fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool 
 }
 
 /// Returns when the state's list of a host was made, if in this boot.
-pub(crate) fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
+pub fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
     let facts = state.host(host).and_then(|host| host.agent.as_ref()).filter(|facts| facts.boot == boot);
     facts.map(|facts| facts.listed)
 }
@@ -58,7 +58,7 @@ fn listed(report: &AgentReport, is_in: impl Fn(InstanceState) -> bool) -> impl I
 }
 
 /// Whether two names of a machine cannot both be true.
-pub(crate) fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bool {
+pub fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bool {
     known.zip(reported).is_some_and(|(known, reported)| known != reported)
 }
 
@@ -102,3 +102,6 @@ fn some_are_missing(state: &State, id: &HostId, running: &BTreeSet<InstanceId>, 
             !reported.contains(&row.id)
         })
 }
+
+#[cfg(test)]
+mod tests;
