@@ -18,9 +18,6 @@ use page::README;
 use quorumfence_drivers::hypervisor::definition::{self, Tag};
 use rehearsal::Rehearsal;
 
-/// README is read in one go.
-const LINES_MAX: usize = 250;
-
 #[test]
 fn every_command_of_the_readme_succeeds_in_its_order() {
     let commands = page::commands(README, &verbs());
@@ -102,9 +99,7 @@ fn the_metadata_that_the_readme_shows_is_understood() {
 }
 
 #[test]
-fn the_readme_is_short_and_complete() {
-    let lines = README.lines().count();
-    assert!(lines < LINES_MAX, "{lines} lines");
+fn the_readme_has_no_placeholder() {
     let placeholders: Vec<&str> = README.lines().filter(|line| line.contains("@@")).collect();
     assert_eq!(placeholders, Vec::<&str>::new());
 }

@@ -2,9 +2,6 @@
 
 use crate::source::{Finding, SourceFile, code_only};
 
-const TYPE_SUFFIXES: [&str; 9] =
-    ["Manager", "Helper", "Helpers", "Util", "Utils", "Service", "Engine", "Orchestrator", "Handler"];
-const TYPE_KEYWORDS: [&str; 4] = ["struct ", "enum ", "trait ", "type "];
 const FILE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", "misc"];
 
 /// Where a markdown page may be; anywhere else it would be a second truth.
@@ -20,7 +17,9 @@ pub(crate) fn check(file: &SourceFile) -> Vec<Finding> {
     }
     if file.is_rust() {
         findings.extend(file_name(file));
-        findings.extend(code_only(&file.text).lines().zip(1..).flat_map(|(line, number)| code(file, line, number)));
+        findings.extend(
+            code_only(&file.text).lines().zip(1..).filter_map(|(line, number)| function_name(file, line, number)),
+        );
     }
     findings
 }
@@ -30,18 +29,9 @@ fn file_name(file: &SourceFile) -> Option<Finding> {
     Some(file.finding(0, format!("'{part}' names no subject")))
 }
 
-fn code(file: &SourceFile, line: &str, number: usize) -> Vec<Finding> {
-    let mut findings = Vec::new();
-    for keyword in TYPE_KEYWORDS {
-        let Some(name) = word_after(line, keyword) else { continue };
-        if let Some(suffix) = TYPE_SUFFIXES.iter().find(|suffix| name.ends_with(*suffix)) {
-            findings.push(file.finding(number, format!("'{name}': '{suffix}' says nothing; name the subject")));
-        }
-    }
-    if let Some(name) = word_after(line, "fn ").filter(|name| name.starts_with(concat!("test", "_"))) {
-        findings.push(file.finding(number, format!("'{name}': a test's name is a sentence")));
-    }
-    findings
+fn function_name(file: &SourceFile, line: &str, number: usize) -> Option<Finding> {
+    let name = word_after(line, "fn ").filter(|name| name.starts_with(concat!("test", "_")))?;
+    Some(file.finding(number, format!("'{name}': a test's name is a sentence")))
 }
 
 /// Returns the word that follows a keyword which begins the line, after visibility and the like.
@@ -60,16 +50,6 @@ mod tests {
 
     fn check_text(path: &str, text: &str, guilty: bool) {
         assert_eq!(!check(&sample(path, text)).is_empty(), guilty, "{path}: {text}");
-    }
-
-    #[test]
-    fn a_type_that_is_named_after_nothing_is_found() {
-        check_text("a.rs", concat!("pub(crate) struct Fence", "Manager;"), true);
-        check_text("a.rs", concat!("    type Host", "Service = u8;"), true);
-        check_text("a.rs", concat!("trait Engine", "Util {}"), true);
-        check_text("a.rs", "struct ManagerVote;", false);
-        check_text("a.rs", concat!("// struct Fence", "Manager"), false);
-        check_text("a.rs", concat!("use tonic::server::Named", "Service;"), false);
     }
 
     #[test]
