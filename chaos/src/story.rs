@@ -4,11 +4,14 @@
 //! README.md      what happens, what the product does and why; which rules and promises of safety.md it shows
 //! cluster.toml   the cluster when the script begins
 //! script.txt     what goes wrong and what people do; the last line says how it ends
-//! log.expect     what is seen, line by line, compared as a whole
+//! log.expect     what is seen, line by line; compared without times and log indexes
+//! deadlines.toml bounds on the time between two lines, where the story is about a time
 //! ```
 
 mod cluster;
+mod compare;
 pub mod cover;
+mod deadline;
 mod log;
 mod order;
 mod panics;
@@ -29,6 +32,7 @@ use crate::world::sim::story::{Told, tell};
 pub use cluster::{
     Error as ClusterError, INSTANCE_MEMORY_MIB, INSTANCES, MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Vm, changed,
 };
+pub use deadline::Deadline;
 pub use prompter::{Cue, Prompter};
 
 /// The variable that makes a play write `log.expect` anew.
@@ -59,6 +63,8 @@ pub struct Story {
     pub ending: Ending,
     /// What is seen; none when nobody has blessed it.
     pub expect: Option<String>,
+    /// Times that the simulation must keep.
+    pub deadlines: Vec<Deadline>,
 }
 
 /// How a story ends, and when.
@@ -75,7 +81,7 @@ pub enum Ending {
 pub struct Played {
     /// What is seen.
     pub log: String,
-    /// The promise that broke.
+    /// The promise that broke, or the deadline that was missed.
     pub broken: Option<Broken>,
     /// The run.
     pub told: Told,
@@ -111,7 +117,7 @@ pub enum Error {
         #[source]
         source: script::Error,
     },
-    /// The script does not say how the story ends, or the page what it shows.
+    /// The script does not say how the story ends, the page does not say what it shows, or a deadline is malformed.
     #[error("{}: {why}", path.display())]
     Text {
         /// Which file.
@@ -166,7 +172,12 @@ impl Story {
         let names: Vec<&str> = place.iter().rev().take(2).filter_map(|part| part.to_str()).collect();
         let name = names.into_iter().rev().collect::<Vec<_>>().join("/");
         let expect = fs::read_to_string(place.join("log.expect")).ok();
-        Ok(Self { name, place: place.into(), rules, promises, scene, script, ending, expect })
+        let deadlines = if place.join(deadline::FILE).exists() {
+            deadline::read(&text(deadline::FILE)?).map_err(|why| wrong(deadline::FILE, why))?
+        } else {
+            Vec::new()
+        };
+        Ok(Self { name, place: place.into(), rules, promises, scene, script, ending, expect, deadlines })
     }
 
     /// Plays it.
@@ -178,7 +189,11 @@ impl Story {
         let told = told?;
         let panic = panic.map(|why| Broken { promise: "panic", at: told.ended, why });
         let broken = told.broken.clone().or(panic);
-        Ok(Played { log: log::write(&self.scene, &told, broken.as_ref()), broken, told })
+        let log = log::write(&self.scene, &told, broken.as_ref());
+        // A missed deadline counts as a broken promise, so that it cannot be blessed.
+        let missed = || self.deadlines.iter().find_map(|deadline| deadline.check(&log).err());
+        let broken = broken.or_else(|| missed().map(|why| Broken { promise: "story", at: told.ended, why }));
+        Ok(Played { log, broken, told })
     }
 
     /// Returns the log of what was told of it.
@@ -211,12 +226,13 @@ impl Story {
         fs::write(self.place.join("log.expect"), &played.log)
     }
 
-    /// Returns where two logs part, with a few lines around it; `None` where they are the same.
+    /// Returns where two logs part, with a few lines around it; `None` where they differ only in times, log indexes
+    /// or the order of simultaneous lines.
     pub fn difference(&self, played: &Played) -> Option<String> {
         let Some(expect) = &self.expect else {
             return Some(format!("it has no log.expect; {BLESS}=1 writes it, and then it wants to be read\n"));
         };
-        (*expect != played.log).then(|| log::difference(expect, &played.log))
+        compare::difference(expect, &played.log)
     }
 }
 

@@ -1,12 +1,12 @@
 //! Every story is told as it is written; together they show every event, every reason and every rule.
 //!
-//! `QUORUMFENCE_BLESS=1` writes the logs anew. Read them as if a customer had written them.
+//! `QUORUMFENCE_BLESS=1` rewrites the logs that differ. Read them as if a customer had written them.
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -17,7 +17,7 @@ use quorumfence_chaos::story::{self, BLESS, RULES, Story};
 const STORIES_MIN: usize = 60;
 
 fn scenarios() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
+    std::env::current_dir().expect("tests run in their package").join("scenarios")
 }
 
 /// Plays one story; returns what it shows, or how it is told otherwise.
@@ -26,10 +26,11 @@ fn play(story: &Story) -> Result<Shown, String> {
     if let Some(broken) = &played.broken {
         return Err(format!("{}: {broken}\n{}", story.name, played.log));
     }
-    if std::env::var_os(BLESS).is_some_and(|value| value == "1") {
+    if let Some(difference) = story.difference(&played) {
+        if std::env::var_os(BLESS).is_none_or(|value| value != "1") {
+            return Err(format!("{}: {difference}", story.name));
+        }
         story.bless(&played).unwrap();
-    } else if let Some(difference) = story.difference(&played) {
-        return Err(format!("{}: {difference}", story.name));
     }
     let judged = |promise: &String| played.told.judged.get(promise.as_str()).is_some_and(|times| *times > 0);
     if let Some(promise) = story.promises.iter().find(|promise| !judged(promise)) {
@@ -83,6 +84,17 @@ fn a_word_that_changed_is_found() {
     assert!(difference.contains("thinks") && difference.contains("votes"), "{difference}");
     story.expect = Some(expect.lines().take(3).map(|line| format!("{line}\n")).collect());
     assert!(story.difference(&played).unwrap().starts_with("the logs part at line 4\n"));
+}
+
+#[test]
+fn a_missed_deadline_fails_a_story_whose_log_is_as_written() {
+    let mut story = Story::read(&scenarios().join("fencing/cut-off-host-is-powered-off-first")).unwrap();
+    let deadline = "from = '> isolate host host2'\nto = 'host host2 lost'\nmax = '100ms'";
+    story.deadlines = vec![toml::from_str(deadline).unwrap()];
+    let played = story.play().unwrap();
+    assert_eq!(story.difference(&played), None);
+    let broken = played.broken.unwrap();
+    assert!(broken.promise == "story" && broken.why.ends_with("at most 0.100 s are allowed"), "{broken}");
 }
 
 /// S1 rests on true lists as S2 rests on a BMC that does not lie. Where neither host tells of a move, the court says so.

@@ -10,9 +10,6 @@ use crate::verdict::Broken;
 use crate::world::sim::asides::Aside;
 use crate::world::sim::story::Told;
 
-/// Lines before and after the place where two logs part.
-const AROUND: usize = 6;
-
 /// Writes the log.
 pub(super) fn write(scene: &Scene, told: &Told, broken: Option<&Broken>) -> String {
     let names = Names::of(scene, &told.history);
@@ -26,24 +23,6 @@ pub(super) fn write(scene: &Scene, told: &Told, broken: Option<&Broken>) -> Stri
     }
     lines.push((told.ended, verdict(told, broken)));
     lines.iter().map(|(at, line)| format!("{}  {}\n", moment(*at, told.began), names.plain(line))).collect()
-}
-
-/// Shows where two logs part.
-pub(super) fn difference(expect: &str, found: &str) -> String {
-    let (expect, found): (Vec<&str>, Vec<&str>) = (expect.lines().collect(), found.lines().collect());
-    let part = expect.iter().zip(&found).position(|(a, b)| a != b).unwrap_or(expect.len().min(found.len()));
-    let mut shown = format!("the logs part at line {}\n", part + 1);
-    let mut show = |mark: &str, lines: &[&str], from: usize, to: usize| {
-        for line in lines.iter().take(to).skip(from) {
-            shown.push_str(mark);
-            shown.push_str(line);
-            shown.push('\n');
-        }
-    };
-    show("  ", &expect, part.saturating_sub(AROUND), part);
-    show("- ", &expect, part, part + AROUND);
-    show("+ ", &found, part, part + AROUND);
-    shown
 }
 
 fn moment(at: Millis, began: Millis) -> String {
