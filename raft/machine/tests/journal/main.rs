@@ -1,5 +1,5 @@
-//! Journals: logs of real runs, applied entry by entry. A new version turns an old log into the same state (promise S8,
-//! rule 48), and says the same words on the way.
+//! Journals: logs of real runs, applied entry by entry. A new version gives the same answers to an old log and changes
+//! the same rows (promise S8, rule 48). Digests are pinned once, by the store that 0.1.0 wrote (`node/tests/cli/released.rs`).
 //!
 //! `NAME.log` is what the log of a run said, written by `quorumfence-chaos run --journal`, or by hand. It stays as it is.
 //! `NAME.expect` is what the machine makes of it: the answer to each entry, its events, the rows that changed, the work
@@ -11,7 +11,7 @@ mod kinds;
 mod play;
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use kinds::Shown;
 use play::{Block, play};
@@ -20,7 +20,7 @@ use play::{Block, play};
 const BLESS: &str = "QUORUMFENCE_BLESS";
 
 fn journals() -> Vec<PathBuf> {
-    let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/journal/logs");
+    let place = std::env::current_dir().expect("tests run in their package").join("tests/journal/logs");
     let entries = fs::read_dir(&place).expect("the journals lie beside this file");
     let mut paths: Vec<PathBuf> = entries.map(|entry| entry.expect("a folder can be listed").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));

@@ -45,7 +45,7 @@ pub(crate) fn play(entries: &[Entry], shown: &mut Shown) -> Vec<Block> {
     let records = play.state.records();
     assert_eq!(records, play.copy.values().cloned().collect::<Vec<_>>(), "the rows that changed are all that changed");
     assert_eq!(State::from_records(records.clone()), play.state, "the rows are the state");
-    let text = format!("end: {} rows, digest {}\n", records.len(), play.state.digest());
+    let text = format!("end: {} rows\n", records.len());
     blocks.push(Block { text, rows: Vec::new() });
     blocks
 }
@@ -70,7 +70,7 @@ impl Play {
         assert_eq!(self.state.check(), [], "{}", entry.at);
         let rows = self.changed(&before);
         for (key, row) in &rows {
-            writeln!(text, "    {}", fingerprint(key, row.as_ref())).expect("a text takes all");
+            writeln!(text, "    {}", row_change(key, row.as_ref())).expect("a text takes all");
         }
         let work = self.state.work();
         if work != self.work {
@@ -219,11 +219,8 @@ fn device(device: &Device) -> String {
     format!("{:?} at {} as {}", device.driver, device.address, device.user)
 }
 
-fn fingerprint(key: &RecordKey, row: Option<&Record>) -> String {
-    let row = match row {
-        Some(Record::Cluster(_)) => timeless(&row.cloned()).map(Record::Cluster),
-        other => other.cloned(),
-    };
+/// Names a row that changed. Its digest is left out: every new field would change it in all journals.
+fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
     let name = match key {
         RecordKey::Cluster => "cluster".into(),
         RecordKey::Controller(id) => id.to_string(),
@@ -240,7 +237,7 @@ fn fingerprint(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),
     };
     match row {
-        Some(row) => format!("{name} = {:.8}", State::from_records([row]).digest().to_string()),
+        Some(_) => format!("{name} changed"),
         None => format!("{name} is gone"),
     }
 }
