@@ -33,13 +33,23 @@ pub(crate) struct Ran {
 /// A directory, an operator context in it, and the processes that were started.
 pub(crate) struct Lab {
     place: TempDir,
+    program: PathBuf,
     processes: Vec<Child>,
 }
 
 impl Lab {
     /// Returns a laboratory without any controller.
     pub(crate) fn empty() -> Self {
-        Self { place: tempfile::tempdir().expect("a temporary directory"), processes: Vec::new() }
+        Self::running(Path::new(BINARY))
+    }
+
+    /// The same, whose commands and nodes are another build.
+    pub(crate) fn running(program: &Path) -> Self {
+        Self {
+            place: tempfile::tempdir().expect("a temporary directory"),
+            program: program.into(),
+            processes: Vec::new(),
+        }
     }
 
     /// Returns a laboratory with one controller that runs, and its address.
@@ -93,7 +103,7 @@ impl Lab {
 
     /// Starts a process that goes on, with more in its environment, and returns its id.
     pub(crate) fn start_with(&mut self, arguments: &[&str], log: &str, variables: &[(&str, &str)]) -> u32 {
-        self.start_program(Path::new(BINARY), arguments, log, variables)
+        self.start_program(&self.program.clone(), arguments, log, variables)
     }
 
     /// The same, of another build.
@@ -235,7 +245,7 @@ impl Lab {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = self.command_of(BINARY);
+        let mut command = self.command_of(&self.program);
         command.args(arguments);
         command
     }

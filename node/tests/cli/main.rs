@@ -23,6 +23,7 @@ mod operating;
 mod probing;
 mod reading;
 mod recovering;
+mod released;
 mod reloading;
 mod repeating;
 mod roles;

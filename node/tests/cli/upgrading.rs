@@ -1,6 +1,7 @@
 //! A new release, installed on one controller after the other, while the cluster works.
 //!
-//! The older release is `examples/older-release.rs`. `QUORUMFENCE_TEST_OLDER` names the program of a real one instead.
+//! The older release here is `examples/older-release.rs`, which speaks cluster version 1 only and so shows what a lower
+//! version refuses. `released/live.rs` upgrades from the real 0.1.0.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -14,8 +15,6 @@ use super::bmc::Bmc;
 use super::enrolling::MACHINE;
 use super::lab::{BINARY, Lab, failed, free_address, write};
 
-const OLDER: &str = "QUORUMFENCE_TEST_OLDER";
-
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Release {
     Older,
@@ -24,10 +23,9 @@ enum Release {
 
 impl Release {
     fn program(self) -> PathBuf {
-        let built = Path::new(BINARY).with_file_name("examples").join("older-release");
         match self {
             Self::Newest => BINARY.into(),
-            Self::Older => std::env::var_os(OLDER).map_or(built, PathBuf::from),
+            Self::Older => Path::new(BINARY).with_file_name("examples").join("older-release"),
         }
     }
 }
@@ -35,7 +33,11 @@ impl Release {
 /// Starts a controller with a release.
 fn start(lab: &mut Lab, place: &str, release: Release) -> u32 {
     let program = release.program();
-    assert!(program.exists(), "{} is not there; 'cargo build --release --examples' makes it", program.display());
+    assert!(
+        program.exists(),
+        "{} is not there; './deploy/cargo.sh build --workspace --examples' makes it",
+        program.display()
+    );
     let config = format!("{place}/controller.toml");
     lab.start_program(&program, &["controller", "run", "--config", &config], &format!("{place}-{release:?}"), &[])
 }
@@ -51,8 +53,15 @@ fn enter(lab: &mut Lab, known: &str, number: &str, release: Release) -> u32 {
 
 /// Installs a release on a controller, and waits until it takes part again.
 fn install(lab: &mut Lab, processes: &mut [u32; 3], nth: usize, release: Release) {
+    replace_controller(lab, processes, nth, &release.program());
+}
+
+/// Restarts a controller with another program, and waits until it takes part again.
+pub(crate) fn replace_controller(lab: &mut Lab, processes: &mut [u32; 3], nth: usize, program: &Path) {
     lab.stop(processes[nth]);
-    processes[nth] = start(lab, &format!("c{}", nth + 1), release);
+    let (place, replaced) = (format!("c{}", nth + 1), processes[nth]);
+    let run = ["controller", "run", "--config", &format!("{place}/controller.toml")];
+    processes[nth] = lab.start_program(program, &run, &format!("{place}-after-{replaced}"), &[]);
     lab.eventually(&["-o", "json", "member", "list"], |ran| {
         let list: Value = serde_json::from_str(&ran.out).unwrap_or_default();
         let row = &list["items"][nth];
@@ -61,13 +70,14 @@ fn install(lab: &mut Lab, processes: &mut [u32; 3], nth: usize, release: Release
 }
 
 /// Clients that create one segment after the other.
-struct Load {
+pub(crate) struct Load {
     goes_on: Arc<AtomicBool>,
     clients: JoinHandle<Vec<String>>,
 }
 
 impl Load {
-    fn begin(context: PathBuf) -> Self {
+    pub(crate) fn begin(program: &Path, context: PathBuf) -> Self {
+        let program = program.to_path_buf();
         let goes_on = Arc::new(AtomicBool::new(true));
         let asked = Arc::clone(&goes_on);
         let clients = std::thread::spawn(move || {
@@ -76,7 +86,7 @@ impl Load {
                 if !asked.load(Ordering::SeqCst) {
                     break;
                 }
-                let mut client = Command::new(BINARY);
+                let mut client = Command::new(&program);
                 client.args(["segment", "create", &name]).env("QUORUMFENCE_CONTEXT", &context);
                 let ended = client.stdin(Stdio::null()).output().expect("the program runs");
                 if ended.status.success() {
@@ -88,10 +98,16 @@ impl Load {
         Self { goes_on, clients }
     }
 
-    /// Returns what was acknowledged.
-    fn end(self) -> Vec<String> {
+    /// Ends the load, and fails unless the cluster has every segment that it acknowledged.
+    pub(crate) fn check(self, lab: &Lab) {
         self.goes_on.store(false, Ordering::SeqCst);
-        self.clients.join().expect("no client panics")
+        let acknowledged = self.clients.join().expect("no client panics");
+        let segments = lab.items(&["segment", "list"]);
+        let names: Vec<&str> =
+            segments.as_array().expect("a list").iter().map(|row| row["name"].as_str().expect("a name")).collect();
+        assert!(acknowledged.len() > 10, "{acknowledged:?}");
+        let lost: Vec<&String> = acknowledged.iter().filter(|name| !names.contains(&name.as_str())).collect();
+        assert_eq!(lost, Vec::<&String>::new(), "of {}", acknowledged.len());
     }
 }
 
@@ -140,7 +156,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     lab.must(&["arm", "--reason", "ready"]);
     lab.kill(agent);
     lab.eventually(&["-o", "json", "status"], |ran| ran.out.contains("\"fencing\": 1"));
-    let load = Load::begin(lab.path("operator.toml"));
+    let load = Load::begin(Path::new(BINARY), lab.path("operator.toml"));
 
     let upgrade = ["cluster", "upgrade", "--yes"];
     install(&mut lab, &mut processes, 0, Release::Newest);
@@ -176,13 +192,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
 
     write(&lab.path("host1-bmc/obeys"), "");
     lab.eventually(&["-o", "json", "status"], |ran| ran.out.contains("\"fenced\": 1"));
-    let acknowledged = load.end();
-    let segments = lab.items(&["segment", "list"]);
-    let names: Vec<&str> =
-        segments.as_array().expect("a list").iter().map(|row| row["name"].as_str().expect("a name")).collect();
-    assert!(acknowledged.len() > 10, "{acknowledged:?}");
-    let lost: Vec<&String> = acknowledged.iter().filter(|name| !names.contains(&name.as_str())).collect();
-    assert_eq!(lost, Vec::<&String>::new(), "of {}", acknowledged.len());
+    load.check(&lab);
 }
 
 #[test]
