@@ -15,4 +15,4 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 . "$root/deploy/target.sh"
 export QUORUMFENCE_BENCH_ETCD="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/etcd/usr/bin/etcd"
 cd "$root"
-exec cargo bench --quiet --locked --profile dist -p quorumfence-node --bench beside_etcd -- "$@"
+exec ./deploy/cargo.sh bench --quiet --locked --profile dist -p quorumfence-node --bench beside_etcd -- "$@"

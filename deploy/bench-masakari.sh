@@ -16,7 +16,7 @@ if [ ! -e "$venv/bin/masakari-api" ]; then
     python3 -m venv "$venv"
     "$venv/bin/pip" install --quiet "masakari==22.0.0"
 fi
-(cd "$root" && cargo build --quiet --release --locked -p quorumfence-node --bin quorumfence)
+"$root/deploy/cargo.sh" build --quiet --release --locked -p quorumfence-node --bin quorumfence
 bench="$root/node/benches/beside_masakari"
 python3 -B "$bench/compare.py" "$CARGO_TARGET_DIR/release/quorumfence" "$venv/bin" "$@"
 exec python3 -B "$bench/recover.py" "$CARGO_TARGET_DIR/release/quorumfence" "$venv/bin"

@@ -18,7 +18,7 @@ trap 'rm -rf "$results"' EXIT INT TERM
 
 "$root/deploy/packages.sh" demo >&2
 . "$root/deploy/target.sh"
-(cd "$root" && cargo build --locked --release -p quorumfence-node >&2)
+"$root/deploy/cargo.sh" build --locked --release -p quorumfence-node >&2
 
 for lesson in power-cut partition leader-dies; do
     run=1

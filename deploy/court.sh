@@ -21,9 +21,9 @@ part() {
   quorumfence-chaos $*"
 }
 
-"$root/deploy/packages.sh" test >&2
+"$root/deploy/packages.sh" demo >&2
 . "$root/deploy/target.sh"
-(cd "$root" && cargo build --quiet --locked --release --workspace)
+"$root/deploy/cargo.sh" build --quiet --locked --release --workspace
 
 part soak --hours "$hours" --keep-going
 for seed in $(seq "$first" "$last"); do
@@ -33,7 +33,8 @@ done
 part run --world hosts --seed "$first" --seconds 210 --script "$root/chaos/scripts/every-fault-of-hosts.txt"
 part stories --world processes --jobs 4 --scenarios "$root/chaos/scenarios"
 part stories --world hosts --scenarios "$root/chaos/scenarios"
-part mutants --source "$root"
+"$root/deploy/cargo.sh" run --quiet --locked --bin quorumfence-chaos -- mutants || failed="$failed
+  quorumfence-chaos mutants"
 "$root/deploy/survey.sh" || failed="$failed
   deploy/survey.sh"
 

@@ -22,5 +22,6 @@ else
     "$root/deploy/packages.sh" demo
 fi
 . "$root/deploy/target.sh"
-(cd "$root" && cargo build --locked --release -p quorumfence-node)
-exec "$CARGO_TARGET_DIR/release/quorumfence" demo "$@"
+# With the whole workspace the dependencies have the features that they have in the tests, so both share one build.
+"$root/deploy/cargo.sh" build --locked --workspace --bin quorumfence
+exec "$CARGO_TARGET_DIR/debug/quorumfence" demo "$@"

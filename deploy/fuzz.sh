@@ -20,12 +20,12 @@ targets=$(basename -s .rs chaos/fuzz/fuzz_targets/*.rs)
 # With the whole workspace and an example the dependencies have the features that they have in the tests, so none is built again.
 # shellcheck disable=SC2046,SC2086
 RUSTC_WORKSPACE_WRAPPER="$root/chaos/fuzz/rustc.sh" \
-    cargo build --locked --release --workspace --example seeds $(printf -- '--bin %s ' $targets)
-"$CARGO_TARGET_DIR/release/examples/seeds" "$learnt"
+    ./deploy/cargo.sh build --locked --workspace --example seeds $(printf -- '--bin %s ' $targets)
+"$CARGO_TARGET_DIR/debug/examples/seeds" "$learnt"
 
 for target in $targets; do
     mkdir -p "$learnt/$target" "chaos/fuzz/artifacts/$target"
-    TMPDIR=$scratch "$CARGO_TARGET_DIR/release/$target" -max_total_time="$seconds" -timeout=60 -max_len=4096 \
+    TMPDIR=$scratch "$CARGO_TARGET_DIR/debug/$target" -max_total_time="$seconds" -timeout=60 -max_len=4096 \
         -dict=chaos/fuzz/words.dict -artifact_prefix="chaos/fuzz/artifacts/$target/" -print_funcs=0 \
         "$learnt/$target" "chaos/fuzz/corpus/$target" >"$scratch/$target.log" 2>&1 || touch "$scratch/$target.failed" &
 done
@@ -37,7 +37,7 @@ for target in $targets; do
     if [ ! -e "$scratch/$target.failed" ] && end=$(grep 'DONE *cov: ' "$scratch/$target.log"); then
         echo "fuzz: $target: $end"
     else
-        echo "fuzz: $target failed; '$CARGO_TARGET_DIR/release/$target FILE' reads one input again" >&2
+        echo "fuzz: $target failed; '$CARGO_TARGET_DIR/debug/$target FILE' reads one input again" >&2
         grep -av '^#[0-9]' "$scratch/$target.log" >&2
         status=1
     fi

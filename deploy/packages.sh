@@ -2,7 +2,8 @@
 # Installs the Debian packages that a build, the tests or the demo need; what is there already is left alone.
 #
 #   deploy/packages.sh build        compile the product
-#   deploy/packages.sh test         compile it and run every test
+#   deploy/packages.sh test         compile it and run the gate
+#   deploy/packages.sh lint         run deploy/lint.sh
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh package      compile it and make its Debian package
 #   deploy/packages.sh etcd         compile it and measure it beside etcd
@@ -11,11 +12,12 @@ set -eu
 
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
-test_packages="dpkg-dev lintian python3 python3-venv systemd"
+test_packages="python3 python3-venv systemd"
+lint_packages="git python3 python3-venv shellcheck"
 guest_kernel_package="linux-image-cloud-amd64"
 
 usage() {
-    echo "usage: $0 build|test|demo|package|etcd|masakari" >&2
+    echo "usage: $0 build|test|lint|demo|package|etcd|masakari" >&2
     exit 2
 }
 
@@ -80,6 +82,21 @@ install_cargo_deb() {
     CARGO_PROFILE_RELEASE_LTO=off cargo install --quiet --locked --root "$place" "cargo-deb@$version"
 }
 
+# In fixed versions: a newer linter has new findings.
+install_linters() {
+    place="${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence/linters"
+    versions="ruff==0.17.8 mypy==2.5.0"
+    if [ "$(cat "$place/versions" 2>/dev/null)" = "$versions" ]; then
+        return 0
+    fi
+    echo "packages: installing $versions into $place"
+    rm -rf "$place"
+    python3 -m venv "$place"
+    # shellcheck disable=SC2086
+    "$place/bin/pip" install --quiet $versions
+    echo "$versions" >"$place/versions"
+}
+
 # Takes one program out of a Debian package: with the whole package a server would start on this machine.
 #
 #   take_program promtool prometheus        Prometheus' own tool, which tests the alerts
@@ -112,15 +129,18 @@ test)
     install_packages $build_packages $host_packages $test_packages
     install_guest_kernel
     install_nextest
-    install_cargo_deb
     take_program promtool prometheus
+    ;;
+lint)
+    install_packages $lint_packages
+    install_linters
     ;;
 demo)
     install_packages $build_packages $host_packages
     install_guest_kernel
     ;;
 package)
-    install_packages $build_packages dpkg-dev
+    install_packages $build_packages dpkg-dev lintian
     install_cargo_deb
     ;;
 etcd)

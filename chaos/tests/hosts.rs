@@ -114,7 +114,7 @@ fn a_script_with_a_fault_that_this_world_cannot_do_is_refused_by_its_name() {
 }
 
 fn scenarios() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
+    std::env::current_dir().expect("tests run in their package").join("scenarios")
 }
 
 #[test]

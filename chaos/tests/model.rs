@@ -5,7 +5,7 @@
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorumfence_chaos::model::*;
 use quorumfence_chaos::story::Story;
@@ -105,7 +105,7 @@ fn no_story_is_left_over() {
 }
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/model")
+    std::env::current_dir().expect("tests run in their package").join("scenarios/model")
 }
 
 fn compared(name: &str, told: &str) -> Result<(), String> {

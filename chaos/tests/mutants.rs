@@ -1,7 +1,7 @@
 //! Planted bugs: each has its reason, applies to this very tree, and stands in the table of the README.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use quorumfence_chaos::mutants::{self, Mutant, Trial};
@@ -11,7 +11,7 @@ const PROMISES: [&str; 16] =
     ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "L1", "L2", "L3", "state", "panic", "process", "story"];
 
 fn place() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("mutants")
+    std::env::current_dir().expect("tests run in their package").join("mutants")
 }
 
 #[test]
@@ -64,7 +64,7 @@ fn every_bug_stands_in_the_table_and_nothing_else_does() {
 
 #[test]
 fn all_bugs_apply_together_to_this_tree() {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let source = std::env::current_dir().expect("tests run in their package").join("..");
     let copy = std::env::temp_dir().join(format!("quorumfence-mutants-{}", std::process::id()));
     let patches = mutants::patches(&place()).unwrap();
     for patch in &patches {

@@ -253,7 +253,7 @@ fn what_this_world_cannot_do_is_an_error_that_names_it() {
 }
 
 fn scenarios() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios")
+    std::env::current_dir().expect("tests run in their package").join("scenarios")
 }
 
 #[test]

@@ -120,7 +120,8 @@ fn chaos(arguments: &[&str]) -> Output {
 fn a_case_and_the_history_of_its_run_give_pages() {
     let place = tempfile::tempdir().unwrap();
     let path = |name: &str| place.path().join(name).to_str().unwrap().to_string();
-    let case = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds/snapshot-overtaken-by-entries.json");
+    let case =
+        std::env::current_dir().expect("tests run in their package").join("seeds/snapshot-overtaken-by-entries.json");
     let ran = chaos(&["report", case.to_str().unwrap(), "--out", &path("case.html")]);
     assert_eq!(ran.status.code(), Some(0), "{}", String::from_utf8_lossy(&ran.stderr));
     assert!(fs::read_to_string(path("case.html")).unwrap().contains("controller-3"));

@@ -7,7 +7,6 @@ mod stalls;
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::Path;
 use std::process::Command;
 
 use quorumfence_chaos::script::Script;
@@ -17,7 +16,10 @@ use quorumfence_machine::Millis;
 use quorumfence_raft::Point;
 use serde_json::{Value, json};
 
-/// Seeds of the sweep, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
+/// Seeds of the gate, the same in each run.
+const FIXED_SEEDS: u64 = 100;
+
+/// Seeds of the `soak` lane, which nobody has played before. More of them: `quorumfence-chaos soak --hours 1`.
 const SEEDS: u64 = 300;
 
 fn chaos(arguments: &[&str]) -> (bool, String) {
@@ -25,14 +27,23 @@ fn chaos(arguments: &[&str]) -> (bool, String) {
     (ran.status.success(), String::from_utf8(ran.stdout).unwrap() + &String::from_utf8_lossy(&ran.stderr))
 }
 
+fn sweep(seeds: u64, which: &[&str]) -> String {
+    let (cases, count) = (std::env::temp_dir(), seeds.to_string());
+    let sweep = ["sim", "--keep-going", "--seeds", &count, "--cases", cases.to_str().unwrap()];
+    let (held, said) = chaos(&[&sweep[..], which].concat());
+    assert!(held, "{said}");
+    assert!(said.contains(&format!("{seeds} seeds, ")) && said.ends_with("; 0 broken\n"), "{said}");
+    said
+}
+
+#[test]
+fn every_promise_holds_under_a_fixed_range_of_seeds() {
+    sweep(FIXED_SEEDS, &["--from", "1"]);
+}
+
 #[test]
 fn every_promise_holds_under_seeds_that_are_fresh() {
-    let cases = std::env::temp_dir();
-    let seeds = SEEDS.to_string();
-    let (held, said) =
-        chaos(&["sim", "--fresh", "--keep-going", "--seeds", &seeds, "--cases", cases.to_str().unwrap()]);
-    assert!(held, "{said}");
-    assert!(said.contains(&format!("{SEEDS} seeds, ")) && said.ends_with("; 0 broken\n"), "{said}");
+    let said = sweep(SEEDS, &["--fresh"]);
     assert!(said.contains("\nkinds of faults that never happened: \n"), "{said}");
 }
 
@@ -54,7 +65,7 @@ const SEEDS_AROUND: &str = "60";
 
 #[test]
 fn every_promise_holds_around_what_broke_once() {
-    let (cases, place) = (std::env::temp_dir(), Path::new(env!("CARGO_MANIFEST_DIR")));
+    let (cases, place) = (std::env::temp_dir(), std::env::current_dir().expect("tests run in their package"));
     let [seeds, bugs] = ["seeds", "mutants"].map(|name| place.join(name).to_str().unwrap().to_string());
     let around = ["--around", &seeds, "--around", &bugs];
     let sweep = ["sim", "--seeds", SEEDS_AROUND, "--cases", cases.to_str().unwrap()];
@@ -137,7 +148,7 @@ fn a_task_stands_at_every_stall_point() {
 
 #[test]
 fn what_was_broken_once_stays_mended() {
-    let cases = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds")).unwrap();
+    let cases = fs::read_dir(std::env::current_dir().expect("tests run in their package").join("seeds")).unwrap();
     let mut played = 0;
     for case in cases {
         let path = case.unwrap().path();

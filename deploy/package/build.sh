@@ -17,7 +17,7 @@ shift
 "$root/deploy/packages.sh" package >&2
 if [ $# -eq 0 ]; then
     . "$root/deploy/target.sh"
-    (cd "$root" && cargo build --locked --profile dist -p quorumfence-node)
+    "$root/deploy/cargo.sh" build --locked --profile dist -p quorumfence-node
     set -- "$CARGO_TARGET_DIR/dist/quorumfence"
 fi
 

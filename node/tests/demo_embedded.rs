@@ -14,7 +14,7 @@ fn a_host_without_power_is_found_off_and_its_guests_run_elsewhere() {
 
 #[test]
 fn a_host_that_is_cut_off_is_off_before_its_guests_run_elsewhere() {
-    run::partition("embedded", GUESTS);
+    run::partition("embedded", "fast", GUESTS);
 }
 
 #[test]

@@ -15,7 +15,13 @@ fn a_host_without_power_is_found_off_and_its_guests_run_elsewhere() {
 
 #[test]
 fn a_host_that_is_cut_off_is_off_before_its_guests_run_elsewhere() {
-    run::partition("real", GUESTS);
+    run::partition("real", "fast", GUESTS);
+}
+
+/// The gate's run. With the default timing a busy machine does not pass for a dead host.
+#[test]
+fn with_the_default_timing_a_host_that_is_cut_off_is_fenced_and_recovered() {
+    run::partition("real", "default", GUESTS);
 }
 
 #[test]

@@ -11,7 +11,7 @@ mod page;
 mod rehearsal;
 
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use page::README;
@@ -119,5 +119,9 @@ fn verbs() -> Vec<String> {
 
 /// Returns the repository's root.
 fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the repository").into()
+    std::env::current_dir()
+        .expect("tests run in their package")
+        .parent()
+        .expect("the package lies in the repository")
+        .into()
 }

@@ -5,7 +5,7 @@
 //! `QUORUMFENCE_BLESS=1` writes the files; reading the difference is part of the review.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use prost::Message;
 use quorumfence_machine::{Command, Version};
@@ -79,7 +79,7 @@ fn current() -> Files {
 }
 
 fn directory() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/frozen/v1")
+    std::env::current_dir().expect("tests run in their package").join("tests/frozen/v1")
 }
 
 fn hex(samples: &[Vec<u8>]) -> String {

@@ -1,9 +1,9 @@
 //! Writes what other tests keep, the frozen bytes above all, as inputs: a kind of entry is fuzzed from the day on that it is frozen.
 //!
-//! Its one argument is the directory that gets a folder for each target.
+//! Its one argument is the directory that gets a folder for each target. It runs in the root of the repository.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorumfence_fuzz::SEAM;
 
@@ -46,7 +46,7 @@ fn main() {
 
 /// Returns the files of a folder of the repository whose names begin so, by name.
 fn texts(folder: &str, beginning: &str) -> Vec<String> {
-    let folder = fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(folder)).expect("a folder");
+    let folder = fs::read_dir(folder).expect("a folder");
     let files = folder.map(|file| file.expect("a file"));
     let files = files.filter(|file| file.file_name().to_string_lossy().starts_with(beginning));
     let mut paths: Vec<PathBuf> = files.map(|file| file.path()).collect();

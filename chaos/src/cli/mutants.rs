@@ -5,7 +5,7 @@ mod tree;
 use std::collections::VecDeque;
 use std::fs;
 use std::num::NonZeroUsize;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Mutex;
 
@@ -36,8 +36,8 @@ pub(crate) struct Args {
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
     /// The checkout whose bugs these are.
-    #[arg(long, value_name = "DIR")]
-    source: Option<PathBuf>,
+    #[arg(long, value_name = "DIR", default_value = ".")]
+    source: PathBuf,
     /// The planted program, when it is built already.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
@@ -47,7 +47,7 @@ pub(crate) struct Args {
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
-    let source = args.source.clone().unwrap_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join(".."));
+    let source = std::path::absolute(&args.source).context("the present directory cannot be read")?;
     let all = mutants::read(&source.join("chaos/mutants"))?;
     let unknown = args.only.iter().find(|name| all.iter().all(|mutant| mutant.name != **name));
     ensure!(unknown.is_none(), "there is no bug called {}", unknown.map_or("", String::as_str));

@@ -126,7 +126,7 @@ fn program(args: &Args) -> anyhow::Result<PathBuf> {
     let program = args.program.clone().map_or_else(beside, Ok).context("this program's own file")?;
     ensure!(
         program.is_file(),
-        "{} is not there; build it with 'cargo build --release -p quorumfence-node', or name it with --program",
+        "{} is not there; build it with './deploy/cargo.sh build --workspace --bins', or name it with --program",
         program.display()
     );
     Ok(program)

@@ -64,14 +64,15 @@ impl<'a> Prompter<'a> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
 
     use super::*;
     use crate::story::Ending;
 
     /// A host is fenced, and ten seconds later another one loses its power.
     fn story() -> Story {
-        let place = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios/fencing/power-cut-needs-no-order");
+        let place = std::env::current_dir()
+            .expect("tests run in their package")
+            .join("scenarios/fencing/power-cut-needs-no-order");
         let expect = "   1.000  > host host2 power-cut\n   3.000  #9  fence host2 decided, token #9\n\
                       \u{20} 11.000  > host host3 power-cut\n";
         let script = "1s host host2 power-cut\n11s host host3 power-cut\n".parse().unwrap();

@@ -129,7 +129,7 @@ fn product() -> PathBuf {
     let beside = Path::new(env!("CARGO_BIN_EXE_quorumfence-chaos")).with_file_name("quorumfence");
     assert!(
         beside.exists(),
-        "{} is missing; build it with: cargo build --release -p quorumfence-node",
+        "{} is missing; build it with: ./deploy/cargo.sh build --workspace --bins",
         beside.display()
     );
     beside

@@ -46,7 +46,8 @@ impl fmt::Display for Finding {
 
 /// Returns every text of the repository, sorted by path.
 pub(crate) fn repository() -> Vec<SourceFile> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the package lies in the repository");
+    let package = std::env::current_dir().expect("tests run in their package");
+    let root = package.parent().expect("the package lies in the repository");
     let mut files = Vec::new();
     collect(root, root, &mut files);
     files.sort_by(|a, b| a.path.cmp(&b.path));

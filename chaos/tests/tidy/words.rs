@@ -19,6 +19,9 @@ const PHRASES: [&str; 8] = [
 /// Unbuilt things are absent, not promised.
 const MACROS: [&str; 2] = [concat!("to", "do!"), concat!("unimple", "mented!")];
 
+/// Clones share their builds (`deploy/reuse.sh`), so a path that is compiled in may be another clone's.
+const COMPILED_IN_PATH: &str = concat!("env!(\"CARGO_MANIFEST", "_DIR\")");
+
 /// Folders of the machine that a text was written on.
 const PLACES: [&str; 2] = [concat!("/ro", "ot/"), concat!("/wo", "rk/")];
 
@@ -38,6 +41,10 @@ pub(crate) fn check(file: &SourceFile) -> Vec<Finding> {
     for (line, number) in file.text.lines().zip(1..) {
         findings.extend(phrases(line).map(|phrase| file.finding(number, format!("'{phrase}'"))));
         findings.extend(places(line).map(|place| file.finding(number, format!("the machine's own '{place}'"))));
+        if file.is_rust() && line.contains(COMPILED_IN_PATH) {
+            findings
+                .push(file.finding(number, "a clone's path is compiled in; tests run in their package's directory"));
+        }
         let registries = REGISTRIES.iter().filter(|registry| line.contains(**registry));
         findings.extend(registries.map(|registry| file.finding(number, format!("the registry '{registry}'"))));
         if let Some(found) = line.chars().find(|character| is_emoji(*character)) {
@@ -143,6 +150,12 @@ mod tests {
             check_text("a.sh", &format!("cd \"$HOME{place}main\""), false);
             check_text("a.sh", &format!("cd chroot{place}main"), false);
         }
+    }
+
+    #[test]
+    fn a_compiled_in_path_of_the_clone_is_found() {
+        check_text("a.rs", &format!("Path::new({COMPILED_IN_PATH})"), true);
+        check_text("a.rs", "env!(\"CARGO_PKG_VERSION\")", false);
     }
 
     #[test]

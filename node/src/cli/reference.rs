@@ -1,9 +1,8 @@
 //! The reference of all commands, `deploy/docs/cli.md`: what `--help` says, in one page that can be searched.
 //!
-//! `QUORUMFENCE_BLESS=1 cargo test --release -p quorumfence-node reference` writes it anew.
+//! `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib reference` writes it anew.
 
 use std::fmt::Write;
-use std::path::Path;
 
 use clap::{Command, CommandFactory};
 
@@ -16,7 +15,7 @@ const HEAD: &str = "# Commands\n\n\
 
 #[test]
 fn the_page_of_commands_says_what_their_help_says() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(PAGE);
+    let path = std::env::current_dir().expect("tests run in their package").join(PAGE);
     let written = page();
     if std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1") {
         std::fs::write(&path, &written).expect("the page can be written");

@@ -1,7 +1,7 @@
 //! The alerts that come with the product rest on what its processes tell.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use quorumfence_node::config::{Agent, Controller, File};
@@ -9,7 +9,8 @@ use quorumfence_node::config::{Agent, Controller, File};
 use super::watching::{AGENT, CONTROLLER};
 
 fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR"))
+    std::env::current_dir()
+        .expect("tests run in their package")
         .parent()
         .expect("the package lies in the repository")
         .join("deploy/monitoring")

@@ -50,7 +50,7 @@ fn a_configuration_is_looked_for_where_it_is_written_and_where_the_unit_reads_it
         for reader in readers {
             assert_eq!(usual_path(reader), written, "{reader}");
         }
-        let unit = format!("{}/../deploy/systemd/quorumfence-{node}.service", env!("CARGO_MANIFEST_DIR"));
+        let unit = format!("../deploy/systemd/quorumfence-{node}.service");
         let unit = std::fs::read_to_string(unit).expect("the unit is there");
         assert!(unit.contains(&format!(" run --config {written}\n")), "{unit}");
     };

@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::bmc::Bmc;
 use super::enrolling::MACHINE;
@@ -45,7 +45,7 @@ const CLOUD: &str = "it needs a cloud";
 const CREDENTIAL: &str = "nova_takes_a_credential_for_controllers_on_their_paths_only";
 
 fn path(page: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(page)
+    std::env::current_dir().expect("tests run in their package").join(page)
 }
 
 #[test]

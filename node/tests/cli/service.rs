@@ -160,7 +160,7 @@ fn a_controller_whose_loop_panics_ends() {
 #[test]
 fn units_leave_little_open() {
     for unit in ["controller", "agent"] {
-        let path = format!("{}/../deploy/systemd/quorumfence-{unit}.service", env!("CARGO_MANIFEST_DIR"));
+        let path = format!("../deploy/systemd/quorumfence-{unit}.service");
         // Tenths of what it calls exposure: 2.0 at most.
         let analysed = Command::new("systemd-analyze")
             .args(["security", "--offline=true", "--no-pager", "--threshold=20", &path])

@@ -13,12 +13,12 @@ pub(crate) struct Run {
 
 impl Run {
     /// Plays a lesson to its end; fails with everything that the demo said.
-    pub(crate) fn of(mode: &str, lesson: &str) -> Self {
+    pub(crate) fn of(mode: &str, profile: &str, lesson: &str) -> Self {
         // Two runs at once would share the cores, and a guest's boot takes all of them.
         let lock = File::create(std::env::temp_dir().join("quorumfence-demo-tests.lock")).unwrap();
         lock.lock().unwrap();
         let mut demo = Command::new(env!("CARGO_BIN_EXE_quorumfence"));
-        demo.args(["demo", "--json", "--lesson", lesson]).stdin(Stdio::null());
+        demo.args(["demo", "--json", "--profile", profile, "--lesson", lesson]).stdin(Stdio::null());
         if mode == "embedded" {
             demo.arg("--embedded");
         }
@@ -83,7 +83,7 @@ const VOTES_TO_PERMIT: [&str; 5] = ["fault", "vote", "host-lost", "decision", "p
 
 /// Checks the lesson power-cut.
 pub(crate) fn power_cut(mode: &str, guests: usize) {
-    let run = Run::of(mode, "power-cut");
+    let run = Run::of(mode, "fast", "power-cut");
     run.assert_order(&VOTES_TO_PERMIT);
     run.assert_order(&["last-heartbeat", "vote"]);
     run.assert_order(&["fault", "chassis-off", "vote"]);
@@ -101,8 +101,8 @@ pub(crate) fn power_cut(mode: &str, guests: usize) {
 }
 
 /// Checks the lesson partition.
-pub(crate) fn partition(mode: &str, guests: usize) {
-    let run = Run::of(mode, "partition");
+pub(crate) fn partition(mode: &str, profile: &str, guests: usize) {
+    let run = Run::of(mode, profile, "partition");
     run.assert_order(&VOTES_TO_PERMIT);
     run.assert_order(&["permit", "off-sent", "off-read", "off-confirmed", "fenced", "start-planned", "start-ordered"]);
     run.assert_order(&["off-sent", "chassis-off", "off-confirmed", "start-ordered", "first-line"]);
@@ -112,7 +112,7 @@ pub(crate) fn partition(mode: &str, guests: usize) {
 
 /// Checks the lesson bmc-dead.
 pub(crate) fn bmc_dead(mode: &str, guests: usize) {
-    let run = Run::of(mode, "bmc-dead");
+    let run = Run::of(mode, "fast", "bmc-dead");
     run.assert_order(&VOTES_TO_PERMIT);
     run.assert_order(&["permit", "attempt-failed", "fenced", "start-planned", "start-ordered", "first-line"]);
     assert_eq!((run.places("off-read").len(), run.places("off-confirmed").len()), (0, 0), "{run}");
@@ -124,7 +124,7 @@ pub(crate) fn bmc_dead(mode: &str, guests: usize) {
 
 /// Checks the lesson leader-dies.
 pub(crate) fn leader_dies(mode: &str, guests: usize) {
-    let run = Run::of(mode, "leader-dies");
+    let run = Run::of(mode, "fast", "leader-dies");
     run.assert_order(&["fault", "vote", "host-lost", "decision", "off-sent", "off-read", "off-confirmed", "fenced"]);
     run.assert_order(&["fenced", "start-planned", "start-ordered", "first-line"]);
     let killed = run.place_of_words("is killed");

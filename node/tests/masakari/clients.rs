@@ -3,7 +3,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::{Value, json};
@@ -68,7 +68,7 @@ impl Office {
     }
 
     fn script(&self, name: &str) -> String {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/masakari").join(name);
+        let path = std::env::current_dir().expect("tests run in their package").join("tests/masakari").join(name);
         self.run("python3", &[path.to_str().expect("text"), &self.endpoint, TOKEN, "compute01"])
     }
 }

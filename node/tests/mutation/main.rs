@@ -20,7 +20,8 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 fn corpus(reader: &str) -> Vec<Vec<u8>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/mutation/corpus").join(reader);
+    let folder =
+        std::env::current_dir().expect("tests run in their package").join("tests/mutation/corpus").join(reader);
     let mut paths: Vec<PathBuf> =
         fs::read_dir(folder).expect("a corpus").map(|entry| entry.expect("a file").path()).collect();
     paths.sort();
@@ -85,7 +86,8 @@ fn definitions_are_understood_or_refused_and_sealed_ones_open_or_stay_shut() {
 #[test]
 fn forged_backups_are_understood_or_refused() {
     let frozen = |name: &str| {
-        let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/tests/frozen/v1").join(name);
+        let path =
+            std::env::current_dir().expect("tests run in their package").join("../proto/tests/frozen/v1").join(name);
         let text = fs::read_to_string(path).expect("frozen bytes");
         text.split("\n\n").map(unhex).collect::<Vec<_>>()
     };

@@ -37,7 +37,7 @@ impl Cloud {
         assert!(copied.expect("cp runs").success(), "{} has a database of Keystone", place.display());
         let (keystone, nova, masakari) = (free_address(), free_address(), free_address());
         let start = |script: &str, arguments: &[&str]| {
-            let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nova").join(script);
+            let script = std::env::current_dir().expect("tests run in their package").join("tests/nova").join(script);
             let log = std::fs::File::create(lab.path("cloud.log")).expect("a log");
             let mut command = Command::new(place.join("bin/python"));
             command.args(["-W", "ignore"]).arg(script).args(arguments);

@@ -1,7 +1,7 @@
 //! The controller dies at each step of an evacuation that Nova can see, and no server is asked for twice.
 //!
 //! A call that never reached Nova is made again when it cannot arrive any more, which is after five minutes. To see that too:
-//! `QUORUMFENCE_LATE_CALLS=1 cargo test --release --workspace --test nova dying`.
+//! `QUORUMFENCE_LATE_CALLS=1 ./deploy/cargo.sh test --workspace --test nova dying`.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

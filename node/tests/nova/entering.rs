@@ -2,7 +2,7 @@
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use super::cloud::Cloud;
@@ -33,7 +33,7 @@ pub(crate) fn sdk_vmoves(lab: &Lab, notification: &str) -> String {
 fn script(lab: &Lab, name: &str, arguments: &[&str]) -> String {
     let place = std::env::var("QUORUMFENCE_TEST_OPENSTACK").map(PathBuf::from).unwrap_or_default();
     let mut command = Command::new(place.join("python3"));
-    command.arg(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/nova").join(name));
+    command.arg(std::env::current_dir().expect("tests run in their package").join("tests/nova").join(name));
     let output = command.args(arguments).current_dir(lab.path("")).output().expect("Python starts");
     let [shown, complaints] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).expect("text"));
     assert!(output.status.success(), "{shown}{complaints}");

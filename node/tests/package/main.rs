@@ -27,7 +27,7 @@ impl Machine {
         fs::create_dir(place.path().join("upper")).expect("a directory");
         fs::copy(package, place.path().join("upper/quorumfence.deb")).expect("there is room");
         let log = File::create(place.path().join("console")).expect("a log");
-        let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/package/boot.sh");
+        let script = std::env::current_dir().expect("tests run in their package").join("tests/package/boot.sh");
         let boot = Command::new("sh")
             .arg(script)
             .arg(place.path())
@@ -97,12 +97,15 @@ impl Drop for Machine {
     }
 }
 
-/// Makes the package of the binary that these tests run.
+/// Makes the package of a program that has RocksDB linked statically, as a packaged one must.
 fn package(place: &Path) -> String {
-    let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/package/build.sh");
+    let script = std::env::current_dir().expect("tests run in their package").join("../deploy/package/build.sh");
+    let program = std::env::var_os("QUORUMFENCE_TEST_INSTALLED");
+    let program =
+        program.expect("'./deploy/test.sh package' installs a program and names it in QUORUMFENCE_TEST_INSTALLED");
     let mut build = Command::new(script);
     // To pack it tightly takes half a minute.
-    build.arg(place).args([env!("CARGO_BIN_EXE_quorumfence"), "--fast"]);
+    build.arg(place).arg(program).arg("--fast");
     let built = build.output().expect("a shell");
     assert!(built.status.success(), "{}", String::from_utf8_lossy(&built.stderr));
     String::from_utf8(built.stdout).expect("a path").trim().into()

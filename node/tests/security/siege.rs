@@ -4,7 +4,7 @@
 //! The attacks and the cluster share one machine, so the attackers' threads are polite to its scheduler; their requests are
 //! not.
 //!
-//! With millions of requests: `QUORUMFENCE_BLOWS=1000000 cargo test --release --workspace --test security siege -- --nocapture`.
+//! With millions of requests: `QUORUMFENCE_BLOWS=1000000 ./deploy/cargo.sh test --workspace --test security siege -- --nocapture`.
 
 use std::time::Duration;
 

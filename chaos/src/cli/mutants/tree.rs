@@ -31,14 +31,14 @@ pub(super) fn build(source: &Path) -> anyhow::Result<PathBuf> {
     follow(&fresh, &tree)?;
     fs::remove_dir_all(&fresh).with_context(|| format!("{} cannot be removed", fresh.display()))?;
     let built = Command::new(env!("CARGO"))
-        .args(["build", "--release", "--offline", "--package", "quorumfence-chaos"])
+        .args(["build", "--offline", "--workspace", "--bin", "quorumfence-chaos"])
         .current_dir(&tree)
         .env("CARGO_TARGET_DIR", &place)
         .env("CARGO_BUILD_BUILD_DIR", &target)
         .status()
         .context("cargo cannot be started")?;
     ensure!(built.success(), "the planted copy in {} does not build", tree.display());
-    Ok(place.join("release/quorumfence-chaos"))
+    Ok(place.join("debug/quorumfence-chaos"))
 }
 
 /// Applies every patch, in order.

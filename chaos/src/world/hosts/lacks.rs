@@ -154,7 +154,6 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
 
     use super::*;
     use crate::script::Script;
@@ -186,7 +185,7 @@ mod tests {
 
     #[test]
     fn a_story_that_cannot_be_played_says_why() {
-        let scenarios = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
+        let scenarios = std::env::current_dir().expect("tests run in their package").join("scenarios");
         let why = |name: &str| unable(&Story::read(&scenarios.join(name)).unwrap_or_else(|error| panic!("{error}")));
         assert_eq!(why("fencing/cut-off-host-is-powered-off-first"), None);
         assert_eq!(why("evidence/an-agent-hangs-and-its-host-answers"), None);

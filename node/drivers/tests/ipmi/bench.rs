@@ -16,7 +16,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::proxy::Proxy;
 
-const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/ipmi_sim");
+/// From the package's directory, in which tests run.
+const FIXTURES: &str = "fixtures/ipmi_sim";
 
 /// A free port can be taken by somebody else between finding and using it.
 const STARTS_MAX: usize = 5;

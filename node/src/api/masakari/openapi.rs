@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 document, made of the list of operations and of the types that they read and write.
 //!
 //! `proto/openapi/masakari.json` is a copy for those who have no controller at hand, and shows a reviewer what a change does to the
-//! contract. `QUORUMFENCE_BLESS=1 cargo test --release --workspace --lib openapi` writes it anew.
+//! contract. `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib openapi` writes it anew.
 
 use std::collections::BTreeMap;
 
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_copy_in_the_repository_is_what_the_code_says() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../proto/openapi/masakari.json");
+        let path = "../proto/openapi/masakari.json";
         let made = document(&operations::all::<Production>().map(|(operation, _)| operation).collect::<Vec<_>>());
         if std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1") {
             std::fs::write(path, &made).unwrap();

@@ -1,5 +1,3 @@
-use std::path::Path;
-
 use quorumfence_machine::{Actor, ClusterTime, Event, LogIndex, Record, WallMillis};
 use quorumfence_proto::convert::decode_record;
 
@@ -51,7 +49,7 @@ fn flaw(lines: &[String]) -> Option<Flaw> {
 /// `QUORUMFENCE_BLESS=1` writes the lines of events that are new.
 #[test]
 fn the_line_of_every_event_is_the_frozen_one() {
-    let place = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let place = std::env::current_dir().expect("tests run in their package");
     let stored = std::fs::read_to_string(place.join("../proto/tests/frozen/v1/record_event.hex")).expect("it is there");
     let digits = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("two digits");
     let events = stored.split("\n\n").map(|event| {

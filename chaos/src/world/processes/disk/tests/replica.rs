@@ -4,7 +4,7 @@
 //! Whatever happened, the next life has all that was acknowledged (S6), no entry leads to another state than it did before
 //! (S8), and the replica goes on. A life that a fault ends says why.
 //!
-//! Each life is a process of its own: this test's program, told by its environment whom to play. The gate harms some of
+//! Each life is a process of its own: this test's program, told by its environment whom to play. A usual run harms some of
 //! the calls, each time others; `QUORUMFENCE_TEST_EVERY_CALL=1` harms all of them.
 
 use std::process::Output;
@@ -35,7 +35,7 @@ const DIVERGED: i32 = 4;
 const CHANGES: usize = 12;
 const SNAPSHOTS: u64 = 3;
 const TERMS: u64 = 4;
-/// Calls that the gate harms in each way, for each part.
+/// Calls that a usual run harms in each way, for each part.
 const SAMPLE: u64 = 24;
 /// Most of a life is waiting.
 const AT_ONCE: usize = 6;

@@ -1,0 +1,48 @@
+#!/bin/sh
+# Runs cargo with the build cache that the demo and the tests use. Every argument goes to cargo.
+#
+#   ./deploy/cargo.sh nextest run -p quorumfence-machine
+#   ./deploy/cargo.sh nextest run --workspace --test cli a_backup_holds
+#
+# Optimised builds (--release, the profiles release and dist, install, bench) link RocksDB statically, as the package does.
+# All others use the prebuilt library where there is one (deploy/rocksdb.sh).
+set -eu
+
+root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
+cd "$root"
+# shellcheck source=deploy/target.sh
+. ./deploy/target.sh
+
+kind=any
+previous=
+for argument in "$@"; do
+    case "$previous $argument" in
+    *" --") break ;;
+    " install" | " bench" | *" --release" | *profile[\ =]release | *profile[\ =]dist) kind=static ;;
+    esac
+    previous=$argument
+done
+ROCKSDB_LIB_DIR=$(./deploy/rocksdb.sh "$kind")
+export ROCKSDB_LIB_DIR
+unset ROCKSDB_STATIC CARGO_ENCODED_RUSTFLAGS
+if [ -e "$ROCKSDB_LIB_DIR/librocksdb.so" ]; then
+    # This replaces the flags of .cargo/config.toml. Unlike RUSTFLAGS it allows blanks in the path.
+    CARGO_ENCODED_RUSTFLAGS=$(printf -- '--cfg\037tokio_unstable\037-Clink-arg=-Wl,-rpath,%s' "$ROCKSDB_LIB_DIR")
+    export CARGO_ENCODED_RUSTFLAGS
+else
+    export ROCKSDB_STATIC=1
+fi
+
+if [ "$kind" = any ]; then
+    export RUSTC_WRAPPER="${RUSTC_WRAPPER:-$root/deploy/rustc.sh}"
+fi
+
+# Where deploy/test.sh installs the programs that tests run.
+export QUORUMFENCE_TEST_PROMTOOL="$cache/promtool/usr/bin/promtool"
+export QUORUMFENCE_TEST_PYTHON="$cache/pyghmi/bin/python3"
+export QUORUMFENCE_TEST_OPENSTACK="$cache/openstack/bin"
+export QUORUMFENCE_TEST_NOVA="$cache/nova"
+# Property tests draw the same cases in each run, unless the caller names another seed.
+export PROPTEST_RNG_SEED="${PROPTEST_RNG_SEED:-1}"
+
+exec ./deploy/reuse.sh cargo "$@"
