@@ -1,66 +1,141 @@
 #!/bin/sh
-# The whole gate: packages, format, lints, tests, fuzzing. What continuous integration runs is this file and nothing else.
+# Installs what the tests need and runs them. Continuous integration runs the gate.
 #
-# An optional lane is left out because it needs the internet, for the advisories: `cargo deny check` and `cargo audit`.
+#   ./deploy/test.sh               the gate: format, linters, and the tests that are quick and deterministic
+#   ./deploy/test.sh LANE...       slower suites by name; `gate` may be one of them
+#   ./deploy/test.sh all           the gate and every lane
+#
+# deploy/lanes.sh defines the lanes. `cargo deny check` and `cargo audit` are in none, because they fetch advisories.
 set -eu
 
 root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 cd "$root"
-
-cache=${XDG_CACHE_HOME:-$HOME/.cache}/quorumfence
+# shellcheck source=deploy/target.sh
+. ./deploy/target.sh
+# shellcheck source=deploy/lanes.sh
+. ./deploy/lanes.sh
 export CARGO_TERM_COLOR="${CARGO_TERM_COLOR:-never}"
-mkdir -p "$cache"
 
-# pyghmi's BMC is a second implementation of IPMI, by other people: the driver must get along with it too.
-prepare_pyghmi() {
-    venv="$cache/pyghmi"
-    QUORUMFENCE_TEST_PYTHON="$venv/bin/python3"
-    export QUORUMFENCE_TEST_PYTHON
-    if "$QUORUMFENCE_TEST_PYTHON" -c 'import pyghmi' 2>/dev/null; then
-        return 0
+chosen=
+for lane in "${@:-gate}"; do
+    if [ "$lane" = all ]; then
+        chosen="$chosen gate $lanes"
+    elif echo "gate $lanes" | tr ' ' '\n' | grep -qxF -e "$lane"; then
+        chosen="$chosen $lane"
+    else
+        echo "test: there is no lane '$lane'; choose from: gate $lanes all" >&2
+        exit 2
     fi
-    echo "test: preparing pyghmi in $venv"
+done
+
+# Succeeds if one of these lanes was chosen.
+runs() {
+    for wanted in "$@"; do
+        case "$chosen " in *" $wanted "*) return 0 ;; esac
+    done
+    return 1
+}
+
+# Installs other people's Python programs into a virtual environment, again whenever the files that pin them change.
+#
+#   prepare NAME INSTALLER [FILE...]
+prepare() {
+    venv=$cache/$1
+    shift
+    pinned=$(cat "$@" | cksum)
+    [ "$(cat "$venv/pinned" 2>/dev/null)" != "$pinned" ] || return 0
+    echo "test: preparing $venv"
     rm -rf "$venv"
-    ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh "$venv"
+    "$1" "$venv"
+    echo "$pinned" >"$venv/pinned"
 }
 
-# Masakari's clients and monitors, by other people: what they ask for is the contract.
-prepare_openstack() {
-    venv="$cache/openstack"
-    QUORUMFENCE_TEST_OPENSTACK="$venv/bin"
-    export QUORUMFENCE_TEST_OPENSTACK
-    if "$venv/bin/python3" -c 'import masakariclient, masakaridashboard, masakarimonitors, schemathesis' 2>/dev/null; then
-        return 0
-    fi
-    echo "test: preparing Masakari's clients in $venv"
-    rm -rf "$venv"
-    ./node/tests/masakari/install-clients.sh "$venv"
+# A step that fails does not keep the later ones from running; the end names each.
+failed=
+step() {
+    name=$1
+    shift
+    echo "test: $name"
+    began=$(date +%s)
+    "$@" || failed="$failed, $name"
+    echo "test: $name took $(($(date +%s) - began)) s"
 }
 
-# A real Nova and Keystone: what they answer, and what runs where after it, is the contract of recovery there.
-prepare_nova() {
-    QUORUMFENCE_TEST_NOVA="$cache/nova"
-    export QUORUMFENCE_TEST_NOVA
-    if [ -e "$QUORUMFENCE_TEST_NOVA/keystone/made" ]; then
-        return 0
-    fi
-    echo "test: preparing Nova in $QUORUMFENCE_TEST_NOVA"
-    rm -rf "$QUORUMFENCE_TEST_NOVA"
-    ./node/tests/nova/install-nova.sh "$QUORUMFENCE_TEST_NOVA"
+nextest() {
+    ./deploy/cargo.sh nextest run --locked --workspace --profile gate --test-threads $(($(nproc) + 1)) --filterset "$1"
 }
+
+# As README says it, so it installs the last commit and not what is uncommitted.
+install_program() {
+    ./deploy/cargo.sh install --locked --git "file://$root" --root "$cache/installed" quorumfence-node
+}
+
+installed_demo() (
+    cd / && env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$QUORUMFENCE_TEST_INSTALLED" demo --embedded
+)
+
+fresh_properties() (
+    PROPTEST_RNG_SEED=$(date +%s)
+    export PROPTEST_RNG_SEED
+    echo "test: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+    nextest "$(property_filter)"
+)
 
 ./deploy/packages.sh test
-export QUORUMFENCE_TEST_PROMTOOL="$cache/promtool/usr/bin/promtool"
-prepare_pyghmi
-prepare_openstack
-prepare_nova
-. "$root/deploy/target.sh"
+if runs gate; then
+    ./deploy/packages.sh lint
+fi
+if runs fencing; then
+    prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
+fi
+if runs openstack; then
+    prepare openstack ./node/tests/masakari/install-clients.sh
+fi
+if runs gate openstack; then
+    prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py
+fi
+if runs package; then
+    ./deploy/packages.sh package
+fi
+if runs upgrade; then
+    QUORUMFENCE_TEST_RELEASED=$(./deploy/released.sh)
+    export QUORUMFENCE_TEST_RELEASED
+fi
 
-echo "test: format"
-cargo fmt --all --check
-echo "test: lints"
-cargo clippy --locked --release --workspace --all-targets -- -D warnings
-echo "test: tests"
-cargo nextest run --locked --release --workspace --profile gate --test-threads $(($(nproc) + 1))
-echo "test: fuzzing"
-./deploy/fuzz.sh 15 "$cache/fuzz"
+if runs gate; then
+    step format cargo fmt --all --check
+    step "script linters" ./deploy/lint.sh
+    step clippy ./deploy/cargo.sh clippy --locked --workspace --all-targets -- -D warnings
+fi
+if runs install package; then
+    export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"
+    step "cargo install" install_program
+fi
+if runs install; then
+    step "demo of the installed program" installed_demo
+fi
+
+# One run for all chosen lanes, so that tests which mostly wait go on beside the others.
+filter=
+for lane in $chosen; do
+    case $lane in
+    gate) filter="$filter | ($(gate_filter))" ;;
+    install) ;;
+    *) filter="$filter | ($(lane_filter "$lane"))" ;;
+    esac
+done
+if [ -n "$filter" ]; then
+    step tests nextest "${filter# | }"
+fi
+
+if runs soak; then
+    step "property tests with a fresh seed" fresh_properties
+    step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
+    step mutants ./deploy/cargo.sh run --quiet --locked --bin quorumfence-chaos -- mutants
+fi
+
+if [ -n "$failed" ]; then
+    echo "test: FAILED: ${failed#, }" >&2
+    exit 1
+fi
+echo "test: passed:$chosen"

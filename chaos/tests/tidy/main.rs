@@ -6,6 +6,7 @@
 mod edges;
 mod length;
 mod names;
+mod scripts;
 mod source;
 mod words;
 

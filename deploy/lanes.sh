@@ -1,0 +1,92 @@
+# shellcheck shell=sh
+# Sourced by deploy/test.sh: which tests belong to which lane, as filters of cargo-nextest.
+#
+# The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
+# that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
+
+lanes="consensus fencing cli hosts openstack processes security upgrade install package soak"
+
+# Prints a filter for the tests of a binary whose names begin with one of the words.
+tests_of() {
+    binary=$1
+    shift
+    printf '(binary_id(=quorumfence-%s) & test(/^(%s)/)) | ' "$binary" "$(echo "$*" | tr ' ' '|')"
+}
+
+# Prints a filter for all tests of these binaries.
+binaries() {
+    printf 'binary_id(=quorumfence-%s) | ' "$@"
+}
+
+# Prints a filter for all tests of a binary but one, which is the gate's.
+all_but() {
+    printf '(binary_id(=quorumfence-%s) - test(%s)) | ' "$1" "$2"
+}
+
+lane_filter() {
+    case $1 in
+    consensus)
+        tests_of raft::cluster election:: membership:: identity:: version:: witness:: disk:: reads:: retention::
+        tests_of node::cli members:: repeating:: operating::a_minority
+        tests_of chaos linear::tests::crowds::ten_thousand_calls
+        binaries chaos::linear
+        ;;
+    fencing)
+        binaries drivers::ipmi chaos::bmc node::demo_embedded
+        tests_of drivers lab::remote::
+        tests_of node controller::tests:: leader::tests::
+        tests_of node::cli enrolling::
+        ;;
+    cli)
+        tests_of node::cli seen::a_person_sees doctoring:: measuring:: auditing::the_reason_for_taking \
+            reloading::a_connection_is_used_again service::a_service_manager_hears_no_sign \
+            watching::connections_that_say_nothing watching::a_controller_is_ready_while
+        tests_of node::readme every_command_of_the_readme
+        ;;
+    hosts)
+        binaries drivers::libvirt node::rig chaos::hosts
+        all_but node::demo_real with_the_default_timing
+        ;;
+    openstack)
+        tests_of drivers hypervisor::nova::tests::sharing::
+        tests_of node::masakari clients:: entering:: notifying:: securing:: trying:: refusing::whoever_sends_many
+        all_but node::nova evacuating::what_was_made_from_an_image_stays
+        ;;
+    processes)
+        binaries chaos::processes
+        tests_of chaos world::processes::disk::tests:: world::processes::switch::tests:: world::processes::clock::
+        ;;
+    security)
+        binaries node::security
+        tests_of node::cli authority:: certificates:: flooding:: lines::
+        ;;
+    upgrade)
+        tests_of node::cli upgrading:: released::live::
+        ;;
+    install) ;;
+    package)
+        binaries node::package
+        ;;
+    soak)
+        binaries chaos::long
+        tests_of chaos::sweep every_promise_holds_under_seeds_that_are_fresh
+        tests_of chaos::report a_soak_ends
+        ;;
+    esac
+    printf 'none()'
+}
+
+gate_filter() {
+    printf 'all()'
+    for lane in $lanes; do
+        printf ' - (%s)' "$(lane_filter "$lane")"
+    done
+}
+
+# The gate runs these with a fixed seed, and the soak lane with a fresh one.
+property_filter() {
+    tests_of machine state::tests::property:: state::indexed::
+    tests_of storage::storage model::
+    tests_of drivers fencing::ipmi:: hypervisor::definition::
+    printf 'none()'
+}
