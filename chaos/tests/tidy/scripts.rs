@@ -86,4 +86,12 @@ fn a_clone_is_compiled_when_its_sources_differ_from_the_last_build_and_only_then
     clones.write("first", "three", 0);
     assert_eq!(clones.cargo("first", Command::new("cargo")).stdout, b"three");
     assert_eq!(clones.run("fresh clone"), ("one".into(), true));
+    clones.write("first", "four", 0);
+    assert_eq!(clones.cargo("first", Command::new("cargo")).stdout, b"four");
+    assert_eq!(clones.run("fresh clone"), ("one".into(), true));
+
+    // A file is replaced by an older one.
+    clones.write("fresh clone", "five", 3);
+    assert_eq!(clones.run("fresh clone"), ("five".into(), true));
+    assert_eq!(clones.run("fresh clone"), ("five".into(), false));
 }
