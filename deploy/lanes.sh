@@ -83,8 +83,9 @@ gate_filter() {
     done
 }
 
-# The gate runs these with a fixed seed, and the soak lane with a fresh one.
-property_filter() {
+# These run with a fixed seed in the gate or in their lane, and once more with a fresh one in the soak lane.
+seeded_filter() {
+    tests_of chaos world::processes::disk::tests::replica::
     tests_of machine state::tests::property:: state::indexed::
     tests_of storage::storage model::
     tests_of drivers fencing::ipmi:: hypervisor::definition::

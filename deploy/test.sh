@@ -74,11 +74,11 @@ installed_demo() (
     cd / && env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$QUORUMFENCE_TEST_INSTALLED" demo --embedded
 )
 
-fresh_properties() (
-    PROPTEST_RNG_SEED=$(date +%s)
-    export PROPTEST_RNG_SEED
-    echo "test: PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
-    nextest "$(property_filter)"
+with_a_fresh_seed() (
+    seed=$(date +%s)
+    export PROPTEST_RNG_SEED="$seed" QUORUMFENCE_TEST_CALL_SEED="$seed"
+    echo "test: PROPTEST_RNG_SEED=$seed QUORUMFENCE_TEST_CALL_SEED=$seed"
+    nextest "$(seeded_filter)"
 )
 
 ./deploy/packages.sh test
@@ -129,7 +129,7 @@ if [ -n "$filter" ]; then
 fi
 
 if runs soak; then
-    step "property tests with a fresh seed" fresh_properties
+    step "properties and disk faults with a fresh seed" with_a_fresh_seed
     step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
     step mutants ./deploy/cargo.sh run --quiet --locked --bin quorumfence-chaos -- mutants
 fi

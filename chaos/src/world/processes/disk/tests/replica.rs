@@ -5,7 +5,7 @@
 //! (S8), and the replica goes on. A life that a fault ends says why.
 //!
 //! Each life is a process of its own: this test's program, told by its environment whom to play. A usual run harms some of
-//! the calls, each time others; `QUORUMFENCE_TEST_EVERY_CALL=1` harms all of them.
+//! the calls; `QUORUMFENCE_TEST_CALL_SEED=7` harms others, and `QUORUMFENCE_TEST_EVERY_CALL=1` all of them.
 
 use std::process::Output;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,6 +27,7 @@ const CLUSTER: ClusterId = ClusterId([7; 16]);
 const PLACE: &str = "QUORUMFENCE_TEST_REPLICA_FOLDER";
 const PART: &str = "QUORUMFENCE_TEST_REPLICA_PART";
 const EVERY_CALL: &str = "QUORUMFENCE_TEST_EVERY_CALL";
+const CALL_SEED: &str = "QUORUMFENCE_TEST_CALL_SEED";
 /// How a life ends that a fault ended, after it said why.
 const STOPPED: i32 = 3;
 /// How a life ends whose entry led to another state than in an earlier life.
@@ -376,7 +377,8 @@ fn harm(part: &str, nth: u64, harm: Blow, cuts_power: bool) {
 fn chosen(part: &str, kind: &str, calls: u64) -> impl Iterator<Item = u64> {
     assert!(calls > 0, "{part}: no {kind}");
     let step = if std::env::var_os(EVERY_CALL).is_some() { 1 } else { (calls / SAMPLE).max(1) };
-    let first = u64::from(std::process::id()) % step + 1;
+    let seed: u64 = std::env::var(CALL_SEED).map_or(0, |seed| seed.parse().unwrap());
+    let first = seed % step + 1;
     eprintln!("{part}: {calls} {kind}; harming every {step}th from the {first}th on");
     (first..=calls).step_by(usize::try_from(step).unwrap())
 }
