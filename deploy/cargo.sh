@@ -18,7 +18,7 @@ previous=
 for argument in "$@"; do
     case "$previous $argument" in
     *" --") break ;;
-    " install" | " bench" | *" --release" | *profile[\ =]release | *profile[\ =]dist) kind=static ;;
+    " install" | " bench" | *" --release" | *" -r" | *profile[\ =]release | *profile[\ =]dist) kind=static ;;
     esac
     previous=$argument
 done

@@ -19,6 +19,8 @@ mkdir -p "$place"
 
 download() {
     [ ! -e "$place/conda/complete" ] || return 0
+    # A library that is compiled already serves as well, and a download that failed is not tried in every build.
+    [ ! -e "$place/static/librocksdb.a" ] || return 1
     command -v micromamba >/dev/null 2>&1 || return 1
     exec 9>"$place/conda.lock"
     flock 9
