@@ -1,5 +1,5 @@
 #!/bin/sh
-# What the gate has no time for: a soak, seeds and stories of both real worlds, the planted bugs, and cargo-mutants.
+# The long campaign: hours of seeds, seeds and stories of both real worlds, the planted bugs, and cargo-mutants.
 # Needs root, and hours.
 #
 #   ./deploy/court.sh

@@ -2,7 +2,7 @@
 # Installs the Debian packages that a build, the tests or the demo need; what is there already is left alone.
 #
 #   deploy/packages.sh build        compile the product
-#   deploy/packages.sh test         compile it and run the gate
+#   deploy/packages.sh test         compile it and run its tests
 #   deploy/packages.sh lint         run deploy/lint.sh
 #   deploy/packages.sh demo         compile it and run the demo with real hosts
 #   deploy/packages.sh package      compile it and make its Debian package

@@ -194,7 +194,7 @@ impl Rehearsal {
     fn accepts(&self, arguments: &[&str], command: &str, by: &str) {
         assert!(super::root().join(by).is_file(), "{by} should run '{command}'");
         match command.split_whitespace().next() {
-            Some("./deploy/test.sh") => assert!(arguments.is_empty(), "test.sh takes no arguments"),
+            Some("./deploy/test.sh") => assert!(arguments.is_empty(), "README leaves the lanes to CONTRIBUTING.md"),
             Some("./deploy/demo.sh") => {
                 self.lab.must(&[&["demo"], arguments, &["--help"]].concat());
             }

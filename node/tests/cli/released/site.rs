@@ -16,7 +16,7 @@ pub(super) const MASAKARI: &str = "127.200.0.1:24421";
 pub(super) const CONTROLLER_METRICS: &str = "127.200.0.1:24422";
 pub(super) const AGENT_METRICS: &str = "127.200.0.1:24423";
 
-/// A hundred years, so that the stored certificates outlive the tests.
+/// A hundred years, for the agents and the operator. The controller renews its own certificate when it starts.
 const CERTIFICATE_LIFE_SECONDS: u64 = 100 * 365 * 24 * 60 * 60;
 
 /// Reserves the fixed addresses until the file is dropped.
