@@ -30,7 +30,15 @@ pub(super) fn build(source: &Path) -> anyhow::Result<PathBuf> {
     plant(source, &fresh)?;
     follow(&fresh, &tree)?;
     fs::remove_dir_all(&fresh).with_context(|| format!("{} cannot be removed", fresh.display()))?;
-    let built = Command::new(env!("CARGO"))
+    let mut cargo = Command::new(env!("CARGO"));
+    // `cargo run` sets these, and ring's build script watches them: ring and all above it would be built again, here and
+    // in the next usual build.
+    for (name, _) in std::env::vars_os() {
+        if name.to_str().is_some_and(|name| name.starts_with("CARGO_PKG_") || name.starts_with("CARGO_MANIFEST_")) {
+            cargo.env_remove(name);
+        }
+    }
+    let built = cargo
         .args(["build", "--offline", "--workspace", "--bin", "quorumfence-chaos"])
         .current_dir(&tree)
         .env("CARGO_TARGET_DIR", &place)
