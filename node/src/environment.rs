@@ -8,9 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumfence_drivers::order::{
-    ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Restarter,
-};
+use quorumfence_drivers::order::{ComputeServices, Consent, Evacuator, FenceDevice, Hypervisor, Restarter};
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -37,7 +35,7 @@ pub trait AgentEnvironment: Debug + Send + Sync + 'static {
     /// Tells the time.
     type Clock: Clock;
     /// The hypervisor of this host.
-    type Hypervisor: Hypervisor + GuestControl;
+    type Hypervisor: Hypervisor;
     /// Reaches controllers.
     type Link: Link;
 

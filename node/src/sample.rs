@@ -74,7 +74,6 @@ pub(crate) fn instance(number: u8, state: InstanceState) -> InstanceReport {
         priority: 500,
         memory_mib: 512,
         definition: "<domain/>".into(),
-        details: Default::default(),
     }
 }
 
@@ -87,7 +86,6 @@ pub(crate) fn report(number: u8, instances: Vec<InstanceReport>) -> AgentReport 
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
-        details: Default::default(),
     }
 }
 

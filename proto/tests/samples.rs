@@ -8,7 +8,6 @@ mod authorities;
 mod changes;
 mod evacuations;
 mod events;
-mod guests;
 mod records;
 mod rejections;
 mod restarts;
@@ -144,7 +143,6 @@ pub(crate) fn instance_reports() -> Vec<InstanceReport> {
             priority: 65_535 - u16::try_from(at).expect("three states"),
             memory_mib: 4096 + at as u64,
             definition: "<domain type='kvm'><name>web</name></domain>".into(),
-            details: Default::default(),
         })
         .collect()
 }

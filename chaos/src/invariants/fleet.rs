@@ -103,8 +103,6 @@ impl Fleet {
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }
             | Event::RearmPlanned { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
             | Event::VotersChanged { .. }
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }

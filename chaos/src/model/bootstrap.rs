@@ -62,7 +62,6 @@ pub(super) fn report(host: HostNumber, boot: Boot, runs: bool) -> AgentReport {
         priority: 500,
         memory_mib: 64,
         definition: "<domain/>".into(),
-        details: Default::default(),
     };
     AgentReport {
         boot: boot.id(host),
@@ -73,7 +72,6 @@ pub(super) fn report(host: HostNumber, boot: Boot, runs: bool) -> AgentReport {
         listed: Millis(0),
         // What it says is true now: it has been told of everything.
         as_of: Some(LogIndex(u64::MAX)),
-        details: Default::default(),
     }
 }
 

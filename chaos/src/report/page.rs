@@ -110,8 +110,6 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::Corrupted { .. }
-            | Seen::Changed { .. }
-            | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

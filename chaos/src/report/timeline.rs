@@ -233,14 +233,13 @@ impl Desk {
             }
             Seen::Ended { instance, host } => self.instances.entry(*instance).or_default().end(at, host.as_str()),
             Seen::TakenDown { host } => self.hosts.entry(host.clone()).or_default().marks.push(mark(Kind::Other)),
-
-            Seen::Changed { instance, .. }
-            | Seen::Corrupted { instance, .. }
+            Seen::Corrupted { instance, .. }
             | Seen::RemedyTaken { instance, .. }
             | Seen::EvacuationTaken { instance, .. }
             | Seen::EvacuationEnded { instance, .. } => self.mark_instance(*instance, mark(Kind::Other)),
             Seen::OffSent { controller, host } => {
-                self.mark_off(*controller, host, mark(Kind::Off));
+                self.controllers.entry(*controller).or_default().marks.push(mark(Kind::Off));
+                self.bmcs.entry(host.clone()).or_default();
                 self.orders.push(Order { at, from: controller.to_string(), to: host.clone() });
             }
             Seen::Applied { index, events, .. } => {
@@ -275,14 +274,8 @@ impl Desk {
             | Seen::Called { .. }
             | Seen::Answered { .. }
             | Seen::Closed
-            | Seen::Shown { .. }
             | Seen::Convicted { .. } => {}
         }
-    }
-
-    fn mark_off(&mut self, controller: ControllerId, host: &HostId, mark: Mark) {
-        self.controllers.entry(controller).or_default().marks.push(mark);
-        self.bmcs.entry(host.clone()).or_default();
     }
 
     fn mark_instance(&mut self, instance: InstanceId, mark: Mark) {
@@ -369,8 +362,6 @@ impl Desk {
             Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::RearmPlanned { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }

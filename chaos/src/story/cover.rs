@@ -33,7 +33,7 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged
+    RecoveryChanged ServiceChanged
 }
 
 kinds! {
@@ -46,7 +46,7 @@ kinds! {
 
 kinds! {
     /// Why an instance may be parked.
-    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled NoEligibleHost
+    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled
 }
 
 /// What logs show.

@@ -73,8 +73,7 @@ impl BmcBench {
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
             | Happening::Ended { .. }
-            | Happening::Corrupted { .. }
-            | Happening::Changed { .. } => None,
+            | Happening::Corrupted { .. } => None,
         };
         self.laboratory.facts().into_iter().filter_map(of_host).collect()
     }

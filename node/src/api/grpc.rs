@@ -13,7 +13,6 @@ mod cluster;
 mod enrolment;
 mod events;
 mod examination;
-mod explain;
 mod fences;
 mod foresight;
 mod health;

@@ -203,8 +203,6 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::Armed { .. }
         | Event::Disarmed { .. }
         | Event::RearmPlanned { .. }
-        | Event::PlacementChanged { .. }
-        | Event::InstanceChanged { .. }
         | Event::Rearmed
         | Event::JoinTokenCreated { .. }
         | Event::ReasonGiven { .. }

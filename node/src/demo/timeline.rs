@@ -233,8 +233,6 @@ impl Names<'_> {
             | Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::RearmPlanned { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }

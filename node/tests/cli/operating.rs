@@ -167,9 +167,7 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
       "evacuationEnabled": true,
       "method": "auto",
       "minimumHealthyPercent": 50,
-      "instances": "libvirt",
-      "overcommitPercent": 100,
-      "sharedStorage": []
+      "instances": "libvirt"
     }
   ]
 }

@@ -51,8 +51,6 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Memory { .. }
         | Seen::OffTaken { .. }
         | Seen::Corrupted { .. }
-        | Seen::Changed { .. }
-        | Seen::Shown { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }

@@ -3,7 +3,6 @@
 mod create;
 mod delete;
 mod list;
-mod placement;
 mod recovery;
 mod set;
 

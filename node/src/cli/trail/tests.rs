@@ -11,7 +11,6 @@ fn record(sequence: u64, reason: &str) -> EventRecord {
         clock: ClusterTime(sequence),
         by: Actor::Operator("ada".into()),
         event: Event::Armed { reason: reason.into() },
-        instance_name: Default::default(),
     }
 }
 

@@ -18,8 +18,6 @@ pub(in super::super) struct EventView {
     cluster_clock_ms: u64,
     by: String,
     message: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    instance_name: Option<String>,
     event: Event,
 }
 
@@ -46,8 +44,7 @@ impl From<EventRecord> for EventView {
             wall: (record.wall != WallMillis(0)).then(|| instant(record.wall)),
             cluster_clock_ms: record.clock.0,
             by: record.by.to_string(),
-            message: record.message(),
-            instance_name: record.instance_name.into_set(),
+            message: record.event.to_string(),
             event: record.event,
         }
     }

@@ -10,7 +10,6 @@ mod evacuation;
 mod executor;
 mod fence;
 mod flaws;
-mod guests;
 mod limits;
 mod lists;
 mod login;

@@ -146,8 +146,7 @@ fn offs(sim: &Sim) -> Vec<HostId> {
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
             | Happening::Ended { .. }
-            | Happening::Corrupted { .. }
-            | Happening::Changed { .. } => None,
+            | Happening::Corrupted { .. } => None,
         })
         .collect()
 }

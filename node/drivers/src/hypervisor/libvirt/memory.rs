@@ -55,17 +55,7 @@ mod tests {
 
     fn domain(instance: InstanceId, state: InstanceState) -> Domain {
         let definition = "<domain/>".into();
-        Domain {
-            instance,
-            name: "vm".into(),
-            state,
-            definition,
-            ha_enabled: true,
-            priority: 0,
-            memory_mib: 64,
-            autostart: Default::default(),
-            details: Default::default(),
-        }
+        Domain { instance, name: "vm".into(), state, definition, ha_enabled: true, priority: 0, memory_mib: 64 }
     }
 
     #[test]

@@ -12,13 +12,7 @@ fn definition() -> String {
 }
 
 fn start_order() -> StartOrder {
-    StartOrder {
-        instance: VM,
-        definition: definition(),
-        token: Token(LogIndex(9)),
-        send_within: DEADLINE,
-        plan: Default::default(),
-    }
+    StartOrder { instance: VM, definition: definition(), token: Token(LogIndex(9)), send_within: DEADLINE }
 }
 
 /// A laboratory with one host, whose hypervisor answers at a socket.
