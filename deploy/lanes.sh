@@ -44,7 +44,7 @@ lane_filter() {
         tests_of node::readme every_command_of_the_readme
         ;;
     hosts)
-        binaries drivers::libvirt node::rig chaos::hosts
+        binaries drivers::libvirt node::rig node::guests chaos::hosts
         all_but node::demo_real with_the_default_timing
         ;;
     openstack)

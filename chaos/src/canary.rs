@@ -43,6 +43,7 @@ impl Guilt {
             room_for: None,
             ping: false,
             nova: false,
+            defined: false,
             profile: Profile::Fast,
             drift: Vec::new(),
             host_drift: Vec::new(),

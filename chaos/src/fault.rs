@@ -263,6 +263,8 @@ pub enum Hands {
     Migrate(HostId),
     /// It is moved to a host while it runs, as soon as the log has heard that a copy comes there.
     Move(HostId),
+    /// Something that needs defined guests, which only the simulation has.
+    Defined(GuestStep),
 }
 
 /// What a person does.
@@ -302,6 +304,40 @@ pub enum Deed {
     Report(HostId),
     /// Takes a host into a new segment and back, which leaves it without fencing levels.
     Regroup(HostId),
+    /// Sets the segment's overcommit, in percent.
+    Overcommit(u32),
+}
+
+/// What is done to a defined guest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum GuestStep {
+    /// libvirt-guests saves it, and resumes it at its host's next boot.
+    Save,
+    /// Its owner tags it as protected.
+    OptIn,
+    /// Its owner tags it as not protected.
+    OptOut,
+    /// An operator runs `instance start`.
+    RequestStart,
+    /// An operator runs `instance stop`.
+    RequestStop,
+    /// An operator runs `instance forget`.
+    Forget,
+}
+
+impl GuestStep {
+    const ALL: [Self; 6] = [Self::Save, Self::OptIn, Self::OptOut, Self::RequestStart, Self::RequestStop, Self::Forget];
+
+    fn word(self) -> &'static str {
+        match self {
+            Self::Save => "save",
+            Self::OptIn => "opt-in",
+            Self::OptOut => "opt-out",
+            Self::RequestStart => "request-start",
+            Self::RequestStop => "request-stop",
+            Self::Forget => "forget",
+        }
+    }
 }
 
 impl FromStr for Fault {

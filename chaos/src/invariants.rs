@@ -1,4 +1,4 @@
-//! The promises S1 to S9, each judged by public facts alone.
+//! The promises S1 to S11, each judged by public facts alone.
 //!
 //! | id | promise | judge |
 //! | --- | --- | --- |
@@ -11,6 +11,8 @@
 //! | S7 | A linearizable read sees every change acknowledged before it began. | [`FreshReads`] |
 //! | S8 | Equal index, equal contents; an index never goes back. | [`ReplicasAgree`] |
 //! | S9 | At most one evacuation of an instance per token is in flight. | [`Once`] |
+//! | S10 | The only running copy of a guest is never stopped. | [`NoNeedlessOutage`] |
+//! | S11 | No state of a guest is lost, and nothing is changed before the first `arm`. | [`NothingDestroyed`] |
 //!
 //! An entry is taken for committed when the first controller applies it. Judges never read the state of the product:
 //! they rebuild what they need from the committed events, so a bug in the state machine cannot acquit itself. Where the
@@ -24,6 +26,8 @@ mod fence_first;
 pub(crate) mod fleet;
 mod fresh_reads;
 mod hearing;
+mod no_needless_outage;
+mod nothing_destroyed;
 mod once;
 mod one_home;
 mod quorum_only;
@@ -38,6 +42,8 @@ pub use acknowledged_stays::AcknowledgedStays;
 pub use brakes_hold::BrakesHold;
 pub use fence_first::FenceFirst;
 pub use fresh_reads::FreshReads;
+pub use no_needless_outage::NoNeedlessOutage;
+pub use nothing_destroyed::NothingDestroyed;
 pub use once::Once;
 pub use one_home::OneHome;
 pub use quorum_only::QuorumOnly;
@@ -64,7 +70,7 @@ pub trait Promise: fmt::Debug + Send {
     fn judged(&self) -> u64;
 }
 
-/// Returns the judges of S1 to S9, one row a promise, at the beginning of a run.
+/// Returns the judges of S1 to S11, one row a promise, at the beginning of a run.
 pub fn promises(quorum_only: QuorumOnly) -> Vec<Box<dyn Promise>> {
     vec![
         Box::new(OneHome::default()),
@@ -76,5 +82,7 @@ pub fn promises(quorum_only: QuorumOnly) -> Vec<Box<dyn Promise>> {
         Box::new(FreshReads::default()),
         Box::new(ReplicasAgree::default()),
         Box::new(Once::default()),
+        Box::new(NoNeedlessOutage::default()),
+        Box::new(NothingDestroyed::default()),
     ]
 }

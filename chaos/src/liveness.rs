@@ -1,10 +1,11 @@
-//! The promises L1 to L3: what must have happened by the end of a run, once every fault is healed.
+//! The promises L1 to L4: what must have happened by the end of a run, once every fault is healed.
 //!
 //! | id | promise | judge |
 //! | --- | --- | --- |
 //! | L1 | A host that a quorum sees dead is fenced, or a person is asked. | [`Fenced`] |
 //! | L2 | Its instances run again, or are parked with a reason. | [`Recovered`] |
 //! | L3 | After that nothing more happens. | [`Quiet`] |
+//! | L4 | A guest that runs twice or is down is shown. | [`Visible`] |
 //!
 //! They are judged at `Closed`, and only after a `Healed`: a world closes the run when the bound of L1 and L2 has passed
 //! since then. Only a host that a voter could fence and does not, and a plan that no host has room for, are breaches at once.
@@ -16,21 +17,25 @@ mod reports;
 mod room;
 #[cfg(test)]
 mod tests;
+mod visible;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, Destination, Event, HostId, InstanceId, Millis, Outcome, Parking, Refusal};
+use quorumfence_machine::{
+    BootId, Destination, Event, GuestEvent, HostId, InstanceId, Millis, Outcome, Parking, Refusal,
+};
 
 use self::elsewhere::{Elsewhere, LATE};
 pub use self::quiet::Quiet;
 use self::reach::Reach;
 use self::reports::Reports;
 use self::room::Room;
-use crate::fault::{BmcTrouble, Deed, Fault, Hands};
+pub use self::visible::Visible;
+use crate::fault::{BmcTrouble, Deed, Fault, GuestStep, Hands};
 use crate::invariants::Promise;
 use crate::invariants::committed::Committed;
 use crate::invariants::fleet::{Fleet, Standing};
-use crate::observation::{Observation, Seen};
+use crate::observation::{GuestChange, Observation, Seen};
 
 /// How long before its end a run must have been quiet: several times a healthy fence with its recovery, so that no
 /// retry in between is missed.
@@ -43,9 +48,9 @@ const PATIENCE: Millis = Millis(120_000);
 /// A controller that has run for this long has seen every host that lives.
 const SEEN: Millis = Millis(10_000);
 
-/// Returns the judges of L1 to L3, one row a promise, at the beginning of a run.
+/// Returns the judges of L1 to L4, one row a promise, at the beginning of a run.
 pub fn promises(fenced: Fenced) -> Vec<Box<dyn Promise>> {
-    vec![Box::new(fenced), Box::new(Recovered::default()), Box::new(Quiet::default())]
+    vec![Box::new(fenced), Box::new(Recovered::default()), Box::new(Quiet::default()), Box::new(Visible::default())]
 }
 
 /// Judges L1: a host that a quorum lost is fenced in the end, or a person was asked.
@@ -234,6 +239,9 @@ struct Instance {
     moved_to: Option<HostId>,
     /// Whether it was lost with that host.
     lost_on_its_way: bool,
+    opted_out: bool,
+    /// An operator asked to stop it, and it has not started since.
+    stopped_by_request: bool,
 }
 
 impl Promise for Recovered {
@@ -271,12 +279,17 @@ impl Promise for Recovered {
             row.lost_on_its_way = false;
             row.has_run = true;
             row.runs_on.insert(host.clone());
-            row.ended_by_hand = false;
+            (row.ended_by_hand, row.stopped_by_request) = (false, false);
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let row = self.instances.entry(*instance).or_default();
             row.runs_on.remove(host);
             row.left = Some(host.clone());
             row.ended_by_hand |= self.ends.get(instance) == Some(&observation.at);
+        } else if let Seen::Changed {
+            instance, change: change @ (GuestChange::OptedIn | GuestChange::OptedOut), ..
+        } = &observation.seen
+        {
+            self.instances.entry(*instance).or_default().opted_out = *change == GuestChange::OptedOut;
         } else if let Seen::Fault { what } = &observation.seen {
             if let Ok(Fault::Instance(name, hands)) = what.parse()
                 && let Some(id) = self.names.get(&name)
@@ -314,7 +327,8 @@ impl Promise for Recovered {
 impl Recovered {
     fn lay_hands(&mut self, id: InstanceId, at: Millis, hands: Hands) {
         match hands {
-            Hands::End => drop(self.ends.insert(id, at)),
+            Hands::End | Hands::Defined(GuestStep::Save) => drop(self.ends.insert(id, at)),
+            Hands::Defined(_) => {}
             Hands::Move(to) => drop(self.moves.insert(id, to)),
             Hands::Start(_) | Hands::Migrate(_) => drop(self.moves.remove(&id)),
         }
@@ -341,6 +355,16 @@ impl Recovered {
             let is_said = !self.quarantined.contains_key(host);
             row.said_on.insert(host.clone());
             row.moved_to = row.moved_to.take().filter(|moved_to| moved_to != host || !is_said);
+        }
+        if let Event::InstanceChanged { instance, what, .. } = event {
+            let row = self.instances.entry(*instance).or_default();
+            if let GuestEvent::Requested(action) | GuestEvent::Done(action) = what
+                && action.power() == Some(false)
+            {
+                (row.stopped_by_request, row.parked) = (true, None);
+            } else if let GuestEvent::Forgotten(_) = what {
+                row.registered = false;
+            }
         }
         if let Event::MaintenanceStarted { host, .. } = event {
             self.maintained.insert(host.clone());
@@ -395,6 +419,13 @@ impl Recovered {
                 Parking::EvacuationDisabled => {
                     (!self.evacuation_is_off).then(|| "because evacuation is off, and it is not".into())
                 }
+                Parking::NoEligibleHost => {
+                    let home = row
+                        .holder
+                        .as_ref()
+                        .filter(|home| self.on.get(*home).is_some_and(|since| healed.max(*since) + PATIENCE <= at))?;
+                    Some(format!("for want of an eligible host, and its own, {home}, has been on for long"))
+                }
                 Parking::NoRoom => {
                     Some(format!("for want of room, and {} has it", self.with_room_for(*id, at, healed)?))
                 }
@@ -403,6 +434,8 @@ impl Recovered {
                 return Err(format!("{id} is parked {why}"));
             }
             let is_excused = row.ended_by_hand
+                || row.opted_out
+                || row.stopped_by_request
                 || row.lost_on_its_way
                 || row.parked.is_some()
                 || row.holder.as_ref().is_some_and(|holder| self.is_unsettled(holder));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use quorumfence_drivers::lab::GuestChange;
 use quorumfence_machine::{
     BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Remedy, Segment, Settings, Token,
 };
@@ -48,6 +49,10 @@ pub enum Seen {
     Ended { instance: InstanceId, host: HostId },
     /// The storage sees two hosts write the volume of one instance.
     Corrupted { instance: InstanceId, writers: [HostId; 2] },
+    /// Something was done to a defined guest.
+    Changed { instance: InstanceId, host: HostId, change: GuestChange },
+    /// The guests that the leader shows to operators as down or unknown, and as running twice.
+    Shown { down: Vec<InstanceId>, twice: Vec<InstanceId> },
     /// Nova was told that a host is down, and takes it for that.
     TakenDown { host: HostId },
     /// Nova took an order for an instance that was reported to have crashed.
@@ -161,6 +166,10 @@ impl fmt::Display for Seen {
             Self::Ended { instance, host } => write!(f, "{instance} ends on {host}"),
             Self::Corrupted { instance, writers: [first, second] } => {
                 write!(f, "{first} and {second} write the volume of {instance}")
+            }
+            Self::Changed { instance, host, change } => write!(f, "{instance} {change} on {host}"),
+            Self::Shown { down, twice } => {
+                write!(f, "status shows {} guest(s) down and {} running twice", down.len(), twice.len())
             }
             Self::TakenDown { host } => write!(f, "Nova takes {host} for down"),
             Self::RemedyTaken { instance, remedy, .. } => write!(f, "Nova takes an order to {remedy} {instance}"),

@@ -30,7 +30,8 @@ use crate::verdict::Broken;
 use crate::world::sim::story::{Told, tell};
 
 pub use cluster::{
-    Error as ClusterError, INSTANCE_MEMORY_MIB, INSTANCES, MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Vm, changed,
+    Error as ClusterError, Guests, INSTANCE_MEMORY_MIB, INSTANCES, MEMORY_MIB, Machine, SNAPSHOT_AFTER, Scene, Vm,
+    changed,
 };
 pub use deadline::Deadline;
 pub use prompter::{Cue, Prompter};
@@ -42,7 +43,8 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 pub const RULES: u8 = 49;
 
 /// Promises of `safety.md`.
-const PROMISES: [&str; 12] = ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "L1", "L2", "L3"];
+const PROMISES: [&str; 15] =
+    ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4"];
 
 /// A story as its directory holds it.
 #[derive(Debug, Clone, PartialEq, Eq)]

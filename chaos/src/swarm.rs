@@ -7,7 +7,7 @@ use quorumfence_machine::{Millis, Platform, Rules, Segment, Settings};
 use serde::{Deserialize, Serialize};
 
 use crate::chance::Chance;
-use crate::story::{INSTANCE_MEMORY_MIB, MEMORY_MIB};
+use crate::story::{Guests, INSTANCE_MEMORY_MIB, MEMORY_MIB};
 
 /// How long faults go on.
 const CHAOS: Millis = Millis(120_000);
@@ -30,6 +30,9 @@ pub struct Shape {
     /// Whether the instances are OpenStack Nova's, on disks that all hosts reach.
     #[serde(default)]
     pub nova: bool,
+    /// The guests are defined and under the start guard, and half of them have autostart.
+    #[serde(default)]
+    pub defined: bool,
     /// The settings profile.
     pub profile: Profile,
     /// Clock rate of each controller, in parts per million off the world's; others after these have none.
@@ -139,6 +142,8 @@ pub enum Kind {
     Nova,
     /// Its instances crash, and monitors say so.
     Guests,
+    /// Defined guests are saved, started by hand and requested; hosts reboot while the cluster is disarmed.
+    Owners,
 }
 
 impl Kind {
@@ -188,6 +193,7 @@ impl Plan {
             room_for: None,
             ping: Chance::new(seed, "ping").percent(30),
             nova: false,
+            defined: false,
             profile: if chance.percent(60) { Profile::Fast } else { Profile::Default },
             drift: (0..controllers).map(|_| drift(&mut chance)).collect(),
             host_drift: (0..hosts).map(|_| drift(&mut clocks)).collect(),
@@ -224,6 +230,14 @@ impl Plan {
         self.shape = Shape { nova: true, room_for: None, ..self.shape };
         self.kinds.retain(|kind| *kind != Kind::Hands);
         self.kinds.extend([Kind::Nova, Kind::Guests]);
+        self
+    }
+
+    /// Returns the same plan with defined guests. They may be started by hand, so every host has room for all.
+    #[must_use]
+    pub fn with_defined_guests(mut self) -> Self {
+        self.shape = Shape { defined: true, room_for: None, ..self.shape };
+        self.kinds.push(Kind::Owners);
         self
     }
 }
@@ -276,6 +290,11 @@ impl Shape {
         let rules = if self.nova { restarts } else { Rules::default() };
         (settings, Segment { check_interval, platform, rules, ..Segment::default() })
     }
+
+    /// Returns what kind of guests its hosts have.
+    pub fn guests(&self) -> Guests {
+        if self.defined { Guests::Guarded } else { Guests::Transient }
+    }
 }
 
 impl fmt::Display for Plan {
@@ -303,6 +322,9 @@ impl fmt::Display for Shape {
         }
         if self.nova {
             f.write_str("; the instances are Nova's")?;
+        }
+        if self.defined {
+            f.write_str("; the guests are defined")?;
         }
         match self.outage {
             None => {}
@@ -346,6 +368,7 @@ mod tests {
             leader_is_blind: true,
             outage: Some(Outage::EveryHost(Millis(2500))),
             workload: Workload::default(),
+            defined: false,
         };
         let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };
         assert_eq!(

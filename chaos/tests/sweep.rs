@@ -60,6 +60,16 @@ fn every_promise_holds_where_the_instances_are_novas() {
     }
 }
 
+#[test]
+fn every_promise_holds_where_guests_are_defined() {
+    let cases = std::env::temp_dir();
+    let (held, said) = chaos(&["sim", "--defined", "--seeds", "60", "--cases", cases.to_str().unwrap()]);
+    assert!(held && said.ends_with("; 0 broken\n"), "{said}");
+    for shown in ["InstanceChanged", "instance save", "instance start", "instance request-stop"] {
+        assert!(said.contains(shown), "{shown}: {said}");
+    }
+}
+
 /// Seeds around what is known, the same in each run. Others: `--from`.
 const SEEDS_AROUND: &str = "60";
 

@@ -166,3 +166,39 @@ tests:
             value: 1
           - labels: '{alertname="QuorumfenceUnprotectedVMs"}'
             value: 1
+
+  - name: trouble with guests alerts, and a migration or a stopped second copy does not
+    interval: 1m
+    input_series:
+      - series: quorumfence_guest_problems{job="lab", instance="c1", problem="runs_twice"}
+        values: 0 1 0x8 1x120
+      - series: quorumfence_guest_problems{job="lab", instance="c1", problem="down"}
+        values: 1 1 0x8 1x120
+      - series: quorumfence_guest_problems{job="lab", instance="c1", problem="pinned"}
+        values: 1x130
+      - series: quorumfence_guest_copies_stopped_total{job="lab", instance="c1", copy="second"}
+        values: 0+1x130
+      - series: quorumfence_guest_copies_stopped_total{job="lab", instance="c1", copy="only"}
+        values: 0x80 1x50
+      - series: quorumfence_guest_state_left_behind_total{job="lab", instance="c1"}
+        values: 0x80 1x50
+      - series: quorumfence_hosts_without_start_guard{job="lab", instance="c1"}
+        values: 1x130
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 4m
+      - expr: count by (alertname) (ALERTS{alertstate="firing"})
+        eval_time: 90m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceGuestRunsTwice"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceGuestDown"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceGuestAtRisk"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceOnlyCopyStopped"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceGuestStateLeftBehind"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceStartGuardMissing"}'
+            value: 1

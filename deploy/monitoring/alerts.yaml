@@ -85,6 +85,58 @@ groups:
           summary: "{{ $value }} instance(s) of dead hosts found no place and are down."
           action: See why with 'quorumfence instance list'; make room in their segment, or bring a host back.
 
+      - alert: QuorumfenceGuestRunsTwice
+        expr: max by (job) (quorumfence_guest_problems{problem="runs_twice"}) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} guest(s) are running on two hosts."
+          action: "'quorumfence status' names them. Stop the copy on the host that does not own the guest, and check its disks."
+
+      - alert: QuorumfenceGuestDown
+        expr: max by (job) (quorumfence_guest_problems{problem="down"}) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $value }} protected guest(s) should be running and are down."
+          action: "'quorumfence status' says why; 'quorumfence instance start GUEST' tries again."
+
+      - alert: QuorumfenceGuestAtRisk
+        expr: max by (job, problem) (quorumfence_guest_problems{problem=~"pinned|misconfigured"}) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} guest(s) are {{ $labels.problem }}, and may stay down if their host dies."
+          action: "'quorumfence doctor' names them and says what to change."
+
+      - alert: QuorumfenceOnlyCopyStopped
+        expr: max by (job) (increase(quorumfence_guest_copies_stopped_total{copy="only"}[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: "A copy of a guest was stopped while no other copy was running."
+          action: "Find it with 'quorumfence event list', and check that its host has the start guard."
+
+      - alert: QuorumfenceGuestStateLeftBehind
+        expr: max by (job) (increase(quorumfence_guest_state_left_behind_total[1h])) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: "A guest was recovered without state that only its former host has."
+          action: "'quorumfence event list' names it. It may ask for a recovery key, or have lost its boot entries."
+
+      - alert: QuorumfenceStartGuardMissing
+        expr: max by (job) (quorumfence_hosts_without_start_guard) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} host(s) could start a guest that is running elsewhere."
+          action: "'quorumfence doctor' names them. Install the start guard there and reload libvirtd."
+
       - alert: QuorumfenceHypervisorSilent
         expr: quorumfence_agent_hypervisor_answers == 0
         for: 5m

@@ -10,28 +10,33 @@
 //! Four tasks, so that neither a hypervisor nor a disk that hangs ever holds up a heartbeat. What an order may do is
 //! decided by the pure [`machine::Agent`](quorumfence_machine::Agent), after the log itself said who holds the instance.
 
+mod custody;
 mod inventory;
 mod keeper;
+mod limits;
 mod links;
 mod message;
 mod orders;
+mod requests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceState, LogIndex, Millis, Outcome, Output,
-    Refused, SystemUuid,
+    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, LogIndex, Millis,
+    Outcome, Output, Ownership, Refusal, Refused, RequestResult, SystemUuid, Token,
 };
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
 
+use self::custody::Guests;
 use self::keeper::{Errands, Unkept};
 pub(crate) use self::links::{BACK_OFF_MAX, BEATS_LOST};
 pub use self::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
-use self::orders::Job;
+use self::orders::{Job, StartNote};
 use crate::environment::{AgentEnvironment, Stop};
 
 /// How long an acknowledged heartbeat counts for the lease, unless told otherwise.
@@ -121,6 +126,9 @@ impl<E: AgentEnvironment> Agent<E> {
         assert!(outputs.is_empty(), "an agent without orders wants nothing done");
         let now = setup.clock.now();
         let shared = Arc::new(Shared {
+            guests: Guests::new(setup.hypervisor.guard_table().as_of),
+            starts: Mutex::default(),
+            results: Mutex::default(),
             host: setup.host,
             boot: setup.boot,
             system_uuid: setup.system_uuid,
@@ -136,7 +144,7 @@ impl<E: AgentEnvironment> Agent<E> {
             laboratory: setup.laboratory,
             machine: Mutex::new(machine),
             outbound: Mutex::default(),
-            signs: Mutex::new(Signs { called: now, listed: now, hypervisor_answers: false }),
+            signs: Mutex::new(Signs { called: now, listed: now, hypervisor_answers: false, hypervisor_down: false }),
             jobs,
             report: watch::Sender::new(None),
             list_as_of: watch::Sender::new(None),
@@ -179,6 +187,12 @@ impl<E: AgentEnvironment> Agent<E> {
             instances,
             idle: now - signs.called.min(signs.listed),
         }
+    }
+
+    /// Asks a quorum where a guest belongs, for the start guard; `None` if none answers.
+    pub async fn ownership(&self, instance: InstanceId) -> Option<Ownership> {
+        let record = orders::guest_record(&self.shared, instance).await?;
+        Some(if record.boot == self.shared.boot { record.ownership } else { record.ownership.after_reboot() })
     }
 
     /// Watches the entry of the log that the signer of this agent's certificate must have known.
@@ -250,6 +264,10 @@ struct Shared<E: AgentEnvironment> {
     machine: Mutex<quorumfence_machine::Agent>,
     outbound: Mutex<BTreeMap<ControllerId, Line>>,
     signs: Mutex<Signs>,
+    guests: Guests,
+    starts: Mutex<BTreeMap<InstanceId, StartNote>>,
+    /// The results of requests that the log still has as open.
+    results: Mutex<BTreeMap<(InstanceId, Token), RequestResult>>,
 }
 
 /// Signs of life of the loops, for those who watch.
@@ -260,6 +278,8 @@ struct Signs {
     /// When the hypervisor was last done with listing, or given up.
     listed: Millis,
     hypervisor_answers: bool,
+    /// Unlike the negation of `hypervisor_answers`, false until a listing has failed.
+    hypervisor_down: bool,
 }
 
 /// An open line to one controller.
@@ -281,6 +301,14 @@ impl<E: AgentEnvironment> Shared<E> {
 
     fn signs(&self) -> MutexGuard<'_, Signs> {
         self.signs.lock().expect("nothing panics while it holds the signs")
+    }
+
+    fn starts(&self) -> MutexGuard<'_, BTreeMap<InstanceId, StartNote>> {
+        self.starts.lock().expect("nothing panics while it holds the starts")
+    }
+
+    fn results(&self) -> MutexGuard<'_, BTreeMap<(InstanceId, Token), RequestResult>> {
+        self.results.lock().expect("nothing panics while it holds the results")
     }
 
     fn kept(&self) -> MutexGuard<'_, Vec<Refused>> {
@@ -327,7 +355,11 @@ impl<E: AgentEnvironment> Shared<E> {
         self.machine().refusals().contains(&refused) && !self.kept().contains(&refused)
     }
 
-    fn answer(&self, to: ControllerId, answer: Answer) {
+    fn answer(&self, to: ControllerId, mut answer: Answer) {
+        if answer.outcome == Outcome::Refused(Refusal::Hypervisor) {
+            *answer.reason = self.starts().get(&answer.instance).map(|note| note.reason.clone()).unwrap_or_default();
+        }
+
         tracing::info!(host = %self.host, %to, instance = %answer.instance, token = %answer.token, outcome = ?answer.outcome, "order answered");
         let line = self.outbound().get(&to).map(|line| line.messages.clone());
         let sent = line.is_some_and(|line| line.try_send(AgentMessage::Answer(answer)).is_ok());

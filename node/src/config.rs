@@ -205,6 +205,9 @@ pub struct Agent {
     /// The memory that this host is taken to have when instances are placed, in MiB; the machine's without it.
     #[serde(default)]
     pub memory_mib: Option<u64>,
+    /// The memory that the host keeps for itself, in MiB. Without it a sixteenth and at least 512, or none if `memory_mib` is set.
+    #[serde(default)]
+    pub reserved_memory_mib: Option<u64>,
     /// Where monitoring reads health and metrics over plain HTTP, `address:port`; nowhere without it.
     #[serde(default)]
     pub metrics_listen: Option<String>,
@@ -344,6 +347,7 @@ impl Agent {
             boot_id_file: default_boot_id_file(),
             system_uuid_file: default_system_uuid_file(),
             memory_mib: None,
+            reserved_memory_mib: None,
             metrics_listen: None,
             controllers: Vec::new(),
         }
@@ -445,6 +449,7 @@ impl File for Agent {
         "boot_id_file",
         "system_uuid_file",
         "memory_mib",
+        "reserved_memory_mib",
         "metrics_listen",
         "controllers",
     ];
@@ -491,8 +496,12 @@ mod tests {
             ..Controller::new("/d".into(), "l:1".into(), "a:1".into())
         };
         assert_eq!(keys_of(&controller), sorted(Controller::KEYS));
-        let agent =
-            Agent { metrics_listen, memory_mib: Some(1024), ..Agent::new("/d".into(), "h1".parse().expect("a name")) };
+        let agent = Agent {
+            metrics_listen,
+            memory_mib: Some(1024),
+            reserved_memory_mib: Some(1),
+            ..Agent::new("/d".into(), "h1".parse().expect("a name"))
+        };
         assert_eq!(keys_of(&agent), sorted(Agent::KEYS));
     }
 
@@ -507,7 +516,7 @@ mod tests {
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),
             "c.toml:1: unknown key 'fence_timeout'; the known keys are data_dir, host, hypervisor, laboratory, \
-             boot_id_file, system_uuid_file, memory_mib, metrics_listen, controllers"
+             boot_id_file, system_uuid_file, memory_mib, reserved_memory_mib, metrics_listen, controllers"
         );
     }
 

@@ -25,8 +25,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::FutureExt;
 use quorumfence_machine::{
-    BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report, Token,
-    WallMillis,
+    Added, BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report,
+    Token, WallMillis,
 };
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
@@ -81,6 +81,8 @@ pub struct Glimpse {
     pub laboratory: bool,
     /// Opted-in instances that the host would start by itself when it boots, as that agent says.
     pub autostarts: u32,
+    /// Whether its last heartbeat said that its hypervisor does not answer.
+    pub hypervisor_down: bool,
     /// Age of the last answer to a ping.
     pub ping_age: Option<Millis>,
     /// Age of the last answer of the health endpoint.
@@ -171,12 +173,18 @@ impl<E: Environment> Controller<E> {
 
     /// Returns who may run an instance and which of its copies are to be stopped, confirmed by a quorum.
     pub async fn holder(&self, instance: InstanceId) -> Result<Holding, ReadError> {
+        self.holding(instance, None).await
+    }
+
+    /// Like [`Self::holder`], with what the agent of the asking host needs to know about the guest.
+    pub async fn holding(&self, instance: InstanceId, asker: Option<HostId>) -> Result<Holding, ReadError> {
         // Boxed, because the compiler cannot show for a concrete runtime that its timeout is Send in a trait's method.
         self.shared.replica.linearizable().boxed().await?;
         Ok(self.shared.replica.read(|state| {
             let holder = state.holder(&instance);
             let holder = holder.map(|(host, token, boot)| Holder { host: host.clone(), token, boot });
-            Holding { holder, strays: state.strays(&instance) }
+            let guest = asker.and_then(|host| state.guest_record(&host, instance));
+            Holding { holder, strays: state.strays(&instance), guest: Added(guest.map(Box::new)) }
         }))
     }
 
@@ -211,6 +219,15 @@ impl<E: Environment> Controller<E> {
     /// Returns what this controller counted by itself since the start.
     pub fn noticed(&self) -> Noticed {
         self.shared.board().noticed.clone()
+    }
+
+    /// Returns the hosts that are up, and whose hypervisor does not answer.
+    pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
+        let mut hosts = self.shared.board().view.hypervisors_down.clone();
+        self.shared
+            .replica
+            .read(|state| hosts.retain(|id| state.host(id).is_some_and(|host| host.up_boot().is_some())));
+        hosts
     }
 
     /// Returns what this controller sees of a host.
@@ -263,6 +280,7 @@ impl Board {
             attending: presence.is_some(),
             laboratory: presence.is_some_and(|presence| presence.laboratory),
             autostarts: presence.map_or(0, |presence| presence.autostarts),
+            hypervisor_down: self.view.hypervisors_down.contains(host),
             ping_age: sight.and_then(|sight| sight.ping).map(|at| now - at),
             health_age: sight.and_then(|sight| sight.health).map(|at| now - at),
             power: sight.and_then(|sight| sight.power).map(|reading| (now - reading.at, reading.power)),
@@ -321,6 +339,7 @@ impl<E: Environment> Shared<E> {
         });
         for record in records {
             *followed = record.sequence;
+            let message = record.message();
             let EventRecord { at, event, .. } = record;
             // Whoever follows may apply it long after.
             if let Event::HostLost { host, .. } = &event
@@ -330,9 +349,9 @@ impl<E: Environment> Shared<E> {
                 silence.into_iter().for_each(|silence| self.tally().phases.detect.add(silence));
             }
             match subject(&event) {
-                Some((host, Some(token))) => tracing::info!(at = at.0, %host, %token, "{event}"),
-                Some((host, None)) => tracing::info!(at = at.0, %host, "{event}"),
-                None => tracing::info!(at = at.0, "{event}"),
+                Some((host, Some(token))) => tracing::info!(at = at.0, %host, %token, "{message}"),
+                Some((host, None)) => tracing::info!(at = at.0, %host, "{message}"),
+                None => tracing::info!(at = at.0, "{message}"),
             }
             if let Some((host, token)) = subject(&event) {
                 self.mark(host, token, Kind::Committed { at, event: event.clone() });

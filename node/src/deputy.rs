@@ -112,7 +112,8 @@ fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, room: usize, no
 /// Passes a report on in its agent's name. Generic, as [`carry_out`] is, so that the future is `Send`.
 fn pass_on<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentReport>) -> BoxFuture<'static, ()> {
     async move {
-        let change = Change::AgentReport { host: host.clone(), report: (*report).clone() };
+        let report = replica.read(|state| state.storable(&report)).into_owned();
+        let change = Change::AgentReport { host: host.clone(), report };
         let proposed = replica.propose(Actor::Agent(host.clone()), None, change);
         match E::Runtime::timeout(REPORT_DEADLINE.into(), proposed).await {
             Ok(Ok((at, _))) => tracing::info!(%host, %at, "a report that the leader did not bring is in the log"),

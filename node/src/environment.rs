@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use quorumfence_drivers::order::{ComputeServices, Consent, Evacuator, FenceDevice, Hypervisor, Restarter};
+use quorumfence_drivers::order::{
+    ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Restarter,
+};
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -35,7 +37,7 @@ pub trait AgentEnvironment: Debug + Send + Sync + 'static {
     /// Tells the time.
     type Clock: Clock;
     /// The hypervisor of this host.
-    type Hypervisor: Hypervisor;
+    type Hypervisor: Hypervisor + GuestControl;
     /// Reaches controllers.
     type Link: Link;
 

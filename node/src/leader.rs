@@ -298,7 +298,8 @@ impl<E: Environment> Leading<E> {
             if !is_new {
                 continue;
             }
-            let change = Change::AgentReport { host: host.clone(), report: (*report).clone() };
+            let stored = self.shared.replica.read(|state| state.storable(&report)).into_owned();
+            let change = Change::AgentReport { host: host.clone(), report: stored };
             if self.proposals.offer(&self.shared.replica, Actor::Agent(host.clone()), change, now) {
                 self.forwarded.insert(host, (report, row, now));
             }

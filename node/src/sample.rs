@@ -74,6 +74,7 @@ pub(crate) fn instance(number: u8, state: InstanceState) -> InstanceReport {
         priority: 500,
         memory_mib: 512,
         definition: "<domain/>".into(),
+        details: Default::default(),
     }
 }
 
@@ -86,6 +87,7 @@ pub(crate) fn report(number: u8, instances: Vec<InstanceReport>) -> AgentReport 
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     }
 }
 

@@ -7,6 +7,7 @@ mod crowd;
 mod devices;
 pub mod dial;
 mod door;
+mod guard;
 pub(crate) mod handshakes;
 pub(crate) mod http;
 mod https;

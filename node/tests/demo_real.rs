@@ -33,3 +33,8 @@ fn nothing_moves_while_no_bmc_answers_until_a_person_vouches() {
 fn a_leader_that_dies_after_the_decision_leaves_one_fence_and_one_start() {
     run::leader_dies("real", GUESTS);
 }
+
+#[test]
+fn a_host_that_returns_does_not_resume_guests_that_run_elsewhere() {
+    run::host_returns("real", GUESTS);
+}

@@ -92,6 +92,7 @@ fn what_agents_say_and_hear_is_read_back_unchanged() {
         cannot_refuse: true,
         listed: quorumfence_machine::Millis(9),
         as_of: Some(TOKEN.0),
+        details: Default::default(),
     });
     check::<_, pb::AgentFacts>(AgentFacts {
         boot: BOOT,
@@ -109,18 +110,19 @@ fn what_agents_say_and_hear_is_read_back_unchanged() {
         list_at: TOKEN.0,
         heard_again_at: TOKEN.0,
         earlier: vec![samples::OTHER_BOOT, BOOT],
+        details: Default::default(),
     });
     for action in [Action::Start { definition: "<domain/>".into() }, Action::Stop] {
         check::<_, pb::Order>(Order { token: TOKEN, instance: INSTANCE, boot: BOOT, action });
     }
     for outcome in samples::outcomes(InstanceState::Running) {
-        check::<_, pb::OrderAnswer>(Answer { token: TOKEN, instance: INSTANCE, outcome });
+        check::<_, pb::OrderAnswer>(Answer { token: TOKEN, instance: INSTANCE, outcome, reason: Default::default() });
     }
     for boot in [Some(BOOT), None] {
         let holder = Holder { host: samples::host(), token: TOKEN, boot };
         check::<_, pb::InstanceHolder>(holder.clone());
         let strays = vec![Stray { host: samples::host(), boot: BOOT }];
-        check::<_, pb::HolderReply>(Holding { holder: Some(holder), strays });
+        check::<_, pb::HolderReply>(Holding { holder: Some(holder), strays, guest: Default::default() });
     }
 }
 

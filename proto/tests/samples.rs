@@ -8,6 +8,7 @@ mod authorities;
 mod changes;
 mod evacuations;
 mod events;
+mod guests;
 mod records;
 mod rejections;
 mod restarts;
@@ -143,6 +144,7 @@ pub(crate) fn instance_reports() -> Vec<InstanceReport> {
             priority: 65_535 - u16::try_from(at).expect("three states"),
             memory_mib: 4096 + at as u64,
             definition: "<domain type='kvm'><name>web</name></domain>".into(),
+            details: Default::default(),
         })
         .collect()
 }

@@ -16,6 +16,9 @@ pub(crate) struct Making {
     /// The instances are OpenStack Nova's. In the simulation only.
     #[arg(long)]
     pub(crate) nova: bool,
+    /// The guests are defined, with autostart, saved images and the start guard. In the simulation only.
+    #[arg(long, conflicts_with_all = ["nova", "around"])]
+    pub(crate) defined: bool,
     /// Bends the cases of this directory instead of making everything anew; may be given more than once. In the simulation only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
@@ -29,6 +32,7 @@ impl Making {
     pub(crate) fn run_of(&self, seed: u64) -> anyhow::Result<Run> {
         let run = match self.around.as_slice() {
             [] if self.nova => Run::on_nova(seed),
+            [] if self.defined => Run::with_defined_guests(seed),
             [] => Run::of(seed),
             places => Run::around(seed, &known(places)?).context("no case is known to bend")?,
         };
@@ -39,6 +43,7 @@ impl Making {
     /// Returns the arguments that say the same to another process, and to people.
     pub(crate) fn arguments(&self) -> anyhow::Result<Vec<String>> {
         let mut arguments: Vec<String> = self.nova.then(|| "--nova".into()).into_iter().collect();
+        arguments.extend(self.defined.then(|| "--defined".into()));
         for place in &self.around {
             arguments.extend(["--around".into(), readable(place)?.into()]);
         }
@@ -56,12 +61,13 @@ impl Making {
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
         let all = Plan { kinds: Kind::ALL.into(), ..Plan::of(0) };
+        let all = if self.defined { all.with_defined_guests() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
     }
 
     /// Whether something is asked for that only the simulation has.
     pub(crate) fn needs_the_simulation(&self) -> bool {
-        self.nova || !self.around.is_empty()
+        self.nova || self.defined || !self.around.is_empty()
     }
 }
 

@@ -69,6 +69,8 @@ fn of_history(path: &Path) -> anyhow::Result<(Summary, Vec<Observation>)> {
         | Seen::Started { .. }
         | Seen::Ended { .. }
         | Seen::Corrupted { .. }
+        | Seen::Changed { .. }
+        | Seen::Shown { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }

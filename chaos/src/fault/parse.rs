@@ -6,8 +6,8 @@ use quorumfence_machine::{ControllerId, HostId, Millis};
 use quorumfence_raft::Point;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, Hands, HostBlow, HypervisorTrouble, Kept, Levels, Member, NovaTrouble,
-    Place, Weather, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostBlow, HypervisorTrouble, Kept, Levels, Member,
+    NovaTrouble, Place, Weather, Which,
 };
 
 /// A text that is no fault.
@@ -257,7 +257,10 @@ fn hands(words: &mut Words<'_>) -> Result<Hands, String> {
         "start" => host(words).map(Hands::Start),
         "migrate" => host(words).map(Hands::Migrate),
         "move" => host(words).map(Hands::Move),
-        other => Err(format!("'{other}' happens to no instance")),
+        other => {
+            let step = GuestStep::ALL.into_iter().find(|step| step.word() == other);
+            step.map(Hands::Defined).ok_or_else(|| format!("'{other}' happens to no instance"))
+        }
     }
 }
 
@@ -280,6 +283,7 @@ fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
         "retire" => controller(words).map(Deed::Retire),
         "let-in" => number(words.next("a name")?, "person's name").map(Deed::LetIn),
         "show-out" => number(words.next("a name")?, "person's name").map(Deed::ShowOut),
+        "overcommit" => number(words.next("a percentage")?, "percentage").map(Deed::Overcommit),
         "rotate" => Ok(Deed::Rotate),
         "report" => host(words).map(Deed::Report),
         "regroup" => host(words).map(Deed::Regroup),

@@ -169,6 +169,7 @@ impl fmt::Display for NovaTrouble {
 impl fmt::Display for Hands {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Defined(step) => f.write_str(step.word()),
             Self::End => f.write_str("end"),
             Self::Start(host) => write!(f, "start {host}"),
             Self::Migrate(host) => write!(f, "migrate {host}"),
@@ -194,6 +195,7 @@ impl fmt::Display for Deed {
             Self::Retire(id) => write!(f, "retire {}", id.0),
             Self::LetIn(name) => write!(f, "let-in {name}"),
             Self::ShowOut(name) => write!(f, "show-out {name}"),
+            Self::Overcommit(percent) => write!(f, "overcommit {percent}"),
             Self::Rotate => f.write_str("rotate"),
             Self::Report(host) => write!(f, "report {host}"),
             Self::Regroup(host) => write!(f, "regroup {host}"),

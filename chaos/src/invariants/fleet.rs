@@ -103,6 +103,8 @@ impl Fleet {
             | Event::ControllerRetired { .. }
             | Event::ClusterUpgraded { .. }
             | Event::RearmPlanned { .. }
+            | Event::PlacementChanged { .. }
+            | Event::InstanceChanged { .. }
             | Event::VotersChanged { .. }
             | Event::AgentJoined { .. }
             | Event::SegmentCreated { .. }

@@ -95,6 +95,8 @@ impl Hearing {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::Corrupted { .. }
+            | Seen::Changed { .. }
+            | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

@@ -6,7 +6,7 @@ use quorumfence_machine::{
 };
 
 use super::Promise;
-use crate::observation::{Answer, Cause, Observation, Request, Seen};
+use crate::observation::{Answer, Cause, GuestChange, Observation, Request, Seen};
 
 /// A history that is told step by step. Every step happens at the time that was set last.
 #[derive(Debug, Clone)]
@@ -80,6 +80,10 @@ impl Story {
 
     pub(crate) fn started(self, number: u8, on: &str, under: Option<u64>) -> Self {
         self.seen(Seen::Started { instance: instance(number), host: host(on), token: under.map(token) })
+    }
+
+    pub(crate) fn changed(self, number: u8, on: &str, change: GuestChange) -> Self {
+        self.seen(Seen::Changed { instance: instance(number), host: host(on), change })
     }
 
     pub(crate) fn ended(self, number: u8, on: &str) -> Self {
@@ -192,5 +196,11 @@ pub(crate) fn runs(number: u8, on: &str, under: u64) -> Event {
 
 pub(crate) fn refused(number: u8, on: &str, under: u64) -> Event {
     let refusal = Refusal::Hypervisor;
-    Event::StartRefused { instance: instance(number), host: host(on), token: token(under), refusal }
+    Event::StartRefused {
+        instance: instance(number),
+        host: host(on),
+        token: token(under),
+        refusal,
+        reason: Default::default(),
+    }
 }

@@ -116,6 +116,8 @@ impl Reach {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::Corrupted { .. }
+            | Seen::Changed { .. }
+            | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

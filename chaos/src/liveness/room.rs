@@ -22,6 +22,7 @@ pub(super) struct Room {
     hosts: BTreeMap<HostId, Memory>,
     /// What each instance needs, in MiB.
     needs: BTreeMap<InstanceId, u64>,
+    overcommit_percent: Option<u32>,
     places: BTreeMap<InstanceId, Place>,
     /// When something was committed, started or ended last.
     changed_at: Millis,
@@ -90,7 +91,8 @@ impl Room {
     /// Returns the hosts that have memory left for an instance, by the hardware's word.
     pub(super) fn hosts_for(&self, instance: InstanceId) -> impl Iterator<Item = &HostId> {
         let need = self.needs.get(&instance);
-        let has_room = move |row: &Memory| need.is_some_and(|need| self.sum(row.runs.iter()) + need <= row.mib);
+        let has_room =
+            move |row: &Memory| need.is_some_and(|need| self.sum(row.runs.iter()) + need <= self.usable(row));
         self.hosts.iter().filter(move |(_, row)| has_room(row)).map(|(host, _)| host)
     }
 
@@ -122,7 +124,7 @@ impl Room {
             let is_known = |place: &Place| place.is_there && place.is_given(host, known);
             let there = self.places.iter().filter(|(id, place)| !coming.contains(id) && is_known(place));
             let (there, more) = (self.sum(there.map(|(id, _)| id)), self.sum(coming.iter()));
-            let mib = self.hosts.get(host).map_or(0, |row| row.mib);
+            let mib = self.hosts.get(host).map_or(0, |row| self.usable(row));
             if there + more > mib {
                 let index = entry.index;
                 return Err(format!(
@@ -153,9 +155,15 @@ impl Room {
             for place in self.places.values_mut().filter(|place| place.is_on(host)) {
                 (place.host, place.proven_at) = (None, at);
             }
+        } else if let Event::PlacementChanged { placement, .. } = event {
+            self.overcommit_percent = Some(placement.overcommit_percent);
         } else if let Event::HostAdmitted { host, .. } = event {
             self.hosts.entry(host.clone()).or_default().ran_before.clear();
         }
+    }
+
+    fn usable(&self, host: &Memory) -> u64 {
+        host.mib * u64::from(self.overcommit_percent.unwrap_or(100)) / 100
     }
 
     fn sum<'a>(&self, instances: impl Iterator<Item = &'a InstanceId>) -> u64 {

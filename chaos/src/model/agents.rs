@@ -129,7 +129,7 @@ fn react(host: HostNumber, agent: &mut Agent, happening: Happening) -> Reaction 
                     token: held.token,
                     boot: held.boot.map(|boot| boot.id(held.host)),
                 });
-                let holding = Holding { holder, strays: Vec::new() };
+                let holding = Holding { holder, strays: Vec::new(), guest: Default::default() };
                 let input =
                     Input::Holder { instance: INSTANCE, asked: Millis::ZERO, holding: Outcome::Observed(holding) };
                 outputs.extend(agent.handle(input, Millis::ZERO));

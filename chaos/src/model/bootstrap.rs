@@ -62,6 +62,7 @@ pub(super) fn report(host: HostNumber, boot: Boot, runs: bool) -> AgentReport {
         priority: 500,
         memory_mib: 64,
         definition: "<domain/>".into(),
+        details: Default::default(),
     };
     AgentReport {
         boot: boot.id(host),
@@ -72,6 +73,7 @@ pub(super) fn report(host: HostNumber, boot: Boot, runs: bool) -> AgentReport {
         listed: Millis(0),
         // What it says is true now: it has been told of everything.
         as_of: Some(LogIndex(u64::MAX)),
+        details: Default::default(),
     }
 }
 

@@ -250,7 +250,7 @@ impl Inner {
                     true => Outcome::Observed(InstanceState::Running),
                     false => Outcome::Refused(Refusal::Hypervisor),
                 };
-                by(first, Change::RecoveryResult { instance: INSTANCE, token, outcome })
+                by(first, Change::RecoveryResult { instance: INSTANCE, token, outcome, reason: Default::default() })
             }
         }
     }

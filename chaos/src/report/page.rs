@@ -110,6 +110,8 @@ fn rows(observations: &[Observation], breach: Option<usize>) -> String {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::Corrupted { .. }
+            | Seen::Changed { .. }
+            | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

@@ -233,13 +233,14 @@ impl Desk {
             }
             Seen::Ended { instance, host } => self.instances.entry(*instance).or_default().end(at, host.as_str()),
             Seen::TakenDown { host } => self.hosts.entry(host.clone()).or_default().marks.push(mark(Kind::Other)),
-            Seen::Corrupted { instance, .. }
+
+            Seen::Changed { instance, .. }
+            | Seen::Corrupted { instance, .. }
             | Seen::RemedyTaken { instance, .. }
             | Seen::EvacuationTaken { instance, .. }
             | Seen::EvacuationEnded { instance, .. } => self.mark_instance(*instance, mark(Kind::Other)),
             Seen::OffSent { controller, host } => {
-                self.controllers.entry(*controller).or_default().marks.push(mark(Kind::Off));
-                self.bmcs.entry(host.clone()).or_default();
+                self.mark_off(*controller, host, mark(Kind::Off));
                 self.orders.push(Order { at, from: controller.to_string(), to: host.clone() });
             }
             Seen::Applied { index, events, .. } => {
@@ -274,8 +275,14 @@ impl Desk {
             | Seen::Called { .. }
             | Seen::Answered { .. }
             | Seen::Closed
+            | Seen::Shown { .. }
             | Seen::Convicted { .. } => {}
         }
+    }
+
+    fn mark_off(&mut self, controller: ControllerId, host: &HostId, mark: Mark) {
+        self.controllers.entry(controller).or_default().marks.push(mark);
+        self.bmcs.entry(host.clone()).or_default();
     }
 
     fn mark_instance(&mut self, instance: InstanceId, mark: Mark) {
@@ -362,6 +369,8 @@ impl Desk {
             Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::RearmPlanned { .. }
+            | Event::PlacementChanged { .. }
+            | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }

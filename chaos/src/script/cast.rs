@@ -51,7 +51,7 @@ impl Cast {
                 let stranger = (!self.instances.contains(name)).then(|| format!("instance {name}"));
                 stranger.or_else(|| match hands {
                     Hands::Start(to) | Hands::Migrate(to) | Hands::Move(to) => host(to),
-                    Hands::End => None,
+                    Hands::End | Hands::Defined(_) => None,
                 })
             }
             Fault::Nova(_) => (!self.has_nova).then(|| "Nova".into()),

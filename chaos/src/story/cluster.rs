@@ -40,6 +40,8 @@ pub struct Scene {
     pub armed: bool,
     /// Whether the simulation puts the newest cluster version in force first; real worlds begin with it.
     pub upgraded: bool,
+    /// What kind of guests its hosts have. Defined and guarded if it is upgraded and does not say.
+    pub guests: Guests,
     /// Whether clients write and read meanwhile.
     pub clients: bool,
     /// Whether the log tells how the cluster was founded, too.
@@ -86,6 +88,8 @@ pub struct Vm {
     pub ha: bool,
     /// Has a disk that is lost with its host. Nova does not move it then.
     pub local_disk: bool,
+    /// Whether its host starts it at boot, if it is defined.
+    pub autostart: bool,
 }
 
 /// What is wrong with a `cluster.toml`.
@@ -131,6 +135,7 @@ struct File {
     armed: bool,
     #[serde(default)]
     upgraded: bool,
+    guests: Option<Guests>,
     #[serde(default)]
     clients: bool,
     #[serde(default)]
@@ -161,6 +166,18 @@ struct HostRow {
     reserved: bool,
 }
 
+/// What kind of libvirt guests the hosts have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Guests {
+    /// They leave nothing on a host when they end.
+    Transient,
+    /// They are defined, and every host has the start guard.
+    Guarded,
+    /// They are defined, and no host has the start guard.
+    Unguarded,
+}
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct InstanceRow {
@@ -169,6 +186,7 @@ struct InstanceRow {
     priority: Option<u16>,
     memory_mib: Option<u64>,
     ha: Option<bool>,
+    autostart: Option<bool>,
     #[serde(default)]
     local_disk: bool,
 }
@@ -201,6 +219,8 @@ impl Scene {
         if let Some(stranger) = named.into_iter().find(|host| !known(host)) {
             return Err(Error::Contradiction(format!("{stranger} is none of the {} hosts", file.hosts)));
         }
+        let is_defined = file.upgraded && !segment.platform.is_nova();
+        let guests = file.guests.unwrap_or(if is_defined { Guests::Guarded } else { Guests::Transient });
         let machines = (1..=file.hosts).map(|number| machine(&file, number)).collect::<Result<_, _>>()?;
         Ok(Self {
             seed: file.seed,
@@ -209,13 +229,16 @@ impl Scene {
             segment,
             armed: file.armed,
             upgraded: file.upgraded,
+            guests,
             clients: file.clients,
             founding: file.founding,
             drift: file.drift,
             snapshot_after: file.snapshot_after.unwrap_or(SNAPSHOT_AFTER),
             machines,
             reserved: file.host.iter().filter(|(_, row)| row.reserved).map(|(host, _)| host.clone()).collect(),
-            only_simulated: file.only_simulated,
+            only_simulated: file
+                .only_simulated
+                .or((guests != Guests::Transient).then(|| "its guests are defined".into())),
         })
     }
 }
@@ -264,6 +287,7 @@ impl Scene {
             segment,
             armed: true,
             upgraded: false,
+            guests: shape.guests(),
             clients: true,
             founding: true,
             drift: shape.drift.clone(),
@@ -344,7 +368,7 @@ fn name(number: u8) -> String {
 impl Vm {
     /// Returns an instance as it is where a story says nothing but its name.
     pub fn of(name: String) -> Self {
-        Self { name, priority: PRIORITY, memory_mib: INSTANCE_MEMORY_MIB, ha: true, local_disk: false }
+        Self { name, priority: PRIORITY, memory_mib: INSTANCE_MEMORY_MIB, ha: true, local_disk: false, autostart: true }
     }
 }
 
@@ -356,6 +380,7 @@ impl From<&InstanceRow> for Vm {
             memory_mib: row.memory_mib.unwrap_or(usual.memory_mib),
             ha: row.ha.unwrap_or(usual.ha),
             local_disk: row.local_disk,
+            autostart: row.autostart.unwrap_or(usual.autostart),
             name: usual.name,
         }
     }

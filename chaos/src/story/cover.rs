@@ -33,7 +33,7 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged
+    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged
 }
 
 kinds! {
@@ -46,7 +46,7 @@ kinds! {
 
 kinds! {
     /// Why an instance may be parked.
-    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled
+    PARKINGS, parking, Parking: NoHost NoRoom Refused EvacuationDisabled NoEligibleHost
 }
 
 /// What logs show.

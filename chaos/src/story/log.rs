@@ -61,6 +61,8 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Started { .. }
             | Seen::Ended { .. }
             | Seen::Corrupted { .. }
+            | Seen::Changed { .. }
+            | Seen::Shown { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

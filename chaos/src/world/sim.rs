@@ -38,7 +38,7 @@ use tokio::time::Instant;
 use crate::chance::Chance;
 use crate::nemesis::Sight;
 use crate::observation::Seen;
-use crate::story::MEMORY_MIB;
+use crate::story::{Guests, MEMORY_MIB};
 use asides::Asides;
 use controllers::{Seat, address};
 pub(super) use hands::{COPY, MOVE_MAX, homes, lay_hands};
@@ -73,6 +73,8 @@ pub struct Sim {
     memory_mib: u64,
     /// Whether it is pinged.
     ping: bool,
+    /// What kind of guests it has.
+    guests: Guests,
     members: members::Members,
     /// How fast the clocks of controllers go; true where nothing is said.
     rates: BTreeMap<ControllerId, Rate>,
@@ -146,6 +148,7 @@ impl Sim {
             below: BTreeMap::new(),
             memory_mib: MEMORY_MIB,
             ping: false,
+            guests: Guests::Transient,
             members: members::Members::default(),
             rates: BTreeMap::new(),
             host_rates: BTreeMap::new(),
@@ -264,10 +267,10 @@ impl Sim {
         self.nova = segment.platform.is_nova().then(|| Nova::new(laboratory, record, &segment.rules));
     }
 
-    /// Creates the one segment. One whose instances are Nova's needs the newest cluster version, which is put in force as soon as
+    /// Creates the one segment. Nova's instances and defined guests need the newest cluster version, which is put in force as soon as
     /// every controller has said that it speaks it.
     async fn create_segment(&self, segment: Segment) -> anyhow::Result<()> {
-        if self.nova.is_some() {
+        if self.nova.is_some() || self.guests != Guests::Transient {
             let upgrade = || async { self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await.is_ok() };
             ensure!(wait_until(PATIENCE, upgrade).await, "the cluster is not upgraded");
         }

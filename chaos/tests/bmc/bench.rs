@@ -73,7 +73,8 @@ impl BmcBench {
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
             | Happening::Ended { .. }
-            | Happening::Corrupted { .. } => None,
+            | Happening::Corrupted { .. }
+            | Happening::Changed { .. } => None,
         };
         self.laboratory.facts().into_iter().filter_map(of_host).collect()
     }

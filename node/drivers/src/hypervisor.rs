@@ -7,6 +7,11 @@
 
 pub mod conformance;
 pub mod definition;
+pub mod describe;
+pub mod guard;
 pub mod libvirt;
+pub mod metadata;
+pub mod mounts;
+pub mod needs;
 pub mod nova;
 pub mod ties;

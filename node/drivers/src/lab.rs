@@ -19,9 +19,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
-pub use fact::{Cause, Fact, Happening};
+pub use fact::{Cause, Fact, GuestChange, Happening};
 pub use mode::{BmcMode, HypervisorMode};
-use quorumfence_machine::{BootId, HostId, InstanceId, Millis, SystemUuid};
+use quorumfence_machine::{BootId, HostId, InstanceId, Millis, SystemUuid, TagChange};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 pub use vm::LaboratoryHypervisor;
@@ -66,9 +66,36 @@ impl Laboratory {
         self.world().add_host(host, machine, boot);
     }
 
-    /// Makes an instance run on a host, as it did before the cluster knew it.
-    pub fn seed_instance(&self, host: &HostId, domain: Domain) {
+    /// Makes a transient instance run on a host, as it did before the cluster knew it.
+    pub fn seed_instance(&self, host: &HostId, mut domain: Domain) {
+        domain.details.transient = true;
         self.world().start(host, domain, None);
+    }
+
+    /// Defines a guest on a host, which then keeps it across boots.
+    pub fn define_instance(&self, host: &HostId, domain: Domain) {
+        self.world().define(host, domain);
+    }
+
+    /// Installs the start guard on a host.
+    pub fn install_guard(&self, host: &HostId) {
+        self.world().install_guard(host);
+    }
+
+    /// Starts a guest as `virsh start` does, or as `virsh create` where the host has no definition. The start guard may refuse.
+    pub fn start_by_hand(&self, host: &HostId, domain: Domain) {
+        self.world().start_by_hand(host, domain);
+    }
+
+    /// Saves a defined guest as libvirt-guests does at shutdown: its host resumes it at the next boot.
+    pub fn save_instance(&self, instance: InstanceId) {
+        self.world().save(instance);
+    }
+
+    /// Opts a guest in or out on the host where it runs.
+    pub fn tag_instance(&self, instance: InstanceId, enabled: bool) {
+        let change = TagChange { enabled: Some(enabled), ..TagChange::default() };
+        self.runs_on(instance).iter().for_each(|host| self.world().tag(host, instance, &change));
     }
 
     /// Ends an instance wherever it runs, as when somebody shuts it down from within.

@@ -1,14 +1,16 @@
 //! Orders: what the executor asks of a driver. A driver carries out one, tells what it saw, and decides nothing.
 
 mod evacuator;
+mod guests;
 
 use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorumfence_machine::{HostId, InstanceId, InstanceState, Outcome, Power, SystemUuid, Token};
+use quorumfence_machine::{GuestDetails, HostId, InstanceId, InstanceState, Outcome, Power, SystemUuid, Token};
 
 pub use self::evacuator::{Called, ComputeServices, Condition, Consent, Disks, Evacuator, Leave, Restarter, Sight};
+pub use self::guests::{GuestControl, Operation, StartPlan};
 use crate::secret::Secret;
 
 /// A device that can cut the power of one host.
@@ -67,16 +69,16 @@ pub trait Hypervisor: Send + Sync + 'static {
     /// since the driver listed it.
     fn inventory(&self, deadline: Duration) -> impl Future<Output = Outcome<Vec<Domain>>> + Send;
 
-    /// Starts an instance from its definition, transient, so that nothing is left behind to start by itself.
+    /// Starts an instance as the order's plan says. MUST NOT delete any of its state, whether or not the start succeeds.
     fn start(&self, order: StartOrder, deadline: Duration) -> impl Future<Output = Outcome<InstanceState>> + Send;
 
-    /// Stops an instance at once and removes any definition that could start it again.
+    /// Stops an instance at once. Its definition and its state MUST stay.
     fn stop(&self, instance: InstanceId, deadline: Duration) -> impl Future<Output = Outcome<InstanceState>> + Send;
 
     /// Waits for the next lifecycle event; returns when something changed and the inventory should be read again.
     fn changed(&self) -> impl Future<Output = ()> + Send;
 
-    /// Returns how many opted-in instances the host would start by itself when it boots, as of the last inventory. The log may
+    /// Returns how many opted-in instances the host would start at boot although their autostart was to be taken. The log may
     /// have given them to other hosts by then. Zero where the hypervisor starts nothing by itself.
     fn autostarts(&self) -> u32 {
         0
@@ -84,7 +86,7 @@ pub trait Hypervisor: Send + Sync + 'static {
 }
 
 /// One instance as a hypervisor knows it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Domain {
     /// The domain's UUID.
     pub instance: InstanceId,
@@ -100,6 +102,10 @@ pub struct Domain {
     pub priority: u16,
     /// Memory that it needs, in MiB.
     pub memory_mib: u64,
+    /// Whether the hypervisor itself starts it at boot.
+    pub autostart: bool,
+    /// What it needs of a host.
+    pub details: GuestDetails,
 }
 
 /// What to start, and on whose word.
@@ -113,6 +119,8 @@ pub struct StartOrder {
     pub token: Token,
     /// How long the decision is known to stand: a driver MUST NOT send the order later, however long it may wait for an answer.
     pub send_within: Duration,
+    /// What to do with what the host has of it already.
+    pub plan: StartPlan,
 }
 
 /// What one controller asks about one host, once.

@@ -30,6 +30,7 @@ fn start_order() -> StartOrder {
         definition: subject().definition,
         token: Token(LogIndex(3)),
         send_within: PATIENCE,
+        plan: Default::default(),
     }
 }
 
@@ -39,25 +40,25 @@ async fn the_test_driver_passes_the_conformance_suite() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_start_replaces_a_persistent_definition_by_a_transient_domain() {
+async fn a_start_keeps_a_domain_persistent() {
     let hypervisor = Libvirt::new("test:///default");
     assert!(matches!(hypervisor.inventory(PATIENCE).await, Outcome::Observed(_)));
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap();
     assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
     let domain = operator.lookup_domain_by_uuid_string(UUID).unwrap();
-    assert_eq!((domain.is_active(), domain.is_persistent()), (Ok(true), Ok(false)));
+    assert_eq!((domain.is_active(), domain.is_persistent()), (Ok(true), Ok(true)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_running_persistent_instance_is_made_transient_by_a_start_and_keeps_running() {
+async fn a_start_leaves_a_running_persistent_instance_as_it_is() {
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let id = operator.lookup_domain_by_uuid_string(UUID).unwrap().id();
     let hypervisor = Libvirt::new("test:///default");
     assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
     let domain = operator.lookup_domain_by_uuid_string(UUID).unwrap();
-    assert_eq!((domain.id(), domain.is_persistent()), (id, Ok(false)));
+    assert_eq!((domain.id(), domain.is_persistent()), (id, Ok(true)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,12 +88,12 @@ async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_stop_removes_a_persistent_definition() {
+async fn a_stop_keeps_a_persistent_definition() {
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let hypervisor = Libvirt::new("test:///default");
     assert_eq!(hypervisor.stop(subject().instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
-    assert!(operator.lookup_domain_by_uuid_string(UUID).is_err());
+    assert_eq!(operator.lookup_domain_by_uuid_string(UUID).unwrap().is_active(), Ok(false));
 }
 
 #[tokio::test(flavor = "multi_thread")]

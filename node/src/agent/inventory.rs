@@ -4,11 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Domain, Hypervisor};
-use quorumfence_machine::{AgentReport, Doubt, Input, InstanceReport, InstanceState, Listed, LogIndex, Outcome};
+use futures_util::FutureExt;
+use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
+use quorumfence_machine::{
+    Added, AgentReport, Doubt, HostDetails, Input, InstanceReport, InstanceState, Listed, Location, LogIndex, Outcome,
+    RequestResult,
+};
 use quorumfence_raft::{Clock, Point, Runtime};
 
-use super::Shared;
+use super::{Shared, custody, limits, requests};
 use crate::environment::AgentEnvironment;
 
 /// The hypervisor's time to list its instances.
@@ -23,6 +27,9 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Shortest time between two readings: a start makes several lifecycle events at once.
 const PAUSE: Duration = Duration::from_millis(100);
 
+/// Most results of requests in one report; each may have a long reason. The others follow in later reports.
+const RESULTS_MAX: usize = 64;
+
 /// Reads the inventory at start, on changes and on schedule, until the agent stops.
 pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let stop = shared.stop.clone();
@@ -36,6 +43,7 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
                 biased;
                 () = shared.hypervisor.changed() => {}
                 changed = wanted.changed() => assert!(changed.is_ok(), "this task holds the sender"),
+                () = shared.guests.relist.notified() => {}
                 () = E::Runtime::sleep(INTERVAL) => {}
             }
         }
@@ -44,6 +52,8 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
         biased;
         () = stop.stopped() => {}
         () = reading => {}
+        () = custody::run(&shared).boxed() => {}
+        () = requests::run(&shared).boxed() => {}
     }
 }
 
@@ -53,6 +63,10 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
 async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) {
     let as_of = LogIndex(shared.told.load(Ordering::SeqCst));
     E::pass(Point::AgentBeforeInventory).await;
+    // Taken before the list, which then shows what they did. Successes leave the log at once, so they go first.
+    let mut results: Vec<RequestResult> = shared.results().values().cloned().collect();
+    results.sort_by_key(|result| (!result.failure.is_empty(), std::cmp::Reverse(result.token)));
+    results.truncate(RESULTS_MAX);
     let began = shared.clock.now();
     let listed = E::Runtime::timeout(DEADLINE + GRACE, shared.hypervisor.inventory(DEADLINE)).await;
     let listed = listed.unwrap_or(Outcome::Unknown(Doubt::Timeout));
@@ -60,8 +74,12 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
         let mut signs = shared.signs();
         signs.listed = shared.clock.now();
         signs.hypervisor_answers = matches!(listed, Outcome::Observed(_));
+        // A driver is busy both with slow starts and with calls that hang, so that changes nothing.
+        if listed != Outcome::Unknown(Doubt::Busy) {
+            signs.hypervisor_down = !signs.hypervisor_answers;
+        }
     }
-    let domains = match listed {
+    let mut domains = match listed {
         Outcome::Observed(domains) => domains,
         Outcome::Refused(refusal) => {
             tracing::warn!(host = %shared.host, %refusal, "the hypervisor did not list its instances; the last report stands");
@@ -73,6 +91,13 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
         }
     };
     E::pass(Point::AgentAfterInventory).await;
+    let last = shared.report.borrow().clone();
+    let digests =
+        last.iter().flat_map(|last| &last.instances).filter_map(|row| Some((row.id, row.details.as_ref()?.digest)));
+    limits::fit(&mut domains, &shared.guests.custody(), &digests.collect());
+    shared.guests.listed(&domains, shared.hypervisor.guard_table().enforced);
+    let details = host_details(shared, &domains, results);
+    let must_report = shared.guests.must_report.swap(false, Ordering::SeqCst);
     let mut instances: Vec<InstanceReport> = domains.into_iter().map(row).collect();
     instances.sort_by_key(|row| row.id);
     let are = |state| instances.iter().filter(move |row| row.state == state).map(|row| row.id).collect();
@@ -88,16 +113,32 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
             cannot_refuse: shared.cannot_refuse.load(Ordering::SeqCst),
             listed: began,
             as_of: Some(as_of),
+            details: Added(Some(Arc::new(details))),
         };
         let says_the_same = |last: &AgentReport| {
             last.as_of >= asked && *last == AgentReport { listed: last.listed, as_of: last.as_of, ..report.clone() }
         };
-        let differs = !last.as_deref().is_some_and(says_the_same);
+        let differs = must_report || !last.as_deref().is_some_and(says_the_same);
         if differs {
             *last = Some(Arc::new(report));
         }
         differs
     });
+}
+
+fn host_details<E: AgentEnvironment>(
+    shared: &Shared<E>,
+    domains: &[Domain],
+    results: Vec<RequestResult>,
+) -> HostDetails {
+    let (offered, custody) = (shared.hypervisor.host_details(), shared.guests.custody());
+    let is_unguarded = |domain: &&Domain| {
+        let known = custody.guests.get(&domain.instance).filter(|known| known.protected);
+        let is_elsewhere = known.is_some_and(|known| matches!(known.location, Location::Elsewhere(_)));
+        offered.guard_missing && is_elsewhere && !domain.details.transient && !domain.state.is_here()
+    };
+    let unguarded = domains.iter().filter(is_unguarded).map(|domain| domain.instance).collect();
+    HostDetails { unguarded, results, ..offered }
 }
 
 fn row(domain: Domain) -> InstanceReport {
@@ -109,5 +150,6 @@ fn row(domain: Domain) -> InstanceReport {
         priority: domain.priority,
         memory_mib: domain.memory_mib,
         definition: domain.definition.into(),
+        details: Added(Some(Arc::new(domain.details))),
     }
 }

@@ -9,11 +9,11 @@ use futures_util::future::{AbortHandle, Abortable, BoxFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_drivers::order::Hypervisor;
-use quorumfence_machine::{Input, LogIndex, Millis};
+use quorumfence_machine::{Custody, CustodyMode, Input, LogIndex, Millis};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::mpsc;
 
-use super::{AgentMessage, Beat, ControllerMessage, Line, Shared};
+use super::{Ack, AgentMessage, Beat, ControllerMessage, Line, Shared};
 use crate::environment::{AgentEnvironment, Link};
 
 /// Messages that wait on one line. A line that is this far behind is given up for its missing acknowledgements.
@@ -104,6 +104,8 @@ struct Conversation<'a, E: AgentEnvironment> {
     next_beat: Millis,
     begun: Millis,
     acknowledged: Option<Millis>,
+    /// The last that this controller sent.
+    custody: Option<Arc<Custody>>,
 }
 
 impl<E: AgentEnvironment> Drop for Conversation<'_, E> {
@@ -128,7 +130,18 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         shared.outbound().insert(peer.id, line);
         let now = shared.clock.now();
         let (interval, acknowledged) = (INTERVAL_FIRST, None);
-        Self { shared, peer, messages, inbound, sequence: 0, interval, next_beat: now, begun: now, acknowledged }
+        Self {
+            shared,
+            peer,
+            messages,
+            inbound,
+            sequence: 0,
+            interval,
+            next_beat: now,
+            begun: now,
+            acknowledged,
+            custody: None,
+        }
     }
 
     /// Talks until the controller is silent for too long, or the line is full.
@@ -170,8 +183,27 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         let Shared { boot, laboratory, .. } = **self.shared;
         let next_within = self.interval;
         let (sequence, autostarts) = (self.sequence, self.shared.hypervisor.autostarts());
-        let beat = Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts };
+        let hypervisor_down = self.shared.signs().hypervisor_down;
+        let beat = Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts, hypervisor_down };
         self.messages.try_send(AgentMessage::Beat(beat)).is_ok()
+    }
+
+    fn take_custody(&mut self, ack: Ack) {
+        let guests = &self.shared.guests;
+        if let Some(custody) = ack.custody {
+            if custody.takes_details && self.custody.as_ref().is_some_and(|last| !last.takes_details) {
+                // This controller has compared the last report without its details.
+                guests.report_again();
+            }
+            self.custody = Some(custody);
+        }
+        match &self.custody {
+            Some(custody) => guests.take(ack.applied, custody),
+            // A controller of release 0.1.0 relies on autostart being off, and does not say whether it is armed.
+            None => {
+                guests.take(LogIndex(0), &Arc::new(Custody { mode: CustodyMode::AutostartOff, ..Custody::default() }))
+            }
+        }
     }
 
     fn hear(&mut self, message: ControllerMessage) {
@@ -192,6 +224,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
                 self.shared.told.fetch_max(ack.applied.max(ack.list_as_of.unwrap_or_default()).0, Ordering::SeqCst);
                 self.shared.list_as_of.send_if_modified(|known| is_later(ack.list_as_of, known));
                 self.shared.renew.send_if_modified(|known| is_later(ack.renew, known));
+                self.take_custody(ack);
             }
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");

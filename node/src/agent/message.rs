@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumfence_machine::{AgentReport, Answer, BootId, LogIndex, Millis, Order};
+use quorumfence_machine::{AgentReport, Answer, BootId, Custody, LogIndex, Millis, Order};
 use quorumfence_raft::Peer;
 
 /// From an agent.
@@ -33,6 +33,8 @@ pub struct Beat {
     pub next_within: Millis,
     /// Opted-in instances that the host would start by itself when it boots.
     pub autostarts: u32,
+    /// The hypervisor did not list its guests when it was asked last.
+    pub hypervisor_down: bool,
 }
 
 /// To an agent.
@@ -73,4 +75,6 @@ pub struct Ack {
     pub applied: LogIndex,
     /// The agent's certificate is to be renewed at once if its signer did not know this entry.
     pub renew: Option<LogIndex>,
+    /// What the log says about the host's guests; `None` if it is the same as in the last answer on this stream.
+    pub custody: Option<Arc<Custody>>,
 }

@@ -4,8 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{FutureExt, StreamExt, stream};
-use quorumfence_drivers::order::{Hypervisor, StartOrder};
-use quorumfence_machine::{Action, Doubt, Holding, Input, InstanceId, InstanceState, Millis, Order, Outcome};
+use quorumfence_drivers::order::{GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
+use quorumfence_machine::{
+    Action, Doubt, GuestRecord, Holding, Input, InstanceId, InstanceState, Millis, Order, Outcome, Refusal, Token,
+};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::mpsc;
 
@@ -23,6 +25,19 @@ const CARRY_DEADLINE: Duration = Duration::from_secs(30);
 
 /// How much later than its deadline a driver is given up.
 const GRACE: Duration = Duration::from_millis(500);
+
+/// The hypervisor's time to show that it answers, before it is given a start.
+const PING_DEADLINE: Duration = Duration::from_secs(2);
+
+/// What the agent remembers about the ordered starts of one instance.
+#[derive(Debug, Default)]
+pub(super) struct StartNote {
+    plan: StartPlan,
+    /// The last order that was given to the hypervisor.
+    given: Option<Token>,
+    /// The hypervisor's reason for the last refusal.
+    pub(super) reason: String,
+}
 
 /// Something to do outside for an order.
 #[derive(Debug)]
@@ -44,6 +59,10 @@ pub(super) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc:
                 Job::Ask { instance } => {
                     E::pass(Point::AgentBeforeHolder).await;
                     let (asked, holding) = ask(&shared, instance).await;
+                    if let Outcome::Observed(holding) = &holding {
+                        shared.starts().entry(instance).or_default().plan =
+                            holding.guest.as_deref().map(StartPlan::of).unwrap_or_default();
+                    }
                     E::pass(Point::AgentAfterHolder).await;
                     Input::Holder { instance, asked, holding }
                 }
@@ -80,6 +99,29 @@ async fn ask<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (
     (shared.clock.now(), Outcome::Unknown(Doubt::Unreachable))
 }
 
+/// Reads through a quorum what the log says about a guest.
+pub(super) async fn guest_record<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> Option<GuestRecord> {
+    match ask(shared, instance).await.1 {
+        Outcome::Observed(holding) => holding.guest.0.map(|record| *record),
+        Outcome::Refused(_) | Outcome::Unknown(_) => None,
+    }
+}
+
+/// Returns whether a start can be refused because the hypervisor is down. Once it was given, only the hypervisor can say what
+/// became of it, and the guest would wait for as long as that one hangs.
+async fn is_refused_unsent<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> bool {
+    let is_unsent = || shared.starts().get(&instance).is_none_or(|note| note.given != Some(token));
+    if !shared.guests.custody().takes_details || !is_unsent() {
+        return false;
+    }
+    let is_down = match shared.hypervisor.operate(instance, Operation::Ping, PING_DEADLINE).await {
+        Outcome::Observed(()) => false,
+        Outcome::Unknown(Doubt::Busy) => shared.signs().hypervisor_down,
+        Outcome::Refused(_) | Outcome::Unknown(_) => true,
+    };
+    is_down && is_unsent()
+}
+
 async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome<InstanceState> {
     let Order { token, instance, boot: _, action } = order;
     let hypervisor = &shared.hypervisor;
@@ -87,6 +129,10 @@ async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome
         Action::Start { .. } => (Point::AgentBeforeStart, Point::AgentAfterStart),
         Action::Stop => (Point::AgentBeforeStop, Point::AgentAfterStop),
     };
+    if matches!(action, Action::Start { .. }) && is_refused_unsent(shared, instance, token).await {
+        shared.starts().entry(instance).or_default().reason = "its hypervisor does not answer".into();
+        return Outcome::Refused(Refusal::Hypervisor);
+    }
     E::pass(before).await;
     let Some(left) = shared.machine().give(&instance, token, shared.clock.now()) else {
         tracing::warn!(host = %shared.host, %instance, %token, "this process was held up: the order is done already, or the log must be asked again");
@@ -95,8 +141,16 @@ async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome
     let carried = async {
         match action {
             Action::Start { definition } => {
-                let order = StartOrder { instance, definition, token, send_within: left.into() };
-                hypervisor.start(order, CARRY_DEADLINE).await
+                let plan = {
+                    let mut starts = shared.starts();
+                    let note = starts.entry(instance).or_default();
+                    note.given = Some(token);
+                    note.plan.clone()
+                };
+                let order = StartOrder { instance, definition, token, send_within: left.into(), plan };
+                let outcome = hypervisor.start(order, CARRY_DEADLINE).await;
+                shared.starts().entry(instance).or_default().reason = hypervisor.failure(instance).unwrap_or_default();
+                outcome
             }
             Action::Stop => hypervisor.stop(instance, CARRY_DEADLINE).await,
         }

@@ -13,6 +13,7 @@ mod cluster;
 mod enrolment;
 mod events;
 mod examination;
+mod explain;
 mod fences;
 mod foresight;
 mod health;

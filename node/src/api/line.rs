@@ -208,10 +208,12 @@ impl<E: Environment> Line<E> {
             let kind = holder_answer::Kind::Doubt("as many questions are under way as may be".into());
             return Ok(Some(controller_frame::Kind::Answer(pb::HolderAnswer { number, kind: Some(kind) })));
         }
-        let controller = self.node.controller.clone();
+        let (node, host) = (Arc::clone(&self.node), self.host.clone());
         self.questions.push(Box::pin(async move {
-            let kind = match controller.holder(instance).await {
-                Ok(holding) => holder_answer::Kind::Holding(holding.into()),
+            let kind = match node.controller.holding(instance, Some(host)).await {
+                Ok(holding) => {
+                    holder_answer::Kind::Holding(seal::opened_holding(&node.cluster_key, instance, holding).into())
+                }
                 Err(error) => holder_answer::Kind::Doubt(error.to_string()),
             };
             pb::HolderAnswer { number, kind: Some(kind) }

@@ -12,6 +12,7 @@ pub(super) mod member;
 pub(super) mod segment;
 pub(super) mod settings;
 pub(super) mod store;
+pub(super) mod targets;
 
 use quorumfence_machine::LogIndex;
 use serde::Serialize;

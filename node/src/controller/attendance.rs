@@ -3,10 +3,12 @@
 //! The path of a heartbeat is short on purpose: one look at the state, one at the board, no log entry, no task.
 
 use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, CALL_AGAIN, HostId, LogIndex, Millis, State, inventory, late_after, outage,
+    AgentReport, Answer, BootId, CALL_AGAIN, Custody, HostId, InstanceId, LogIndex, Millis, State, inventory,
+    late_after, outage,
 };
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
@@ -30,6 +32,12 @@ pub struct Attendance<E: Environment> {
     last: Option<Beat>,
     /// When it was last seen to have waited: a heartbeat was read after a gap on this line that made its host suspect.
     overdue: Option<Millis>,
+    /// The guests in its last report.
+    listed: Vec<InstanceId>,
+    /// The entry as of which its custody was computed, if that was since its last report.
+    custody_at: Option<LogIndex>,
+    /// The hash of the custody that it was sent last.
+    custody_hash: Option<u64>,
 }
 
 impl<E: Environment> Drop for Attendance<E> {
@@ -46,6 +54,7 @@ impl<E: Environment> fmt::Debug for Attendance<E> {
 
 /// What the answer to a heartbeat takes from the state.
 struct Facts {
+    guards_guests: bool,
     admitted: Option<BootId>,
     heartbeat_interval: Millis,
     suspect_after: Millis,
@@ -62,7 +71,18 @@ impl<E: Environment> Attendance<E> {
         let was_kept_waiting = shared.board().hung_up.get(&host).is_some_and(|hung_up| hung_up.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
         let number = shared.board().sit(&host, sender, backlog);
-        Self { shared, host, number, errands, told: None, last: None, overdue }
+        Self {
+            shared,
+            host,
+            number,
+            errands,
+            told: None,
+            last: None,
+            overdue,
+            listed: Vec::new(),
+            custody_at: None,
+            custody_hash: None,
+        }
     }
 
     /// Waits for what the agent is told without having said anything. Nothing is lost when the future is dropped.
@@ -116,6 +136,11 @@ impl<E: Environment> Attendance<E> {
             }
             board.view.heard(&self.host, beat.boot, at, facts.suspect_after);
             board.view.next_within(&self.host, beat.next_within);
+            if beat.hypervisor_down && facts.guards_guests {
+                board.view.hypervisors_down.insert(self.host.clone());
+            } else {
+                board.view.hypervisors_down.remove(&self.host);
+            }
             if let Some(presence) = board.attending.get_mut(&self.host)
                 && presence.seat == self.number
             {
@@ -159,7 +184,18 @@ impl<E: Environment> Attendance<E> {
             list_as_of,
             applied,
             renew: facts.renew,
+            custody: self.changed_custody(beat.boot, applied),
         }
+    }
+
+    /// Returns the host's custody, unless the agent has it already.
+    fn changed_custody(&mut self, boot: BootId, applied: LogIndex) -> Option<Arc<Custody>> {
+        if self.custody_at.replace(applied) == Some(applied) {
+            return None;
+        }
+        let custody = self.shared.replica.read(|state| state.custody(&self.host, boot, &self.listed));
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&custody);
+        (self.custody_hash.replace(hash) != Some(hash)).then(|| Arc::new(custody))
     }
 
     /// Looks, before a host that was late is heard again, whether most were.
@@ -175,13 +211,15 @@ impl<E: Environment> Attendance<E> {
         }
     }
 
-    fn report(&self, mut report: Arc<AgentReport>) {
+    fn report(&mut self, mut report: Arc<AgentReport>) {
         if !self.shared.board().is_seated(&self.host, self.number) {
             // The agent has called again since, and reports there.
             return;
         }
+        (self.listed, self.custody_at) = (report.instances.iter().map(|row| row.id).collect(), None);
         let (is_news, machine, listed) = self.shared.replica.read(|state| {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
+
             share_definitions(state, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)
@@ -199,11 +237,11 @@ impl<E: Environment> Attendance<E> {
     }
 
     fn answer(&self, answer: Answer) {
-        let Answer { token, instance, outcome } = answer;
+        let Answer { token, instance, .. } = answer;
         let question = Question { host: self.host.clone(), instance, token };
         let waits = self.shared.board().waiting.get(&question).cloned();
         // Nobody waits, or somebody has an answer already: the order is sent again where one is still wanted.
-        let taken = waits.is_some_and(|waits| waits.try_send(outcome).is_ok());
+        let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
         tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");
     }
 }
@@ -221,6 +259,7 @@ fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
         admitted,
         heartbeat_interval,
         suspect_after,
+        guards_guests: state.guards_guests(),
         late_after: late_after(heartbeat_interval),
         new_boot_since: state.new_boot_since(host, boot),
         renew: state.renewal_wanted(host, sequence),

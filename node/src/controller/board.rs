@@ -3,9 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorumfence_machine::{
-    AgentReport, HostId, InstanceId, InstanceState, LogIndex, Millis, Order, Outcome, State, Token, View,
-};
+use quorumfence_machine::{AgentReport, Answer, HostId, InstanceId, LogIndex, Millis, Order, State, Token, View};
 use tokio::sync::mpsc;
 
 use super::{Backlog, Noticed, Readiness};
@@ -39,7 +37,7 @@ pub(crate) struct Board {
     /// What the slow look at each host's fencing devices said.
     pub(crate) readiness: BTreeMap<HostId, Readiness>,
     /// Who waits for which answer of an agent.
-    pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Outcome<InstanceState>>>,
+    pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Answer>>,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
     /// What it counted, for those who draw curves.
@@ -232,6 +230,9 @@ pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
     for row in &mut Arc::make_mut(report).instances {
         if let Some(known) = state.instance(&row.id).filter(|known| known.definition == row.definition) {
             row.definition = Arc::clone(&known.definition);
+        }
+        if let Some(known) = state.instance(&row.id).filter(|known| known.details == row.details) {
+            row.details = known.details.clone();
         }
     }
 }

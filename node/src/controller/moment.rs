@@ -203,6 +203,8 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::Armed { .. }
         | Event::Disarmed { .. }
         | Event::RearmPlanned { .. }
+        | Event::PlacementChanged { .. }
+        | Event::InstanceChanged { .. }
         | Event::Rearmed
         | Event::JoinTokenCreated { .. }
         | Event::ReasonGiven { .. }

@@ -5,7 +5,9 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{Destination, Event, EventRecord, HostId, Millis, Outcome, ProofClass, State, Token};
+use quorumfence_machine::{
+    Destination, Event, EventRecord, GuestEvent, HostId, Millis, Outcome, ProofClass, State, Token,
+};
 
 use super::Phases;
 
@@ -37,6 +39,12 @@ pub struct Tally {
     pub started: u64,
     /// Starts that an agent refused.
     pub starts_refused: u64,
+    /// Second copies of guests that were stopped.
+    pub second_copies_stopped: u64,
+    /// Copies that were stopped while no other ran (S10).
+    pub only_copies_stopped: u64,
+    /// Recoveries that left host-local state behind (S11).
+    pub state_left_behind: u64,
     /// Instances that found no place.
     pub parked: u64,
     /// From the decisions of fences that started something until nothing was on its way any more.
@@ -73,6 +81,7 @@ pub struct Durations {
 
 impl Tally {
     /// Counts one event. `state` is at least as new.
+    #[expect(clippy::too_many_lines, reason = "one arm per event reads best in one table")]
     pub(super) fn count(&mut self, record: &EventRecord, state: &State) {
         self.phases.count(record, state);
         match &record.event {
@@ -95,6 +104,13 @@ impl Tally {
                     self.recovery_durations.add(record.clock.since(fence.decided));
                 }
             }
+            Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: false }, .. } => {
+                self.second_copies_stopped += 1
+            }
+            Event::InstanceChanged { what: GuestEvent::CopyStopped { was_only: true }, .. } => {
+                self.only_copies_stopped += 1
+            }
+            Event::InstanceChanged { what: GuestEvent::StateLeftBehind(_), .. } => self.state_left_behind += 1,
             Event::StartRefused { .. } => self.starts_refused += 1,
             Event::RecoveryPlanned { to: Destination::Parked(_), .. } | Event::InstanceStays { .. } => self.parked += 1,
             Event::RecoveryPlanned { to: Destination::Host { .. }, .. }
@@ -104,6 +120,8 @@ impl Tally {
             | Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::RearmPlanned { .. }
+            | Event::PlacementChanged { .. }
+            | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }

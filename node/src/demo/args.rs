@@ -41,6 +41,8 @@ pub enum Lesson {
     BmcDead,
     /// The leader is killed between the decision and the power-off: one fence, one start.
     LeaderDies,
+    /// The fenced host boots with libvirt-guests set to resume its guests: none runs twice.
+    HostReturns,
 }
 
 impl Lesson {
@@ -50,6 +52,9 @@ impl Lesson {
             Self::PowerCut => "power-cut: a host loses its power; its guests run elsewhere once it was read off twice",
             Self::Partition => "partition: a host lives but is cut off; it is off before anything starts elsewhere",
             Self::BmcDead => "bmc-dead: a host and its BMC lose their power; nothing moves until a person vouches",
+            Self::HostReturns => {
+                "host-returns: libvirt-guests resumes guests that run elsewhere; the start guard refuses"
+            }
             Self::LeaderDies => {
                 "leader-dies: the leader is killed between decision and power-off; one fence, one start"
             }

@@ -34,7 +34,10 @@ pub(super) async fn bootstrap<S: Stage>(
     seat_controllers(stage, shell, profile).await?;
     console.say("\nHosts join through their agents; then each gets its segment and its BMC:")?;
     let interval = check_interval(profile);
-    shell.run(&["segment", "create", SEGMENT, "--failure-threshold", "3", "--check-interval", interval]).await?;
+    let shared = stage.shared_storage().map(|path| path.display().to_string());
+    let mut create = vec!["segment", "create", SEGMENT, "--failure-threshold", "3", "--check-interval", interval];
+    create.extend(shared.iter().flat_map(|path| ["--shared-storage", path]));
+    shell.run(&create).await?;
     join_hosts(stage, shell, console).await?;
     stage.start_hosts(shell).await?;
     // It also writes the controllers' addresses into the operator's context.

@@ -17,7 +17,7 @@ use super::console::Console;
 use super::daemon::Daemon;
 use super::hosts::Rig;
 use super::place::Place;
-use super::real::{self, Logs, Real};
+use super::real::{self, Real};
 use super::remote::Remote;
 use super::shell::Shell;
 use super::stage::{Guest, Seats, Stage};
@@ -63,16 +63,27 @@ pub fn missing() -> Vec<String> {
 impl Cluster {
     /// Builds it until every host is admitted, every guest writes and the cluster may fence.
     pub fn open(wanted: &Wanted<'_>) -> Result<Self, Failure> {
+        Self::build(wanted, true)
+    }
+
+    /// Like [`Self::open`], but the cluster is not armed, and its controllers are no laboratory's and have no witness.
+    pub fn open_unarmed(program: &Path, profile: Profile) -> Result<Self, Failure> {
+        Self::build(&Wanted { program, profile, guests: &[], records: 0, witness: Path::new("") }, false)
+    }
+
+    fn build(wanted: &Wanted<'_>, is_for_chaos: bool) -> Result<Self, Failure> {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.map_err(|error| Failure::of(Exit::Failed, &error))?;
         let mut place = Place::make()?;
         let directory = place.path().to_path_buf();
         let shell = Shell::of(wanted.program, &directory, Console::Nowhere);
         let opened: Result<_, Failure> = runtime.block_on(async {
-            let mut stage = Real::build(&directory, Console::Nowhere, wanted.guests, Logs::Of(wanted.records))?;
-            stage.witness = Some(wanted.witness.into());
+            let mut stage = Real::build(&directory, Console::Nowhere, wanted.guests, wanted.records)?;
+            stage.witness = is_for_chaos.then(|| wanted.witness.into());
             let remote = bootstrap::bootstrap(&mut stage, &shell, Console::Nowhere, wanted.profile).await?;
-            shell.run_unseen(&["arm", "--reason", "the run begins"]).await?;
+            if is_for_chaos {
+                shell.run_unseen(&["arm", "--reason", "the run begins"]).await?;
+            }
             Ok((stage, remote))
         });
         match opened {

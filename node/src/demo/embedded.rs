@@ -3,17 +3,19 @@
 
 pub(super) mod bmc;
 mod cable;
+mod guest;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::lab::{BmcMode, Happening, Laboratory, LaboratoryBmc, Pace};
-use quorumfence_drivers::order::Domain;
+
+use quorumfence_drivers::lab::{BmcMode, GuestChange, Happening, HypervisorMode, Laboratory, LaboratoryBmc, Pace};
+use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
-    Actor, BootId, Change, ControllerId, Device, Driver, Enrolment, HostId, InstanceId, InstanceState, Level, LogIndex,
-    Millis, Outcome, Refusal, SegmentId, SystemUuid, Version, WallMillis,
+    Actor, BootId, Change, ControllerId, Device, Driver, Enrolment, HostId, InstanceId, Level, LogIndex, Millis,
+    Outcome, Refusal, SegmentId, SystemUuid, Version, WallMillis,
 };
 use quorumfence_raft::{Folder, Grpc, Peer, Replica, Rocks, SystemClock, TokioRuntime};
 use tokio::runtime::Runtime;
@@ -22,6 +24,7 @@ use tokio::task::{JoinSet, block_in_place};
 
 use self::bmc::Bmc;
 use self::cable::{Cable, SimulatedHost};
+use self::guest::domain;
 use super::console::Console;
 use super::hosts::GuestRun;
 use super::processes::free_addresses;
@@ -210,6 +213,36 @@ impl Embedded {
         host.plugged.send_replace(false);
         host.agent = None;
     }
+
+    fn start_agent(&mut self, id: &HostId) -> Result<(), Failure> {
+        let peers: Vec<Peer> =
+            self.addresses.iter().map(|(id, address)| Peer { id: *id, address: address.clone() }).collect();
+        let directory = AgentDirectory::open(&self.agent_directory(id)).map_err(|error| failed(&error))?;
+        let identity = directory.identity().map_err(|error| failed(&error))?;
+        let hypervisor = self.laboratory.hypervisor(id);
+        let host = self.host(id);
+        let setup = Setup::<SimulatedHost> {
+            host: id.clone(),
+            boot: host.boot,
+            system_uuid: Some(host.machine),
+            memory_mib: 4096,
+            lease: LEASE,
+            controllers: Controllers { at: LogIndex(0), peers: peers.clone() },
+            hypervisor,
+            link: Cable::new(TlsLink::new(CurrentIdentity::new(identity)), host.plugged.subscribe()),
+            clock: SystemClock,
+            found: Box::new(|_| {}),
+            refusals: Vec::new(),
+            keep: Box::new(|_| true),
+            laboratory: true,
+        };
+        let mortal = Mortal::new(id.as_str())?;
+        let entered = mortal.runtime().enter();
+        drop(Agent::<SimulatedHost>::start(setup));
+        drop(entered);
+        host.agent = Some(mortal);
+        Ok(())
+    }
 }
 
 /// Runs a controller in a runtime of its own until that is dropped.
@@ -281,34 +314,10 @@ impl Stage for Embedded {
     }
 
     async fn start_hosts(&mut self, _shell: &Shell) -> Result<(), Failure> {
-        let peers: Vec<Peer> =
-            self.addresses.iter().map(|(id, address)| Peer { id: *id, address: address.clone() }).collect();
         self.console.say(&format!("  (in this process) quorumfence agent run, {HOSTS} times"))?;
         for id in self.hosts() {
-            let directory = AgentDirectory::open(&self.agent_directory(&id)).map_err(|error| failed(&error))?;
-            let identity = directory.identity().map_err(|error| failed(&error))?;
-            let hypervisor = self.laboratory.hypervisor(&id);
-            let host = self.host(&id);
-            let setup = Setup::<SimulatedHost> {
-                host: id.clone(),
-                boot: host.boot,
-                system_uuid: Some(host.machine),
-                memory_mib: 4096,
-                lease: LEASE,
-                controllers: Controllers { at: LogIndex(0), peers: peers.clone() },
-                hypervisor,
-                link: Cable::new(TlsLink::new(CurrentIdentity::new(identity)), host.plugged.subscribe()),
-                clock: SystemClock,
-                found: Box::new(|_| {}),
-                refusals: Vec::new(),
-                keep: Box::new(|_| true),
-                laboratory: true,
-            };
-            let mortal = Mortal::new(id.as_str())?;
-            let entered = mortal.runtime().enter();
-            drop(Agent::<SimulatedHost>::start(setup));
-            drop(entered);
-            host.agent = Some(mortal);
+            self.laboratory.install_guard(&id);
+            self.start_agent(&id)?;
         }
         Ok(())
     }
@@ -347,7 +356,8 @@ impl Stage for Embedded {
     async fn start_guests(&mut self) -> Result<(), Failure> {
         self.console.say(&format!("  (in the laboratory) {} instances start", self.guests.len()))?;
         for guest in &self.guests {
-            self.laboratory.seed_instance(&guest.home, domain(guest));
+            self.laboratory.define_instance(&guest.home, domain(guest));
+            self.laboratory.start_by_hand(&guest.home, domain(guest));
         }
         Ok(())
     }
@@ -429,7 +439,8 @@ impl Stage for Embedded {
                 Happening::PowerOff { .. }
                 | Happening::PowerOn { .. }
                 | Happening::OffOrdered { .. }
-                | Happening::Corrupted { .. } => {}
+                | Happening::Corrupted { .. }
+                | Happening::Changed { .. } => {}
             }
         }
         runs
@@ -442,23 +453,36 @@ impl Stage for Embedded {
             facts.iter().rev().find(|fact| matches!(&fact.what, Happening::PowerOff { host: off, .. } if off == host));
         Ok(off.map(|fact| WallMillis(wall_at(Instant::now()).0 - (now - fact.at).0)))
     }
-}
 
-fn domain(guest: &Guest) -> Domain {
-    const MEMORY_MIB: u64 = 64;
-    let Guest { instance, name, .. } = guest;
-    let definition = format!(
-        "<domain type='qemu'><name>{name}</name><uuid>{instance}</uuid><memory unit='MiB'>{MEMORY_MIB}</memory>\
-         <metadata><vm xmlns='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>"
-    );
-    Domain {
-        instance: *instance,
-        name: name.clone(),
-        state: InstanceState::Running,
-        definition,
-        ha_enabled: true,
-        priority: 500,
-        memory_mib: MEMORY_MIB,
+    fn shared_storage(&self) -> Option<PathBuf> {
+        None
+    }
+
+    fn is_guarded(&self, host: &HostId) -> bool {
+        self.laboratory.hypervisor(host).guard_table().enforced
+    }
+
+    async fn save_guests(&mut self, host: &HostId) -> Result<(), Failure> {
+        // In a real shutdown the agent has stopped by now, and never lists the guests as saved.
+        self.laboratory.set_hypervisor(host, HypervisorMode::Hangs);
+        self.guests
+            .iter()
+            .filter(|guest| guest.home == *host)
+            .for_each(|guest| self.laboratory.save_instance(guest.instance));
+        Ok(())
+    }
+
+    async fn boot_and_resume(&mut self, id: &HostId) -> Result<Vec<String>, Failure> {
+        let boot = BootId(rand::random());
+        self.laboratory.set_hypervisor(id, HypervisorMode::Works);
+        self.laboratory.restore_power(id, boot);
+        self.host(id).boot = boot;
+        self.host(id).plugged.send_replace(true);
+        self.start_agent(id)?;
+        let (facts, change) = (self.laboratory.facts(), GuestChange::StartRefused);
+        let refusal = |guest: &Guest| Happening::Changed { instance: guest.instance, host: id.clone(), change };
+        let refused = self.guests.iter().filter(|guest| facts.iter().any(|fact| fact.what == refusal(guest)));
+        Ok(refused.map(|guest| format!("(in the laboratory) {} {change}", guest.name)).collect())
     }
 }
 

@@ -55,9 +55,13 @@ pub(super) async fn play<S: Stage>(scene: &mut Scene<S>, lesson: Lesson) -> Resu
         Lesson::PowerCut => power_cut(scene).await,
         Lesson::Partition => partition(scene).await,
         Lesson::BmcDead => bmc_dead(scene).await,
+        Lesson::HostReturns => shutdown(scene).await,
         Lesson::LeaderDies => leader_dies(scene).await,
     }?;
     recovered(scene, &story).await?;
+    if lesson == Lesson::HostReturns {
+        host_returns(scene, &mut story).await?;
+    }
     sleep(AFTERMATH).await;
     story.notes.sort_by_key(|note| note.wall_ms);
     Ok(story)
@@ -68,6 +72,29 @@ async fn power_cut<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
     scene.stage.cut_power(&scene.victim).await?;
     story.note(format!("everything on {} is dead", scene.victim));
     Ok(story)
+}
+
+async fn shutdown<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
+    until("the start guard's table", PATIENCE, async || Ok(scene.stage.is_guarded(&scene.victim))).await?;
+    scene
+        .console
+        .say(&format!("\n{} shuts down: its agent stops, and libvirt-guests saves its guests.", scene.victim))?;
+    scene.stage.save_guests(&scene.victim).await?;
+    power_cut(scene).await
+}
+
+async fn host_returns<S: Stage>(scene: &mut Scene<S>, story: &mut Story) -> Result<(), Failure> {
+    let victim = scene.victim.clone();
+    scene
+        .console
+        .say(&format!("\n{victim} boots, and libvirt-guests tries to resume the guests that now run elsewhere:"))?;
+    let refusals = scene.stage.boot_and_resume(&victim).await?;
+    refusals.iter().try_for_each(|refusal| scene.console.say(&format!("  {refusal}")))?;
+    story.note(format!("the start guard on {victim} refused {} start(s)", refusals.len()));
+    scene.console.say(&format!("  ... waiting until {victim} is admitted"))?;
+    let is_admitted = |event: &Event| matches!(event, Event::HostAdmitted { host, .. } if *host == victim);
+    wait_for_event(scene, story, "the host's admission", is_admitted).await?;
+    scene.shell.show(&["instance", "list"]).await
 }
 
 async fn partition<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {

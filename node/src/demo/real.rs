@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use quorumfence_drivers::hypervisor::guard::{GuardFiles, REFUSAL};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{ControllerId, HostId, InstanceId, Power, SegmentId, WallMillis};
 use tokio::task::block_in_place;
@@ -36,14 +37,10 @@ const LINES_MIN: usize = 5;
 /// Longest boot of all guests: QEMU emulates, and they share a few cores.
 const GUEST_PATIENCE: Duration = Duration::from_secs(120);
 
-/// Whether guests write to logs on the shared storage.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Logs {
-    /// They write to their serial ports only.
-    None,
-    /// Each has a log for so many records.
-    Of(u32),
-}
+/// Records on the disk of a guest of the demo: it writes five a second, and stops when the disk is full.
+const RECORDS: u32 = 1024;
+
+const LIBVIRT_GUESTS: &str = "/usr/lib/libvirt/libvirt-guests.sh";
 
 /// The rig and what runs on it. The order of the fields is the order in which things end.
 #[derive(Debug)]
@@ -52,7 +49,6 @@ pub(super) struct Real {
     rig: Rig,
     guests: Vec<(Guest, GuestSpec)>,
     plain: Vec<Guest>,
-    logs: Logs,
     console: Console,
     /// Where a court listens to the controllers, if one does.
     pub(super) witness: Option<PathBuf>,
@@ -73,7 +69,7 @@ pub(super) fn missing() -> Vec<String> {
 impl Real {
     /// Builds the rig of the lessons, with every host powered off.
     pub(super) fn create(directory: &Path, console: Console) -> Result<Self, Failure> {
-        Self::build(directory, console, &GUESTS, Logs::None)
+        Self::build(directory, console, &GUESTS, RECORDS)
     }
 
     /// Builds a rig for guests with their homes and priorities, with every host powered off.
@@ -81,7 +77,7 @@ impl Real {
         directory: &Path,
         console: Console,
         guests: &[(&str, u8, u16)],
-        logs: Logs,
+        records: u32,
     ) -> Result<Self, Failure> {
         let password = format!("{:016x}", rand::random::<u64>());
         let options = Options { hosts: HOSTS, bmc_user: BMC_USER.into(), bmc_password: Secret::new(password) };
@@ -97,12 +93,11 @@ impl Real {
                 (guest, GuestSpec { instance, name: (*name).into(), priority: *priority })
             })
             .collect();
-        if let Logs::Of(records) = logs {
-            let made = guests.iter().try_for_each(|(_, spec)| rig.add_log(spec, records).map(drop));
-            made.map_err(|error| failed(&error))?;
-        }
+
+        let made = guests.iter().try_for_each(|(_, spec)| rig.add_log(spec, records).map(drop));
+        made.map_err(|error| failed(&error))?;
         let plain = guests.iter().map(|(guest, _)| guest.clone()).collect();
-        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, logs, console, witness: None })
+        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, console, witness: None })
     }
 
     /// Returns the hosts, their BMCs and what the guests write.
@@ -113,7 +108,7 @@ impl Real {
     /// Returns the file of a guest's log.
     pub(super) fn log(&self, instance: InstanceId) -> Option<PathBuf> {
         let spec = self.guests.iter().map(|(_, spec)| spec).find(|spec| spec.instance == instance)?;
-        (self.logs != Logs::None).then(|| self.rig.log(spec))
+        Some(self.rig.log(spec))
     }
 
     /// Returns the controllers' processes.
@@ -133,14 +128,15 @@ impl Real {
     fn start_guest(&self, guest: &Guest, spec: &GuestSpec) -> Result<(), Failure> {
         let host = self.host(&guest.home);
         let file = host.directory().join(format!("{}.xml", guest.name));
-        let definition = match self.logs {
-            Logs::None => self.rig.guest_definition(spec),
-            Logs::Of(_) => self.rig.guest_definition_with_log(spec),
-        };
+        let definition = self.rig.guest_definition_with_log(spec);
         fs::write(&file, definition).map_err(|error| failed(&error))?;
-        self.console.say(&format!("  {}$ virsh create {}.xml", guest.home, guest.name))?;
+        self.console.say(&format!("  {}$ virsh define {1}.xml && virsh start {1}", guest.home, guest.name))?;
         let mut virsh = host.inside("virsh").map_err(|error| failed(&error))?;
-        let output = virsh.args(["--quiet", "create"]).arg(&file).output().map_err(|error| failed(&error))?;
+        let output = virsh
+            .arg("--quiet")
+            .arg(format!("define {}; start {}", file.display(), guest.name))
+            .output()
+            .map_err(|error| failed(&error))?;
         if output.status.success() {
             return Ok(());
         }
@@ -163,6 +159,14 @@ impl Real {
             host.id(),
             shell.shorten(&config.to_string_lossy())
         ))
+    }
+
+    /// Runs Debian's libvirt-guests script on a host, and returns its errors.
+    fn libvirt_guests(&self, host: &HostId, verb: &str) -> Result<String, Failure> {
+        self.console.say(&format!("  {host}$ {LIBVIRT_GUESTS} {verb}"))?;
+        let mut script = self.host(host).inside(LIBVIRT_GUESTS).map_err(|error| failed(&error))?;
+        let output = script.arg(verb).output().map_err(|error| failed(&error))?;
+        Ok(String::from_utf8_lossy(&output.stderr).into())
     }
 }
 
@@ -200,6 +204,12 @@ impl Stage for Real {
     }
 
     async fn start_hosts(&mut self, shell: &Shell) -> Result<(), Failure> {
+        for host in self.rig.hosts() {
+            let [data, hooks] = [self.agent_directory(host.id()), host.directory().join("etc/hooks")]
+                .map(|path| path.display().to_string());
+            shell.run_unseen(&["agent", "guard", "install", "--data-dir", &data, "--hooks-dir", &hooks]).await?;
+            self.console.say(&format!("  {}$ quorumfence agent guard install", host.id()))?;
+        }
         block_in_place(|| {
             for host in self.rig.hosts() {
                 self.start_host(host, shell)?;
@@ -278,7 +288,10 @@ impl Stage for Real {
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure> {
         let host = self.host(host);
         match host.power().map_err(|error| failed(&error))? {
-            Power::On => Ok(None),
+            Power::On => {
+                let record = host.power_record().map_err(|error| failed(&error))?;
+                Ok(record.iter().rfind(|fact| fact.boot.is_none()).map(|fact| fact.at))
+            }
             // The chassis writes its record once every process of the host is gone.
             Power::Off => {
                 let record = fs::metadata(host.directory().join("power")).and_then(|record| record.modified());
@@ -287,6 +300,26 @@ impl Stage for Real {
                 Ok(Some(WallMillis(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))))
             }
         }
+    }
+
+    fn shared_storage(&self) -> Option<PathBuf> {
+        Some(self.rig.directory().join("shared"))
+    }
+
+    fn is_guarded(&self, host: &HostId) -> bool {
+        GuardFiles::new(&self.agent_directory(host)).table().enforced
+    }
+
+    async fn save_guests(&mut self, host: &HostId) -> Result<(), Failure> {
+        self.host(host).freeze_command().map_err(|error| failed(&error))?;
+        block_in_place(|| self.libvirt_guests(host, "stop")).map(drop)
+    }
+
+    async fn boot_and_resume(&mut self, id: &HostId) -> Result<Vec<String>, Failure> {
+        let host = self.host(id);
+        block_in_place(|| host.power_on().and_then(|()| host.wait_for_libvirt())).map_err(|error| failed(&error))?;
+        let errors = block_in_place(|| self.libvirt_guests(id, "start"))?;
+        Ok(errors.lines().filter_map(|line| Some(line[line.find(REFUSAL)?..].into())).collect())
     }
 }
 

@@ -84,6 +84,18 @@ pub(super) trait Stage: Seats {
     fn runs(&self) -> BTreeMap<InstanceId, Vec<GuestRun>>;
     /// Returns when a host's power went off; `None` while it is on.
     fn off_at(&self, host: &HostId) -> Result<Option<WallMillis>, Failure>;
+
+    /// Returns the directory that all hosts share, if guests have files.
+    fn shared_storage(&self) -> Option<std::path::PathBuf>;
+
+    /// Returns whether the start guard is in force on a host.
+    fn is_guarded(&self, host: &HostId) -> bool;
+
+    /// Does what a shutdown does before the power goes: the agent ends, and libvirt-guests saves the guests.
+    async fn save_guests(&mut self, host: &HostId) -> Result<(), Failure>;
+
+    /// Boots a host with libvirt-guests set to start, and returns the start guard's refusals.
+    async fn boot_and_resume(&mut self, host: &HostId) -> Result<Vec<String>, Failure>;
 }
 
 /// Returns the wall clock's time.

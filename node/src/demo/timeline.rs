@@ -233,6 +233,8 @@ impl Names<'_> {
             | Event::Armed { .. }
             | Event::Disarmed { .. }
             | Event::RearmPlanned { .. }
+            | Event::PlacementChanged { .. }
+            | Event::InstanceChanged { .. }
             | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Action, Change, Event, HostId, InstanceState, Order, Outcome, StartWork};
+use quorumfence_drivers::hypervisor::describe::one_line;
+use quorumfence_machine::{Action, Added, Answer, Change, Event, HostId, Order, Outcome, StartWork, State};
 use quorumfence_raft::{Clock, Point, Runtime};
 use tokio::sync::mpsc;
 
@@ -22,18 +23,15 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StartWork)
     let StartWork { token, instance, host, boot, definition } = work;
     let order = Order { token, instance, boot, action: Action::Start { definition } };
     E::pass(Point::StartBeforeOrder).await;
-    let outcome = ask(&shared, &host, &order).await;
+    let Answer { outcome, reason, .. } = ask(&shared, &host, &order).await;
     E::pass(Point::StartBeforeResult).await;
     shared.note(&host, Some(token), Kind::StartAnswered { instance, to: host.clone(), outcome: outcome.clone() });
-    leader::report_result(&shared, Change::RecoveryResult { instance, token, outcome }).await;
+    let reason = if shared.replica.read(State::guards_guests) { one_line(&reason) } else { String::new() };
+    leader::report_result(&shared, Change::RecoveryResult { instance, token, outcome, reason: Added(reason) }).await;
 }
 
 /// Sends an order until the agent's answer is one: an unknown outcome is asked for again.
-pub(super) async fn ask<E: Environment>(
-    shared: &Arc<Shared<E>>,
-    host: &HostId,
-    order: &Order,
-) -> Outcome<InstanceState> {
+pub(super) async fn ask<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId, order: &Order) -> Answer {
     let mut answers = Waiting::begin(shared, host, order);
     let mut is_noted = false;
     loop {
@@ -47,8 +45,8 @@ pub(super) async fn ask<E: Environment>(
         }
         let answer = E::Runtime::timeout(RESEND, answers.next()).await;
         match answer {
-            Ok(outcome @ (Outcome::Observed(_) | Outcome::Refused(_))) => return outcome,
-            Ok(Outcome::Unknown(doubt)) => {
+            Ok(answer @ Answer { outcome: Outcome::Observed(_) | Outcome::Refused(_), .. }) => return answer,
+            Ok(Answer { outcome: Outcome::Unknown(doubt), .. }) => {
                 tracing::info!(%host, instance = %order.instance, token = %order.token, %doubt, "the agent does not know the outcome; the order is sent again");
                 E::Runtime::sleep(RESEND).await;
             }
@@ -75,8 +73,8 @@ fn note_order<E: Environment>(shared: &Shared<E>, host: &HostId, order: &Order) 
 struct Waiting<E: Environment> {
     shared: Arc<Shared<E>>,
     question: Question,
-    sender: mpsc::Sender<Outcome<InstanceState>>,
-    answers: mpsc::Receiver<Outcome<InstanceState>>,
+    sender: mpsc::Sender<Answer>,
+    answers: mpsc::Receiver<Answer>,
 }
 
 impl<E: Environment> Waiting<E> {
@@ -87,7 +85,7 @@ impl<E: Environment> Waiting<E> {
         Self { shared: Arc::clone(shared), question, sender, answers }
     }
 
-    async fn next(&mut self) -> Outcome<InstanceState> {
+    async fn next(&mut self) -> Answer {
         self.answers.recv().await.expect("this place holds a sender")
     }
 }

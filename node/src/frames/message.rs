@@ -23,6 +23,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
             laboratory: beat.laboratory.then_some(true),
             next_within_ms: beat.next_within.0,
             autostarts: beat.autostarts,
+            hypervisor_down: beat.hypervisor_down,
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
@@ -41,6 +42,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
             laboratory: beat.laboratory.unwrap_or(false),
             next_within: Millis(beat.next_within_ms),
             autostarts: beat.autostarts,
+            hypervisor_down: beat.hypervisor_down,
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
@@ -61,6 +63,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
             list_as_of: ack.list_as_of.map(|at| at.0),
             applied: ack.applied.0,
             renew: ack.renew.map(|at| at.0),
+            custody: ack.custody.map(|custody| Arc::unwrap_or_clone(custody).into()),
         }),
         ControllerMessage::Order(order) => FromController::Order(order.into()),
     };
@@ -85,6 +88,7 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
                 list_as_of: ack.list_as_of.map(LogIndex),
                 applied: LogIndex(ack.applied),
                 renew: ack.renew.map(LogIndex),
+                custody: convert::optional(ack.custody, "ack.custody")?.map(Arc::new),
             }))
         }
         Some(FromController::Order(order)) => Some(ControllerMessage::Order(order.try_into()?)),
@@ -95,7 +99,9 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
 #[cfg(test)]
 mod tests {
     use super::*;
-    use quorumfence_machine::{Answer, Doubt, InstanceId, Order, Outcome, Token};
+    use quorumfence_machine::{
+        Answer, Custody, CustodyMode, Doubt, InstanceId, Location, Order, Outcome, Ownership, Token,
+    };
 
     #[test]
     fn messages_survive_the_wire() {
@@ -108,11 +114,13 @@ mod tests {
             laboratory: true,
             next_within: Millis(1000),
             autostarts: 2,
+            hypervisor_down: true,
         };
         let answer = Answer {
             token: Token(LogIndex(5)),
             instance: InstanceId([1; 16]),
             outcome: Outcome::Unknown(Doubt::Timeout),
+            reason: Default::default(),
         };
         for message in [AgentMessage::Beat(beat), AgentMessage::Answer(answer)] {
             assert_eq!(agent_from_wire(agent_to_wire(message.clone())), Ok(Some(message)));
@@ -129,6 +137,17 @@ mod tests {
             list_as_of: Some(LogIndex(8)),
             applied: LogIndex(9),
             renew: Some(LogIndex(6)),
+            custody: Some(Arc::new(Custody {
+                mode: CustodyMode::Guard,
+                takes_details: true,
+                guests: [(
+                    InstanceId([1; 16]),
+                    Ownership { protected: true, location: Location::Undecided, stale: false },
+                )]
+                .into(),
+                requests: vec![(InstanceId([2; 16]), Token(LogIndex(4)))],
+                definitions_wanted: [InstanceId([3; 16])].into(),
+            })),
         };
         let order = Order {
             token: Token(LogIndex(5)),

@@ -132,6 +132,9 @@ fn about(change: &Change) -> Option<About> {
         | Change::SegmentSet { .. }
         | Change::ReasonGive { .. }
         | Change::SegmentSwitch { .. }
+        | Change::SegmentPlacement { .. }
+        | Change::InstanceRequest { .. }
+        | Change::InstanceForget { .. }
         | Change::SegmentRecovery { .. }
         | Change::InstanceRestart { .. }
         | Change::SegmentDelete { .. }

@@ -4,15 +4,17 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use quorumfence_drivers::fencing::identity::known;
-use quorumfence_drivers::hypervisor::libvirt::Libvirt;
+use quorumfence_drivers::hypervisor::guard::GuardFiles;
+use quorumfence_drivers::hypervisor::libvirt::{Libvirt, Starts};
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
 use quorumfence_machine::{BootId, HostId, ParseError, Refused, SystemUuid};
 use quorumfence_raft::{Peer, SystemClock};
+use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
 use super::http::{Claim, NotTaken, Port, Site};
 use super::service::{Line, Told};
-use super::{HostHypervisor, Production, TlsLink, http, renewal, service, stalls};
+use super::{HostHypervisor, Production, TlsLink, guard, http, renewal, service, stalls};
 use crate::agent::{Agent, Controllers, LEASE, Setup};
 use crate::api::AgentNode;
 use crate::api::health::{self, Watched};
@@ -20,6 +22,10 @@ use crate::cluster::current::CurrentIdentity;
 use crate::cluster::directory::{self, AgentDirectory, ControllerAddress, Lock};
 use crate::cluster::refusals::Refusals;
 use crate::config;
+
+/// A host keeps a sixteenth of its memory for its kernel, its services and the overhead of QEMU, which grows with the guests.
+const RESERVE_DIVISOR: u64 = 16;
+const RESERVE_MIB_MIN: u64 = 512;
 
 /// Why an agent did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -87,8 +93,8 @@ pub enum Error {
 #[derive(Debug)]
 pub struct Running {
     node: Arc<AgentNode<Production>>,
-    /// Keeps this agent's certificate good.
-    _renewal: JoinSet<()>,
+    /// Keep this agent's certificate good, and answer the start guard.
+    _tasks: JoinSet<()>,
     /// What is in force.
     config: config::Agent,
     monitoring: Option<Port>,
@@ -125,17 +131,19 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let place = Mutex::new(place);
     tracing::info!(host = %config.host, %boot, "agent starts");
     let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
+    let hypervisor = hypervisor(config)?;
+    let guard = guard_socket(config, &hypervisor);
     let agent = Agent::start(Setup {
         host: config.host.clone(),
         boot,
         system_uuid,
-        memory_mib: config.memory_mib.map_or_else(|| memory_mib(Path::new("/proc/meminfo")), Ok)?,
+        memory_mib: guest_memory_mib(config, Path::new("/proc/meminfo"))?,
         lease: LEASE,
         controllers: Controllers {
             at,
             peers: known_controllers.into_iter().map(|known| Peer { id: known.id, address: known.address }).collect(),
         },
-        hypervisor: hypervisor(config)?,
+        hypervisor,
         link: link.clone(),
         clock: SystemClock,
         found: Box::new(move |controllers| remember(&remembered, controllers)),
@@ -145,9 +153,12 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     });
     let node = Arc::new(AgentNode { agent, identity });
     let monitoring = monitor(&node, monitored, None);
-    let mut renewing = JoinSet::new();
-    renewing.spawn(renewal::of_agent(Arc::clone(&node), link, directory));
-    Ok(Running { node, _renewal: renewing, config: config.clone(), monitoring, _lock: lock })
+    let mut tasks = JoinSet::new();
+    if let Some((listener, starts)) = guard {
+        tasks.spawn(guard::serve(listener, node.agent.clone(), starts));
+    }
+    tasks.spawn(renewal::of_agent(Arc::clone(&node), link, directory));
+    Ok(Running { node, _tasks: tasks, config: config.clone(), monitoring, _lock: lock })
 }
 
 fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Option<Port>) -> Option<Port> {
@@ -190,12 +201,37 @@ impl Running {
 
 fn hypervisor(config: &config::Agent) -> Result<HostHypervisor, Error> {
     let Some(socket) = config.laboratory_hypervisor() else {
-        return Ok(HostHypervisor::Libvirt(Libvirt::new(&config.hypervisor)));
+        let uri = &config.hypervisor;
+        let libvirt = guard_files(config).map_or_else(|| Libvirt::new(uri), |files| Libvirt::guarded(uri, files));
+        return Ok(HostHypervisor::Libvirt(libvirt));
     };
     let opened = RemoteHypervisor::open(socket);
     let opened = opened.map_err(|source| Error::NoLaboratory { socket: socket.into(), source })?;
     tracing::warn!(host = %config.host, "the hypervisor is a laboratory's: nothing real runs here");
     Ok(HostHypervisor::Laboratory(opened))
+}
+
+/// The start guard is a hook of libvirt's QEMU driver.
+fn guard_files(config: &config::Agent) -> Option<GuardFiles> {
+    config.hypervisor.starts_with("qemu").then(|| GuardFiles::new(&config.data_dir))
+}
+
+/// A failure does not stop the agent: without its heartbeats the host would be fenced.
+fn guard_socket(config: &config::Agent, hypervisor: &HostHypervisor) -> Option<(UnixListener, Starts)> {
+    let HostHypervisor::Libvirt(libvirt) = hypervisor else { return None };
+    let listener = guard::listen(&guard_files(config)?).inspect_err(|error| {
+        tracing::error!(%error, "cannot open guard.sock in the agent's directory, so the start guard refuses recoveries here");
+    });
+    Some((listener.ok()?, libvirt.starts()))
+}
+
+/// Returns the memory for guests. A configured `memory_mib` is all theirs unless a reserve is configured too.
+fn guest_memory_mib(config: &config::Agent, meminfo: &Path) -> Result<u64, Error> {
+    let (total, reserve) = match config.memory_mib {
+        Some(total) => (total, 0),
+        None => memory_mib(meminfo).map(|total| (total, (total / RESERVE_DIVISOR).max(RESERVE_MIB_MIN)))?,
+    };
+    Ok(total.saturating_sub(config.reserved_memory_mib.unwrap_or(reserve)))
 }
 
 fn remember(directory: &AgentDirectory, controllers: &Controllers) {
@@ -216,7 +252,7 @@ fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
 }
 
 /// Reads which boot of this machine runs.
-pub(super) fn boot(path: &Path) -> Result<BootId, Error> {
+pub(crate) fn boot(path: &Path) -> Result<BootId, Error> {
     let what = "which boot of this host runs";
     let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
     text.trim().parse().map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })
@@ -263,6 +299,20 @@ mod tests {
         assert_eq!(system_uuid(&place.path().join("absent")).expect("no table is a fact"), None);
         let memory = "MemTotal:       16318444 kB\nMemFree:  1 kB\n";
         assert_eq!(memory_mib(&file("memory", memory)).expect("a number"), 15935);
+        for (memory_mib, reserved_memory_mib, for_guests) in [
+            (None, None, 14940),
+            (None, Some(0), 15935),
+            (Some(4096), None, 4096),
+            (Some(4096), Some(1024), 3072),
+            (Some(1), Some(2), 0),
+        ] {
+            let config = config::Agent {
+                memory_mib,
+                reserved_memory_mib,
+                ..config::Agent::new("/d".into(), "h".parse().expect("a name"))
+            };
+            assert_eq!(guest_memory_mib(&config, &file("memory", memory)).expect("a number"), for_guests);
+        }
         assert!(matches!(boot(&file("odd", "x")), Err(Error::Senseless { .. })));
         assert!(matches!(memory_mib(&file("less", "MemFree: 1 kB")), Err(Error::Senseless { .. })));
     }

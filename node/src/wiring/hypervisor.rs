@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::libvirt::Libvirt;
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
-use quorumfence_drivers::order::{Domain, Hypervisor, StartOrder};
-use quorumfence_machine::{InstanceId, InstanceState, Outcome};
+use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
+use quorumfence_machine::{GuardTable, HostDetails, InstanceId, InstanceState, Outcome};
 
 /// The hypervisor that a configuration names.
 #[derive(Debug)]
@@ -49,6 +49,43 @@ impl Hypervisor for HostHypervisor {
         match self {
             Self::Libvirt(libvirt) => libvirt.autostarts(),
             Self::Laboratory(laboratory) => laboratory.autostarts(),
+        }
+    }
+}
+
+impl GuestControl for HostHypervisor {
+    fn host_details(&self) -> HostDetails {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.host_details(),
+            Self::Laboratory(laboratory) => laboratory.host_details(),
+        }
+    }
+
+    async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.operate(instance, operation, deadline).await,
+            Self::Laboratory(laboratory) => laboratory.operate(instance, operation, deadline).await,
+        }
+    }
+
+    fn failure(&self, instance: InstanceId) -> Option<String> {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.failure(instance),
+            Self::Laboratory(laboratory) => laboratory.failure(instance),
+        }
+    }
+
+    fn guard_table(&self) -> GuardTable {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.guard_table(),
+            Self::Laboratory(laboratory) => laboratory.guard_table(),
+        }
+    }
+
+    async fn store_guard_table(&self, table: GuardTable) -> bool {
+        match self {
+            Self::Libvirt(libvirt) => libvirt.store_guard_table(table).await,
+            Self::Laboratory(laboratory) => laboratory.store_guard_table(table).await,
         }
     }
 }

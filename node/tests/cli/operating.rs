@@ -167,7 +167,9 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
       "evacuationEnabled": true,
       "method": "auto",
       "minimumHealthyPercent": 50,
-      "instances": "libvirt"
+      "instances": "libvirt",
+      "overcommitPercent": 100,
+      "sharedStorage": []
     }
   ]
 }

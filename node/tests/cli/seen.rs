@@ -22,7 +22,10 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 9] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 12] = [
+    ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
+    ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
+    ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
     ("agent run", NO_END, "cli/watching", "an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer"),
     ("controller run", NO_END, "cli/logging", "each_change_is_one_line_of_json_with_its_host_and_token_in_fields"),
     ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
@@ -41,6 +44,8 @@ const ELSEWHERE: [(&str, &str, &str, &str); 9] = [
 
 const NO_END: &str = "it never ends";
 const FIGURES: &str = "it tells what it measured, which differs from run to run";
+const LIBVIRT: &str = "it needs a host with a libvirt of its own";
+const OLD_DEFINITION: &str = "an_old_definition_and_its_saved_image_are_kept_and_do_not_start";
 const CLOUD: &str = "it needs a cloud";
 const CREDENTIAL: &str = "nova_takes_a_credential_for_controllers_on_their_paths_only";
 
@@ -128,7 +133,9 @@ fn memory_mib() -> String {
     let told = std::fs::read_to_string("/proc/meminfo").expect("Linux tells it");
     let kib = told.lines().find_map(|line| line.strip_prefix("MemTotal:")?.trim().strip_suffix(" kB"));
     let kib: u64 = kib.expect("the first line").parse().expect("a number");
-    (kib / 1024).to_string()
+    // The agent reports what is left after the default reserve for the host.
+    let total = kib / 1024;
+    (total - (total / 16).max(512)).to_string()
 }
 
 /// Runs the page's commands in their order, and returns the page with what they printed.

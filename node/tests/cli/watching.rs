@@ -11,7 +11,7 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 39] = [
+pub(crate) const CONTROLLER: [&str; 43] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -45,6 +45,10 @@ pub(crate) const CONTROLLER: [&str; 39] = [
     "quorumfence_recovery_total",
     "quorumfence_recovery_vms",
     "quorumfence_recovery_duration_seconds",
+    "quorumfence_guest_problems",
+    "quorumfence_guest_copies_stopped_total",
+    "quorumfence_guest_state_left_behind_total",
+    "quorumfence_hosts_without_start_guard",
     "quorumfence_vms_unprotected",
     "quorumfence_capacity_host_failures_tolerated",
     "quorumfence_hosts_blocked",

@@ -133,3 +133,10 @@ pub(crate) fn leader_dies(mode: &str, guests: usize) {
     run.assert_one_start_each(guests);
     assert!(run.figure("leaderDeathToCommitMs").is_some());
 }
+
+/// Checks the lesson host-returns.
+pub(crate) fn host_returns(mode: &str, guests: usize) {
+    let run = Run::of(mode, "fast", "host-returns");
+    assert!(run.places("finished")[0] < run.place_of_words(&format!("refused {guests} start(s)")), "{run}");
+    run.assert_one_start_each(guests);
+}

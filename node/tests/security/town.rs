@@ -231,5 +231,7 @@ fn domain(instance: InstanceId) -> Domain {
         ha_enabled: true,
         priority: 500,
         memory_mib: 64,
+        autostart: Default::default(),
+        details: Default::default(),
     }
 }

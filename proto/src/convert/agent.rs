@@ -1,15 +1,17 @@
 //! What an agent reports, is ordered and answers.
 
 use quorumfence_machine::{
-    Action, AgentReport, Answer, BootId, Holder, Holding, InstanceId, LogIndex, Millis, Order, Stray, SystemUuid, Token,
+    Action, Added, AgentReport, Answer, BootId, Holder, Holding, InstanceId, LogIndex, Millis, Order, Stray,
+    SystemUuid, Token,
 };
 
+use super::guest::{shared, unshared};
 use super::{Error, each, list, missing, name, optional, optional_uuid, required, uuid};
 use crate::pb;
 
 impl From<AgentReport> for pb::AgentReport {
     fn from(report: AgentReport) -> Self {
-        let AgentReport { boot, system_uuid, memory_mib, instances, cannot_refuse, listed, as_of } = report;
+        let AgentReport { boot, system_uuid, memory_mib, instances, cannot_refuse, listed, as_of, details } = report;
         Self {
             boot: boot.0.into(),
             system_uuid: system_uuid.map(|uuid| uuid.0.into()),
@@ -18,6 +20,7 @@ impl From<AgentReport> for pb::AgentReport {
             cannot_refuse,
             as_of: as_of.map(|at| at.0),
             listed_ms: listed.0,
+            details: unshared(details.0),
         }
     }
 }
@@ -25,7 +28,8 @@ impl From<AgentReport> for pb::AgentReport {
 impl TryFrom<pb::AgentReport> for AgentReport {
     type Error = Error;
     fn try_from(message: pb::AgentReport) -> Result<Self, Error> {
-        let pb::AgentReport { boot, system_uuid, memory_mib, instances, cannot_refuse, as_of, listed_ms } = message;
+        let pb::AgentReport { boot, system_uuid, memory_mib, instances, cannot_refuse, as_of, listed_ms, details } =
+            message;
         Ok(Self {
             boot: BootId(uuid(boot, "boot")?),
             system_uuid: optional_uuid(system_uuid, "system_uuid")?.map(SystemUuid),
@@ -34,6 +38,7 @@ impl TryFrom<pb::AgentReport> for AgentReport {
             cannot_refuse,
             listed: Millis(listed_ms),
             as_of: as_of.map(LogIndex),
+            details: Added(shared(details, "details")?),
         })
     }
 }
@@ -69,35 +74,44 @@ impl TryFrom<pb::Order> for Order {
 
 impl From<Answer> for pb::OrderAnswer {
     fn from(answer: Answer) -> Self {
-        let Answer { token, instance, outcome } = answer;
-        Self { token: token.0.0, instance: instance.0.into(), outcome: Some(outcome.into()) }
+        let Answer { token, instance, outcome, reason } = answer;
+        Self { token: token.0.0, instance: instance.0.into(), outcome: Some(outcome.into()), reason: reason.0 }
     }
 }
 
 impl TryFrom<pb::OrderAnswer> for Answer {
     type Error = Error;
     fn try_from(message: pb::OrderAnswer) -> Result<Self, Error> {
-        let pb::OrderAnswer { token, instance, outcome } = message;
+        let pb::OrderAnswer { token, instance, outcome, reason } = message;
         Ok(Self {
             token: Token(LogIndex(token)),
             instance: InstanceId(uuid(instance, "instance")?),
             outcome: required(outcome, "outcome")?,
+            reason: Added(reason),
         })
     }
 }
 
 impl From<Holding> for pb::HolderReply {
     fn from(holding: Holding) -> Self {
-        let Holding { holder, strays } = holding;
-        Self { holder: holder.map(Into::into), strays: strays.into_iter().map(Into::into).collect() }
+        let Holding { holder, strays, guest } = holding;
+        Self {
+            holder: holder.map(Into::into),
+            strays: strays.into_iter().map(Into::into).collect(),
+            guest: guest.0.map(|guest| (*guest).into()),
+        }
     }
 }
 
 impl TryFrom<pb::HolderReply> for Holding {
     type Error = Error;
     fn try_from(message: pb::HolderReply) -> Result<Self, Error> {
-        let pb::HolderReply { holder, strays } = message;
-        Ok(Self { holder: optional(holder, "holder")?, strays: each(strays, "strays", Stray::try_from)? })
+        let pb::HolderReply { holder, strays, guest } = message;
+        Ok(Self {
+            holder: optional(holder, "holder")?,
+            strays: each(strays, "strays", Stray::try_from)?,
+            guest: Added(optional(guest, "guest")?.map(Box::new)),
+        })
     }
 }
 

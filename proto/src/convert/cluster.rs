@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
-    Certificates, Cluster, ClusterId, ClusterTime, Controller, ControllerId, JoinToken, Joiner, LogIndex, Rearm,
+    Added, Certificates, Cluster, ClusterId, ClusterTime, Controller, ControllerId, JoinToken, Joiner, LogIndex, Rearm,
     Version,
 };
 
@@ -28,6 +28,7 @@ impl From<Cluster> for pb::ClusterRecord {
             last_controller: cluster.last_controller.0,
             applied: cluster.applied.0,
             version: version_number(cluster.version),
+            disarmed_unarmed: cluster.disarmed_unarmed.0,
             rearm_ms: cluster.rearm.0.map(|at| at.0),
             // Whoever stores the row adds it: the machine knows no chain.
             audit: None,
@@ -62,6 +63,7 @@ impl TryFrom<pb::ClusterRecord> for Cluster {
             last_controller: ControllerId(message.last_controller),
             applied: LogIndex(message.applied),
             version: version(message.version),
+            disarmed_unarmed: Added(message.disarmed_unarmed),
             rearm: Rearm(message.rearm_ms.map(ClusterTime)),
         })
     }

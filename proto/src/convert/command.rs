@@ -2,13 +2,13 @@
 
 use prost::Message;
 use quorumfence_machine::{
-    Actor, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, InstanceId, LogIndex, Millis, RequestId,
-    Token, WallMillis,
+    Actor, Added, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, InstanceId, LogIndex, Millis,
+    RequestId, Token, WallMillis,
 };
 
 use super::cluster::{version, version_number};
 use super::segment::{label, label_message};
-use super::{Error, byte, decode, fixed, list, missing, name, number, optional_uuid, required, uuid};
+use super::{Error, byte, decode, fixed, list, missing, name, number, optional, optional_uuid, required, uuid};
 use crate::pb;
 use crate::pb::change::{self, Kind};
 
@@ -107,6 +107,18 @@ impl From<Change> for pb::Change {
                 })
             }
             Change::DisarmFor { reason, lasts } => Kind::DisarmFor(change::DisarmFor { reason, lasts_ms: lasts.0 }),
+            Change::InstanceRequest { instance, action } => Kind::InstanceRequest(change::InstanceRequest {
+                instance: instance.0.into(),
+                action: Some(action.into()),
+            }),
+            Change::InstanceForget { instance } => Kind::InstanceForget(instance.0.into()),
+            Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
+                Kind::SegmentPlacement(change::SegmentPlacement {
+                    segment: segment.into(),
+                    overcommit_percent,
+                    shared_storage: shared_storage.map(Into::into),
+                })
+            }
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
@@ -194,11 +206,14 @@ impl From<Change> for pb::Change {
                 token: token.0.0,
                 moves: moves.into_iter().map(Into::into).collect(),
             }),
-            Change::RecoveryResult { instance, token, outcome } => Kind::RecoveryResult(change::RecoveryResult {
-                instance: instance.0.into(),
-                token: token.0.0,
-                outcome: Some(outcome.into()),
-            }),
+            Change::RecoveryResult { instance, token, outcome, reason } => {
+                Kind::RecoveryResult(change::RecoveryResult {
+                    instance: instance.0.into(),
+                    token: token.0.0,
+                    outcome: Some(outcome.into()),
+                    reason: reason.0,
+                })
+            }
             Change::EvacuationPlan { token, instances, settled } => Kind::EvacuationPlan(change::EvacuationPlan {
                 token: token.0.0,
                 instances: Some(instances.into()),
@@ -253,6 +268,18 @@ impl TryFrom<pb::Change> for Change {
             Kind::DisarmFor(change::DisarmFor { reason, lasts_ms }) => {
                 Self::DisarmFor { reason, lasts: Millis(lasts_ms) }
             }
+            Kind::InstanceRequest(change::InstanceRequest { instance, action }) => Self::InstanceRequest {
+                instance: InstanceId(uuid(instance, "instance_request.instance")?),
+                action: required(action, "instance_request.action")?,
+            },
+            Kind::InstanceForget(instance) => {
+                Self::InstanceForget { instance: InstanceId(uuid(instance, "instance_forget")?) }
+            }
+            Kind::SegmentPlacement(change) => Self::SegmentPlacement {
+                segment: name(change.segment, "segment_placement.segment")?,
+                overcommit_percent: change.overcommit_percent,
+                shared_storage: optional(change.shared_storage, "segment_placement.shared_storage")?,
+            },
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },
             Kind::JoinTokenRevoke(change::JoinTokenRevoke { id }) => {
@@ -329,10 +356,11 @@ impl TryFrom<pb::Change> for Change {
             Kind::RecoveryPlan(change::RecoveryPlan { token, moves }) => {
                 Self::RecoveryPlan { token: Token(LogIndex(token)), moves: list(moves, "recovery_plan.moves")? }
             }
-            Kind::RecoveryResult(change::RecoveryResult { instance, token, outcome }) => Self::RecoveryResult {
+            Kind::RecoveryResult(change::RecoveryResult { instance, token, outcome, reason }) => Self::RecoveryResult {
                 instance: InstanceId(uuid(instance, "recovery_result.instance")?),
                 token: Token(LogIndex(token)),
                 outcome: required(outcome, "recovery_result.outcome")?,
+                reason: Added(reason),
             },
             Kind::EvacuationPlan(change::EvacuationPlan { token, instances, settled }) => Self::EvacuationPlan {
                 token: Token(LogIndex(token)),

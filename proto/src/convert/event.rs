@@ -1,7 +1,7 @@
 //! Events.
 
 use quorumfence_machine::{
-    BootId, ClusterTime, ControllerId, Driver, Event, EventRecord, HostId, InstanceId, LogIndex, Millis, Token,
+    Added, BootId, ClusterTime, ControllerId, Driver, Event, EventRecord, HostId, InstanceId, LogIndex, Millis, Token,
     WallMillis,
 };
 
@@ -10,23 +10,31 @@ use super::{Error, byte, each, missing, name, number, optional, required, uuid};
 use crate::pb;
 use crate::pb::event::{
     AuthorityChanged, CertificatesEnded, EvacuationBegun, EvacuationPlanned, EvacuationUnknown, FenceAttemptFailed,
-    HostBoot, HostEnrolled, HostFence, HostFenced, HostLost, HostReported, InstanceEvacuated, InstanceMoved,
-    InstanceRegistered, InstanceStarted, InstanceStays, InstanceStray, Kind, MaintenanceStarted, NotificationSettled,
-    PermitGranted, RecoveryChanged, RecoveryFinished, RecoveryPlanned, SegmentChanged, ServiceChanged, SettingsChanged,
-    StartRefused, VoteCast, VotersChanged, host_enrolled,
+    HostBoot, HostEnrolled, HostFence, HostFenced, HostLost, HostReported, InstanceChanged, InstanceEvacuated,
+    InstanceMoved, InstanceRegistered, InstanceStarted, InstanceStays, InstanceStray, Kind, MaintenanceStarted,
+    NotificationSettled, PermitGranted, PlacementChanged, RecoveryChanged, RecoveryFinished, RecoveryPlanned,
+    SegmentChanged, ServiceChanged, SettingsChanged, StartRefused, VoteCast, VotersChanged, host_enrolled,
 };
 
 impl From<EventRecord> for pb::EventRecord {
     fn from(record: EventRecord) -> Self {
-        let EventRecord { sequence, at, wall, clock, by, event } = record;
-        Self { sequence, at: at.0, wall_ms: wall.0, clock_ms: clock.0, by: Some(by.into()), event: Some(event.into()) }
+        let EventRecord { sequence, at, wall, clock, by, event, instance_name } = record;
+        Self {
+            sequence,
+            at: at.0,
+            wall_ms: wall.0,
+            clock_ms: clock.0,
+            by: Some(by.into()),
+            event: Some(event.into()),
+            instance_name: instance_name.0,
+        }
     }
 }
 
 impl TryFrom<pb::EventRecord> for EventRecord {
     type Error = Error;
     fn try_from(message: pb::EventRecord) -> Result<Self, Error> {
-        let pb::EventRecord { sequence, at, wall_ms, clock_ms, by, event } = message;
+        let pb::EventRecord { sequence, at, wall_ms, clock_ms, by, event, instance_name } = message;
         Ok(Self {
             sequence,
             at: LogIndex(at),
@@ -34,6 +42,7 @@ impl TryFrom<pb::EventRecord> for EventRecord {
             clock: ClusterTime(clock_ms),
             by: required(by, "by")?,
             event: required(event, "event")?,
+            instance_name: Added(instance_name),
         })
     }
 }
@@ -50,6 +59,14 @@ impl From<Event> for pb::Event {
             Event::Armed { reason } => Kind::Armed(reason),
             Event::Disarmed { reason } => Kind::Disarmed(reason),
             Event::RearmPlanned { after } => Kind::RearmPlanned(after.0),
+            Event::InstanceChanged { instance, host, what } => Kind::InstanceChanged(InstanceChanged {
+                instance: instance.0.into(),
+                host: host.into(),
+                what: Some(what.into()),
+            }),
+            Event::PlacementChanged { segment, placement } => {
+                Kind::PlacementChanged(PlacementChanged { segment: segment.into(), placement: Some(placement.into()) })
+            }
             Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
             Event::ReasonGiven { wish, reason } => Kind::ReasonGiven(pb::GivenReason { wish, reason }),
@@ -140,11 +157,12 @@ impl From<Event> for pb::Event {
                 to: Some(to.into()),
                 token: token.0.0,
             }),
-            Event::StartRefused { instance, host, token, refusal } => Kind::StartRefused(StartRefused {
+            Event::StartRefused { instance, host, token, refusal, reason } => Kind::StartRefused(StartRefused {
                 instance: instance.0.into(),
                 host: host.into(),
                 token: token.0.0,
                 refusal: pb::Refusal::from(refusal).into(),
+                reason: reason.0,
             }),
             Event::InstanceStarted { instance, host, token } => Kind::InstanceStarted(InstanceStarted {
                 instance: instance.0.into(),
@@ -210,6 +228,14 @@ fn parse(kind: Kind) -> Result<Event, Error> {
         Kind::Armed(reason) => Event::Armed { reason },
         Kind::Disarmed(reason) => Event::Disarmed { reason },
         Kind::RearmPlanned(after) => Event::RearmPlanned { after: Millis(after) },
+        Kind::InstanceChanged(InstanceChanged { instance, host, what }) => Event::InstanceChanged {
+            instance: InstanceId(uuid(instance, "instance")?),
+            host: name(host, "host")?,
+            what: required(what, "what")?,
+        },
+        Kind::PlacementChanged(PlacementChanged { segment, placement }) => {
+            Event::PlacementChanged { segment: name(segment, "segment")?, placement: required(placement, "placement")? }
+        }
         Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
         Kind::ReasonGiven(pb::GivenReason { wish, reason }) => Event::ReasonGiven { wish, reason },
@@ -315,11 +341,12 @@ fn parse(kind: Kind) -> Result<Event, Error> {
             to: required(to, "to")?,
             token: Token(LogIndex(token)),
         },
-        Kind::StartRefused(StartRefused { instance, host, token, refusal }) => Event::StartRefused {
+        Kind::StartRefused(StartRefused { instance, host, token, refusal, reason }) => Event::StartRefused {
             instance: InstanceId(uuid(instance, "instance")?),
             host: name(host, "host")?,
             token: Token(LogIndex(token)),
             refusal: number::<pb::Refusal, _>(refusal, "refusal")?,
+            reason: Added(reason),
         },
         Kind::InstanceStarted(InstanceStarted { instance, host, token }) => Event::InstanceStarted {
             instance: InstanceId(uuid(instance, "instance")?),
@@ -379,6 +406,8 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::Armed(_) => "armed",
         Kind::Disarmed(_) => "disarmed",
         Kind::RearmPlanned(_) => "rearm_planned",
+        Kind::InstanceChanged(_) => "instance_changed",
+        Kind::PlacementChanged(_) => "placement_changed",
         Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",
         Kind::ReasonGiven(_) => "reason_given",

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    AgentFacts, Availability, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex, Maintenance,
-    Millis, SystemUuid, Token,
+    Added, AgentFacts, Availability, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex,
+    Maintenance, Millis, SystemUuid, Token,
 };
 
+use super::guest::{shared, unshared};
 use super::segment::{label, label_message};
 use super::{
     Error, byte, each, list, missing, name, number, optional, optional_uuid, plain_enum, required, sorted, uuid,
@@ -132,6 +133,7 @@ impl From<AgentFacts> for pb::AgentFacts {
             as_of: as_of.map(|at| at.0),
             list_at: list_at.0,
             heard_again_at: heard_again_at.0,
+            details: unshared(facts.details.0),
             earlier: earlier.into_iter().map(|boot| boot.0.into()).collect(),
         }
     }
@@ -161,6 +163,7 @@ impl TryFrom<pb::AgentFacts> for AgentFacts {
             listed: Millis(listed_ms),
             as_of: as_of.map(LogIndex),
             list_at: LogIndex(list_at),
+            details: Added(shared(message.details, "details")?),
             heard_again_at: LogIndex(heard_again_at),
             earlier: each(earlier, "earlier", |boot| Ok(BootId(uuid(boot, "")?)))?,
         })

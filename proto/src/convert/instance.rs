@@ -1,14 +1,15 @@
 //! Instances and their way to another owner.
 
 use quorumfence_machine::{
-    Assignment, BootId, ClusterTime, Death, Instance, InstanceId, InstanceReport, LogIndex, Recovery, RecoveryStage,
-    Token,
+    Added, Assignment, BootId, ClusterTime, Death, Instance, InstanceId, InstanceReport, LogIndex, Recovery,
+    RecoveryStage, Token,
 };
 
+use super::guest::{shared, unshared};
 use super::{Error, Problem, missing, name, number, optional, required, uuid};
 use crate::pb;
 
-fn priority(value: u32) -> Result<u16, Error> {
+pub(super) fn priority(value: u32) -> Result<u16, Error> {
     let too_large = Problem::TooLarge { max: u16::MAX.into(), actual: value.into() };
     u16::try_from(value).map_err(|_| Error::new("priority", too_large))
 }
@@ -30,6 +31,9 @@ impl From<Instance> for pb::Instance {
             may_have_died: instance.may_have_died.map(Into::into),
             seen_as_of: instance.seen_as_of.map(|at| at.0),
             left_at: instance.left_at.map(|at| at.0),
+            details: unshared(instance.details.0),
+            tracking: instance.tracking.into_set().map(Into::into),
+            presence: pb::Presence::Unspecified.into(),
         }
     }
 }
@@ -44,6 +48,7 @@ impl TryFrom<pb::Instance> for Instance {
             priority: priority(message.priority)?,
             memory_mib: message.memory_mib,
             definition: message.definition.into(),
+            details: Added(shared(message.details, "details")?),
             owner: name(message.owner, "owner")?,
             token: Token(LogIndex(message.token)),
             state: number::<pb::InstanceState, _>(message.state, "state")?,
@@ -52,13 +57,14 @@ impl TryFrom<pb::Instance> for Instance {
             may_have_died: optional(message.may_have_died, "may_have_died")?,
             seen_as_of: message.seen_as_of.map(LogIndex),
             left_at: message.left_at.map(LogIndex),
+            tracking: Added(optional(message.tracking, "tracking")?.unwrap_or_default()),
         })
     }
 }
 
 impl From<InstanceReport> for pb::InstanceReport {
     fn from(report: InstanceReport) -> Self {
-        let InstanceReport { id, name, state, ha_enabled, priority, memory_mib, definition } = report;
+        let InstanceReport { id, name, state, ha_enabled, priority, memory_mib, definition, details } = report;
         Self {
             id: id.0.into(),
             name,
@@ -67,6 +73,7 @@ impl From<InstanceReport> for pb::InstanceReport {
             priority: priority.into(),
             memory_mib,
             definition: definition.to_string(),
+            details: unshared(details.0),
         }
     }
 }
@@ -82,6 +89,7 @@ impl TryFrom<pb::InstanceReport> for InstanceReport {
             priority: priority(message.priority)?,
             memory_mib: message.memory_mib,
             definition: message.definition.into(),
+            details: Added(shared(message.details, "details")?),
         })
     }
 }

@@ -51,6 +51,7 @@ impl From<Parking> for pb::Parking {
             Parking::NoHost => Kind::NoHost(pb::Unit {}),
             Parking::NoRoom => Kind::NoRoom(pb::Unit {}),
             Parking::Refused(refusal) => Kind::Refused(pb::Refusal::from(refusal).into()),
+            Parking::NoEligibleHost => Kind::NoEligibleHost(pb::Unit {}),
             Parking::EvacuationDisabled => Kind::EvacuationDisabled(pb::Unit {}),
         };
         Self { kind: Some(kind) }
@@ -65,6 +66,7 @@ impl TryFrom<pb::Parking> for Parking {
             Kind::NoHost(pb::Unit {}) => Self::NoHost,
             Kind::NoRoom(pb::Unit {}) => Self::NoRoom,
             Kind::Refused(refusal) => Self::Refused(number::<pb::Refusal, _>(refusal, "refused")?),
+            Kind::NoEligibleHost(pb::Unit {}) => Self::NoEligibleHost,
             Kind::EvacuationDisabled(pb::Unit {}) => Self::EvacuationDisabled,
         })
     }

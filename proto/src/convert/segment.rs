@@ -1,8 +1,8 @@
 //! Segments.
 
-use quorumfence_machine::{Change, Label, Millis, Platform, Rules, Segment, WallMillis};
+use quorumfence_machine::{Added, Change, Label, Millis, Platform, Rules, Segment, WallMillis};
 
-use super::{Error, Problem, byte, name, number, plain_enum};
+use super::{Error, Problem, byte, name, number, optional, plain_enum};
 use crate::pb;
 
 plain_enum!(RecoveryMethod { Auto, ReservedHost, AutoPriority, RhPriority });
@@ -19,6 +19,7 @@ impl From<Segment> for pb::Segment {
             label,
             platform,
             rules,
+            placement,
         } = segment;
         Self {
             id: id.into(),
@@ -30,6 +31,7 @@ impl From<Segment> for pb::Segment {
             label: label_message(label),
             platform: pb::Platform::from(platform).into(),
             rules: (rules != Rules::default()).then(|| rules.into()),
+            placement: placement.into_set().map(Into::into),
         }
     }
 }
@@ -43,6 +45,7 @@ impl TryFrom<pb::Segment> for Segment {
             check_interval: Millis(message.check_interval_ms),
             evacuation_enabled: message.evacuation_enabled,
             method: number::<pb::RecoveryMethod, _>(message.method, "method")?,
+            placement: Added(optional(message.placement, "placement")?.unwrap_or_default()),
             minimum_healthy_percent: byte(message.minimum_healthy_percent, "minimum_healthy_percent")?,
             label: label(message.label),
             platform: platform(message.platform)?,

@@ -14,6 +14,9 @@ use super::{
 };
 
 names!(Change, CHANGE_NAMES, change_name, {
+    InstanceRequest => "instance_request",
+    InstanceForget => "instance_forget",
+    SegmentPlacement => "segment_placement",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -64,11 +67,21 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(fences());
     changes.push(later_report());
     let moving = Outcome::Observed(InstanceState::Moving);
-    changes.push(Change::RecoveryResult { instance: INSTANCE, token: TOKEN, outcome: moving });
+    changes.push(Change::RecoveryResult {
+        instance: INSTANCE,
+        token: TOKEN,
+        outcome: moving,
+        reason: Default::default(),
+    });
     let reason = "the rack is dark".into();
     changes.push(Change::HostConfirmDead { host: host(), reason, boot: Some(OTHER_BOOT) });
     let migrated = Outcome::Observed(InstanceState::Migrated);
-    changes.push(Change::RecoveryResult { instance: INSTANCE, token: TOKEN, outcome: migrated });
+    changes.push(Change::RecoveryResult {
+        instance: INSTANCE,
+        token: TOKEN,
+        outcome: migrated,
+        reason: Default::default(),
+    });
     changes.push(Change::JoinTokenRevoke { id: join_token_id() });
     changes.push(Change::ClusterUpgrade { to: Version(2) });
     changes.push(Change::ControllerRetire { controller: CONTROLLER });
@@ -103,6 +116,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     let rules = Some(Rules { ask_images_and_aggregates: true, ..Rules::default() });
     changes.push(Change::SegmentRecovery { segment: segment_id(), method: None, rules });
     changes.extend(super::tags::changes());
+    changes.extend(super::guests::changes());
     named(changes, change_name)
 }
 
@@ -226,6 +240,7 @@ pub(crate) fn segment() -> Segment {
         rules: Rules::default(),
         label: Label::default(),
         platform: Platform::Libvirt,
+        placement: Default::default(),
     }
 }
 
@@ -277,6 +292,7 @@ fn hosts() -> Vec<Change> {
             cannot_refuse: false,
             listed: Millis(0),
             as_of: None,
+            details: Default::default(),
         },
     };
     let numbered = first_verdicts().zip(evidences().into_iter().cycle());
@@ -307,6 +323,7 @@ fn later_report() -> Change {
         cannot_refuse: true,
         listed: Millis(86_400_001),
         as_of: Some(LogIndex(4713)),
+        details: Default::default(),
     };
     Change::AgentReport { host: host(), report }
 }
@@ -318,7 +335,7 @@ pub(crate) fn destinations() -> Vec<Destination> {
     destinations
 }
 
-/// Every reason for parking.
+/// Every reason for parking before cluster version 4.
 pub(crate) fn parkings() -> Vec<Parking> {
     let all = [Parking::NoHost, Parking::NoRoom, Parking::Refused(refusals()[0]), Parking::EvacuationDisabled];
     for (at, parking) in all.iter().enumerate() {
@@ -327,6 +344,7 @@ pub(crate) fn parkings() -> Vec<Parking> {
             Parking::NoRoom => 1,
             Parking::Refused(_) => 2,
             Parking::EvacuationDisabled => 3,
+            Parking::NoEligibleHost => unreachable!("its sample is with those of the guests"),
         };
         assert_eq!(place, at);
     }
@@ -336,7 +354,8 @@ pub(crate) fn parkings() -> Vec<Parking> {
 fn fences() -> Vec<Change> {
     let moves = destinations().into_iter().enumerate();
     let moves = moves.map(|(at, to)| Move { instance: if at == 0 { INSTANCE } else { OTHER_INSTANCE }, to });
-    let result = |outcome| Change::RecoveryResult { instance: INSTANCE, token: TOKEN, outcome };
+    let result =
+        |outcome| Change::RecoveryResult { instance: INSTANCE, token: TOKEN, outcome, reason: Default::default() };
     let mut fences = vec![
         Change::FenceDecide { host: host(), lost_at: LogIndex(4700) },
         Change::PermitGrant { token: TOKEN, executor: CONTROLLER, level: 1, life: Millis(20_000) },

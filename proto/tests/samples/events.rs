@@ -12,6 +12,8 @@ use super::{
 };
 
 names!(Event, EVENT_NAMES, event_name, {
+    InstanceChanged => "instance_changed",
+    PlacementChanged => "placement_changed",
     ClusterCreated => "cluster_created",
     ClusterUpgraded => "cluster_upgraded",
     ControllerRetired => "controller_retired",
@@ -93,6 +95,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::services::events());
     events.extend([Event::RearmPlanned { after: Millis(7_200_000) }, Event::Rearmed]);
     events.extend(super::tags::events());
+    events.extend(super::guests::events());
     named(events, event_name)
 }
 
@@ -152,7 +155,13 @@ fn instances() -> Vec<Event> {
     ];
     let planned = |to| Event::RecoveryPlanned { instance: INSTANCE, from: host(), to, token: TOKEN };
     events.extend(destinations().into_iter().map(planned));
-    let refused = |refusal| Event::StartRefused { instance: INSTANCE, host: other_host(), token: TOKEN, refusal };
+    let refused = |refusal| Event::StartRefused {
+        instance: INSTANCE,
+        host: other_host(),
+        token: TOKEN,
+        refusal,
+        reason: Default::default(),
+    };
     events.extend(refusals().into_iter().map(refused));
     events
 }

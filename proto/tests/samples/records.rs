@@ -66,6 +66,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
             clock: ClusterTime(90_000),
             by: Actor::Controller(CONTROLLER),
             event,
+            instance_name: Default::default(),
         })
     }));
     records.push(Record::Cluster(Cluster { version: Version(2), ..cluster() }));
@@ -88,6 +89,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::services::records(&hosts()[0]));
     records.extend(super::restarts::records(&notifications()[0]));
     records.extend(super::tags::records());
+    records.extend(super::guests::records(&records));
     named(records, record_name)
 }
 
@@ -157,6 +159,7 @@ fn cluster() -> Cluster {
         applied: LogIndex(4711),
         version: Version::FIRST,
         rearm: Rearm(None),
+        disarmed_unarmed: Default::default(),
     }
 }
 
@@ -196,6 +199,7 @@ fn hosts() -> Vec<Host> {
             list_at: LogIndex(0),
             heard_again_at: LogIndex(0),
             earlier: Vec::new(),
+            details: Default::default(),
         }),
         maintenance: Some(Maintenance { reason: "new DIMMs".into(), since: LogIndex(4650) }),
         state: HostState::Up { boot: BOOT },
@@ -291,6 +295,8 @@ fn instances() -> Vec<Instance> {
         started_at: None,
         recovery,
         may_have_died: None,
+        details: Default::default(),
+        tracking: Default::default(),
     };
     let mut stages = vec![
         RecoveryStage::Waiting,

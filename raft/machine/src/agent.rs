@@ -11,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ControllerId, Doubt, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome, Refusal, Token,
+    Added, BootId, ControllerId, Doubt, GuestRecord, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome,
+    Refusal, Token,
 };
 
 /// Orders that may be open at once; more are answered with [`Doubt::Busy`].
@@ -85,12 +86,12 @@ pub struct Order {
 /// What to do with an instance.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Action {
-    /// Start it, transient, from this definition (libvirt XML).
+    /// Start it from this definition (libvirt XML).
     Start {
         /// The definition.
         definition: String,
     },
-    /// Stop it and remove its definition: the log gives it to another host.
+    /// Stop it: the log gives it to another host.
     Stop,
 }
 
@@ -103,6 +104,9 @@ pub struct Answer {
     pub instance: InstanceId,
     /// What the agent saw.
     pub outcome: Outcome<InstanceState>,
+    /// The hypervisor's reason for a refusal.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub reason: Added<String>,
 }
 
 /// An order that an agent never begins again: it refused it, or has carried it out.
@@ -143,6 +147,9 @@ pub struct Holding {
     pub holder: Option<Holder>,
     /// Its copies that are to be stopped.
     pub strays: Vec<Stray>,
+    /// What else the asking agent needs to know; `None` from a controller of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub guest: Added<Option<Box<GuestRecord>>>,
 }
 
 /// What happens to an agent.
@@ -365,7 +372,7 @@ impl Agent {
         let Some(open) = self.open.get_mut(&instance).filter(|open| open.since <= asked) else { return Vec::new() };
         open.asked = Some(asked);
         let order = open.order.clone();
-        let Holding { holder, strays } = match holding {
+        let Holding { holder, strays, .. } = match holding {
             Outcome::Observed(holding) => holding,
             Outcome::Refused(refusal) => return self.close(instance, Outcome::Refused(refusal)),
             Outcome::Unknown(doubt) => return self.close(instance, Outcome::Unknown(doubt)),
@@ -449,5 +456,8 @@ impl Listed {
 }
 
 fn answer(to: ControllerId, order: &Order, outcome: Outcome<InstanceState>) -> Output {
-    Output::Answer { to, answer: Answer { token: order.token, instance: order.instance, outcome } }
+    Output::Answer {
+        to,
+        answer: Answer { token: order.token, instance: order.instance, outcome, reason: Added::default() },
+    }
 }

@@ -2,20 +2,22 @@
 
 mod authority;
 mod join;
+mod report;
 mod vote;
 mod words;
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
 pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::join::{CertificatesEnd, Joiner, Role};
+pub use self::report::{AgentReport, InstanceReport};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
-    BootId, ClusterId, ClusterTime, ControllerId, Ending, HostId, InstanceId, InstanceState, JoinTokenId, Label,
-    LogIndex, Millis, Notice, NovaInstance, Outcome, RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment,
-    SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
+    Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, InstanceId, InstanceState,
+    JoinTokenId, Label, LogIndex, Millis, Notice, NovaInstance, Outcome, RecoveryMethod, Refusal, RequestId,
+    RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
 };
 
 /// A wish to change the replicated state, with who asked and when.
@@ -296,6 +298,9 @@ pub enum Change {
         token: Token,
         /// What the agent saw.
         outcome: Outcome<InstanceState>,
+        /// The hypervisor's reason for a refusal.
+        #[serde(default, skip_serializing_if = "Added::is_unset")]
+        reason: Added<String>,
     },
     /// What Nova has on a fenced host, once it takes the host for down: the plan of its evacuation.
     EvacuationPlan {
@@ -337,6 +342,12 @@ pub enum Change {
         /// Whether they ask to move it.
         takes_part: Outcome<bool>,
     },
+    /// Asks the host of a libvirt guest to start, stop or tag it.
+    InstanceRequest { instance: InstanceId, action: GuestAction },
+    /// Removes a guest that no host has from the registry.
+    InstanceForget { instance: InstanceId },
+    /// Changes how a segment's libvirt guests are placed; `None` leaves a value as it is.
+    SegmentPlacement { segment: SegmentId, overcommit_percent: Option<u32>, shared_storage: Option<BTreeSet<String>> },
 }
 
 /// Where a host belongs, how to look at it and how to fence it.
@@ -385,48 +396,6 @@ pub enum Driver {
     Laboratory,
 }
 
-/// What an agent says about its host.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct AgentReport {
-    /// The running boot.
-    pub boot: BootId,
-    /// The machine's SMBIOS UUID, where it could be read.
-    pub system_uuid: Option<SystemUuid>,
-    /// Memory for instances, in MiB.
-    pub memory_mib: u64,
-    /// The instances that its hypervisor knows.
-    pub instances: Vec<InstanceReport>,
-    /// Whether its disk does not keep what it refuses: it could not answer a start with no, so it is no target.
-    #[serde(default)]
-    pub cannot_refuse: bool,
-    /// When the list was made, on the host's own clock, which counts from its boot: of two lists the later one counts.
-    #[serde(default)]
-    pub listed: Millis,
-    /// The entry that the agent had been told of before it made this list; `None` where the agent does not say. What was
-    /// started by then and is not listed has ended since, and what is listed was there after it.
-    #[serde(default)]
-    pub as_of: Option<LogIndex>,
-}
-
-/// One instance as its agent reports it.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct InstanceReport {
-    /// The instance.
-    pub id: InstanceId,
-    /// Its name.
-    pub name: String,
-    /// Whether it runs.
-    pub state: InstanceState,
-    /// Opted in to high availability.
-    pub ha_enabled: bool,
-    /// Recovery order, higher first.
-    pub priority: u16,
-    /// Memory that it needs, in MiB.
-    pub memory_mib: u64,
-    /// Its inactive definition (libvirt XML).
-    pub definition: Arc<str>,
-}
-
 /// One instance's way to its new host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Move {
@@ -461,4 +430,6 @@ pub enum Parking {
     Refused(Refusal),
     /// The segment's evacuation is switched off.
     EvacuationDisabled,
+    /// No healthy host has what the guest needs, or its state exists on its own host only.
+    NoEligibleHost,
 }

@@ -5,9 +5,9 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Actor, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding, HostId,
-    InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Proof, RecoveryMethod, Refusal, Rules, SegmentId,
-    ServiceNews, Settings, Stay, Token, Verdict, Version, WallMillis,
+    Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
+    GuestEvent, HostId, InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Placement, Proof,
+    RecoveryMethod, Refusal, Rules, SegmentId, ServiceNews, Settings, Stay, Token, Verdict, Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -25,6 +25,9 @@ pub struct EventRecord {
     pub by: Actor,
     /// What changed.
     pub event: Event,
+    /// The name of the libvirt guest that the event is about.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub instance_name: Added<String>,
 }
 
 /// What changed. A new kind stands at the end: the places are in the digests by which releases compare their states.
@@ -89,7 +92,15 @@ pub enum Event {
     /// An instance's recovery was planned. The token is the assignment's.
     RecoveryPlanned { instance: InstanceId, from: HostId, to: Destination, token: Token },
     /// A start was refused.
-    StartRefused { instance: InstanceId, host: HostId, token: Token, refusal: Refusal },
+    StartRefused {
+        instance: InstanceId,
+        host: HostId,
+        token: Token,
+        refusal: Refusal,
+        /// The hypervisor's own reason.
+        #[serde(default, skip_serializing_if = "Added::is_unset")]
+        reason: Added<String>,
+    },
     /// The instance runs again.
     InstanceStarted { instance: InstanceId, host: HostId, token: Token },
     /// Everything that this fence set out to move runs or is parked.
@@ -134,6 +145,37 @@ pub enum Event {
     RearmPlanned { after: Millis },
     /// That time is over.
     Rearmed,
+    /// Something happened to a libvirt guest on a host.
+    InstanceChanged { instance: InstanceId, host: HostId, what: GuestEvent },
+    /// A segment's libvirt guests are placed like this from now on.
+    PlacementChanged { segment: SegmentId, placement: Placement },
+}
+
+impl EventRecord {
+    /// Returns the event as a sentence, with the guest's name in front of its UUID.
+    pub fn message(&self) -> String {
+        let text = self.event.to_string();
+        match self.event.unnamed_guest().filter(|_| !self.instance_name.is_empty()) {
+            Some(id) => text.replacen(&id.to_string(), &format!("{} ({id})", self.instance_name.0), 1),
+            None => text,
+        }
+    }
+}
+
+impl Event {
+    /// Returns the libvirt guest that the event is about, unless the event has the guest's name itself.
+    pub(crate) fn unnamed_guest(&self) -> Option<InstanceId> {
+        let (Self::InstanceMoved { instance, .. }
+        | Self::InstanceStray { instance, .. }
+        | Self::RecoveryPlanned { instance, .. }
+        | Self::StartRefused { instance, .. }
+        | Self::InstanceStarted { instance, .. }
+        | Self::InstanceChanged { instance, .. }) = self
+        else {
+            return None;
+        };
+        Some(*instance)
+    }
 }
 
 impl fmt::Display for Event {
@@ -218,7 +260,17 @@ impl fmt::Display for Event {
                 }
                 Destination::Parked(why) => write!(f, "instance {instance} of {from} parked: {why}"),
             },
-            Self::StartRefused { instance, host, token, refusal } => {
+            Self::InstanceChanged { instance, host, what } => write!(f, "instance {instance} on {host}: {what}"),
+            Self::PlacementChanged { segment, placement: Placement { overcommit_percent, shared_storage } } => {
+                write!(
+                    f,
+                    "segment {segment} changed: overcommit {overcommit_percent} %, shared storage {shared_storage:?}"
+                )
+            }
+            Self::StartRefused { instance, host, token, reason, .. } if !reason.is_empty() => {
+                write!(f, "{host} refused to start {instance}, token {token}: {}", reason.0)
+            }
+            Self::StartRefused { instance, host, token, refusal, .. } => {
                 write!(f, "{host} refused to start {instance}, token {token}: {refusal}")
             }
             Self::InstanceStarted { instance, host, token } => {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use crate::state::definedness_changes;
 use crate::{
     AgentReport, BootId, Host, HostId, HostState, Instance, InstanceId, InstanceReport, InstanceState, LogIndex,
     Millis, State, SystemUuid,
@@ -10,6 +11,7 @@ use crate::{
 /// Returns whether applying a report would change the state. It mirrors what the machine does with one.
 pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     let Some(host) = state.host(id) else { return false };
+    let report = &*state.storable(report);
     let report = &*state.claims(id, report);
     let machine = host.agent.as_ref().and_then(|facts| facts.system_uuid);
     if host.state != HostState::New && contradict(machine, report.system_uuid) {
@@ -32,6 +34,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
             && facts.cannot_refuse == report.cannot_refuse
             && facts.running == running
             && facts.moving == moving
+            && facts.details == report.details
     });
     if !facts_agree {
         return true;
@@ -45,6 +48,8 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         || state.is_told_anew(id, report)
         || (may_own && some_are_missing(state, id, &running, report))
         || state.tells_of_a_death(id, report)
+        || (may_own && !definedness_changes(state, id, report).is_empty())
+        || (may_own && answers_a_request(state, id, report))
 }
 
 /// Returns when the state's list of a host was made, if in this boot.
@@ -83,12 +88,23 @@ fn is_current(host: &Host, report: &AgentReport) -> bool {
 }
 
 fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
+    if known.is_newer_than(row, as_of) {
+        return true;
+    }
     known.name == row.name
         && known.ha_enabled == row.ha_enabled
         && known.priority == row.priority
         && known.memory_mib == row.memory_mib
         && known.state == known.state_after(row.state, as_of)
-        && *known.definition == *row.definition
+        && known.has_definition_of(row)
+}
+
+fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool {
+    report.details.iter().flat_map(|details| &details.results).any(|result| {
+        let Some(row) = state.instance(&result.instance).filter(|row| row.owner == *host) else { return false };
+        let open = row.tracking.requests.iter().find(|open| open.token == result.token);
+        open.is_some_and(|open| result.failure.is_empty() || !open.action.is_automatic())
+    })
 }
 
 fn some_are_missing(state: &State, id: &HostId, running: &BTreeSet<InstanceId>, report: &AgentReport) -> bool {

@@ -4,10 +4,12 @@
 //! input; the manifest leaves it nothing to do so with. Start at [`State`] for what is known, [`decide`] for what is
 //! done about it, and [`Agent`] for the other end.
 
+mod added;
 mod agent;
 mod command;
 mod evacuation;
 mod event;
+mod guest;
 mod id;
 pub mod inventory;
 mod notice;
@@ -26,10 +28,12 @@ mod token;
 mod version;
 mod work;
 
+pub use added::*;
 pub use agent::*;
 pub use command::*;
 pub use evacuation::*;
 pub use event::*;
+pub use guest::*;
 pub use id::*;
 pub use notice::*;
 pub use outcome::*;

@@ -4,6 +4,7 @@
 
 mod admission;
 mod capacity;
+mod eligibility;
 mod evacuation;
 mod fencing;
 pub(crate) mod guard;
@@ -17,6 +18,7 @@ mod tests;
 mod view;
 
 pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
+pub use eligibility::{Obstacle, obstacle, pinned};
 pub use liveness::{
     CALL_AGAIN, CAST_AGAIN, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
 };

@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Millis, Rules, SegmentId, WallMillis};
+use crate::{Added, Millis, Placement, Rules, SegmentId, WallMillis};
 
 /// A group of hosts that share one recovery policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -31,6 +31,9 @@ pub struct Segment {
     /// What Nova is asked to do, where they are its.
     #[serde(default)]
     pub rules: Rules,
+    /// How libvirt guests are placed.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub placement: Added<Placement>,
 }
 
 /// Who starts and stops the instances of a segment's hosts. It stays as the segment was created.
@@ -148,6 +151,7 @@ impl Default for Segment {
             label: Label::default(),
             platform: Platform::default(),
             rules: Rules::default(),
+            placement: Added::default(),
         }
     }
 }

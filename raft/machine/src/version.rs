@@ -20,13 +20,16 @@
 //! | 2 | the account of one fencing device is replaced; definitions of instances are sealed |
 //! | 3 | definitions are compressed before they are sealed |
 //! | 3 | an instance of Nova whose tags could not be read waits until they are |
+//! | 4 | libvirt guests: the start guard, checks of targets, requests, adoption, readmission while disarmed |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, Joiner, Label, Outcome, RecoveryMethod, Role, Uncertainty, Verdict, Vote};
+use crate::{
+    Change, Destination, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Uncertainty, Verdict, Vote,
+};
 
 /// A cluster version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -36,7 +39,7 @@ impl Version {
     /// That of a log which does not say any.
     pub const FIRST: Self = Self(1);
     /// The newest one that this release speaks.
-    pub const NEWEST: Self = Self(3);
+    pub const NEWEST: Self = Self(4);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
     /// From this one on a vote says that its controller runs on the host.
@@ -45,6 +48,9 @@ impl Version {
     pub const COMPRESSES_DEFINITIONS: Self = Self(3);
     /// From this one on tags that could not be read are asked for again.
     pub const READS_TAGS_AGAIN: Self = Self(3);
+
+    /// From this one on the log has the details of libvirt guests and requests about them, and the start guard is in force.
+    pub const GUARDS_GUESTS: Self = Self(4);
 }
 
 impl Default for Version {
@@ -71,8 +77,16 @@ impl Hash for Version {
 impl Change {
     /// Returns the version from which on a log may hold this change.
     pub fn since(&self) -> Version {
+        let is_ineligible = |step: &Move| step.to == Destination::Parked(Parking::NoEligibleHost);
         let tells_where = |vote: &Vote| vote.verdict == Verdict::CannotTell(Uncertainty::RunsThere);
         match self {
+            Self::InstanceRequest { .. } | Self::InstanceForget { .. } | Self::SegmentPlacement { .. } => {
+                Version::GUARDS_GUESTS
+            }
+            Self::AgentReport { report, .. } if report.has_details() => Version::GUARDS_GUESTS,
+            Self::RecoveryResult { reason, .. } if !reason.is_unset() => Version::GUARDS_GUESTS,
+            Self::SegmentCreate { segment } if !segment.placement.is_unset() => Version::GUARDS_GUESTS,
+            Self::RecoveryPlan { moves, .. } if moves.iter().any(is_ineligible) => Version::GUARDS_GUESTS,
             Self::Votes { votes, .. } if votes.iter().any(tells_where) => Version::TELLS_WHERE,
             Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {
                 Version::READS_TAGS_AGAIN

@@ -117,6 +117,7 @@ async fn permitted(member: &Member) -> (Token, LogIndex) {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: Some(armed_at),
+        details: Default::default(),
     };
     let vote = |verdict| Change::Votes {
         controller: ControllerId(1),

@@ -51,6 +51,8 @@ fn rank(seen: &Seen) -> u8 {
         | Seen::Memory { .. }
         | Seen::OffTaken { .. }
         | Seen::Corrupted { .. }
+        | Seen::Changed { .. }
+        | Seen::Shown { .. }
         | Seen::TakenDown { .. }
         | Seen::RemedyTaken { .. }
         | Seen::EvacuationTaken { .. }

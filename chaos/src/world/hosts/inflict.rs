@@ -180,6 +180,7 @@ impl World {
             | Deed::LetIn(_)
             | Deed::ShowOut(_)
             | Deed::Rotate
+            | Deed::Overcommit(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 return Err(anyhow!("this world cannot do it"));

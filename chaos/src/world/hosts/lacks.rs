@@ -106,12 +106,11 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             | Deed::LetIn(_)
             | Deed::ShowOut(_)
             | Deed::Rotate
+            | Deed::Overcommit(_)
             | Deed::Report(_)
             | Deed::Regroup(_),
         ) => Some("the people of this world do not"),
-        Fault::Controller(_, Blow::Stall(..)) | Fault::Host(_, HostBlow::Stall(..)) => {
-            Some("the controllers of this world are no laboratory's")
-        }
+        Fault::Controller(_, Blow::Stall(..)) | Fault::Host(_, HostBlow::Stall(..)) => Some("it has no stall points"),
         Fault::Controller(_, Blow::Wipe) => Some("nobody would replace the controller"),
         Fault::Member(_) => Some("nobody here changes the members; the world of processes does"),
         Fault::Instance(..) => Some("nobody here touches the guests"),

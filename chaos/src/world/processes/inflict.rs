@@ -24,6 +24,9 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
         Fault::Operator(Deed::Upgrade) => Err("the product founds a cluster with the newest version"),
+        Fault::Instance(_, Hands::Defined(_)) | Fault::Operator(Deed::Overcommit(_)) => {
+            Err("only the simulation has defined guests")
+        }
         Fault::Operator(Deed::LetIn(_) | Deed::Rotate) => Err("one person operates this world"),
         Fault::Operator(Deed::Report(_) | Deed::Regroup(_)) => {
             Err("the controllers of this world do not speak Masakari's API")
@@ -116,6 +119,7 @@ impl Processes {
                 let Some(domain) = self.domains.get(name) else { return Ok(false) };
                 match hands {
                     Hands::Move(to) => self.move_by_hand(domain.instance, to)?,
+                    Hands::Defined(_) => bail!("this world cannot do it"),
                     Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(&self.laboratory, domain, hands),
                 }
             }
@@ -229,7 +233,9 @@ impl Processes {
                 return self.operator.begin(&["--yes", "member", "remove", &id.0.to_string()]).context("a deed");
             }
             Deed::RevokeToken(id) => return self.operator.begin(&["token", "revoke", id.as_str()]).context("a deed"),
-            Deed::LetIn(_) | Deed::Rotate | Deed::Report(_) | Deed::Regroup(_) => bail!("this world cannot do it"),
+            Deed::LetIn(_) | Deed::Rotate | Deed::Overcommit(_) | Deed::Report(_) | Deed::Regroup(_) => {
+                bail!("this world cannot do it")
+            }
             Deed::ShowOut(name) => {
                 let member = format!("{name}.operator");
                 return self.operator.begin(&["--yes", "cert", "revoke", &member]).context("a deed");

@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use quorumfence_drivers::lab::Laboratory;
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, WallMillis,
+    Actor, Change, ControllerId, GuestAction, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, WallMillis,
 };
 
 use super::Sim;
 use super::environment::{WALL, clock_offset};
-use crate::fault::Hands;
+use crate::fault::{GuestStep, Hands};
+use crate::story::Guests;
 
 /// To copy an instance's memory takes at least this long.
 pub(in crate::world) const COPY: Millis = Millis(400);
@@ -30,6 +31,8 @@ impl Sim {
                 self.laboratory().begin_move(domain.instance, to);
                 self.moves.insert(domain.instance, (self.laboratory().now(), known));
             }
+            Hands::Defined(step) => self.take_step(domain.instance, *step),
+            Hands::Start(host) if self.guests != Guests::Transient => self.laboratory().start_by_hand(host, domain),
             Hands::End if self.nova.is_some() => self.crash_guest(domain.instance),
             Hands::End | Hands::Start(_) | Hands::Migrate(_) => lay_hands(self.laboratory(), &domain, hands),
         }
@@ -85,6 +88,19 @@ impl Sim {
         let applied = |id| Some((id, *self.ether.station(id)?.replica.applied().borrow()));
         self.ids().into_iter().filter_map(applied).max_by_key(|(_, applied)| *applied)
     }
+
+    fn take_step(&self, instance: InstanceId, step: GuestStep) {
+        let change = match step {
+            GuestStep::Save => return self.laboratory().save_instance(instance),
+            GuestStep::OptIn | GuestStep::OptOut => {
+                return self.laboratory().tag_instance(instance, step == GuestStep::OptIn);
+            }
+            GuestStep::RequestStart => Change::InstanceRequest { instance, action: GuestAction::Start },
+            GuestStep::RequestStop => Change::InstanceRequest { instance, action: GuestAction::Shutdown },
+            GuestStep::Forget => Change::InstanceForget { instance },
+        };
+        self.ask(Actor::Operator(self.operator.name.into()), vec![change]);
+    }
 }
 
 /// Returns every instance with the host that it runs on, by name.
@@ -103,6 +119,7 @@ pub(in crate::world) fn lay_hands(laboratory: &Laboratory, domain: &Domain, hand
             laboratory.finish_move(instance);
         }
         Hands::Move(host) => laboratory.begin_move(instance, host),
+        Hands::Defined(_) => unreachable!("the simulation takes these steps itself, and other worlds refuse them"),
         Hands::End => laboratory.end_instance(instance),
     }
 }

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
     BootId, Change, Device, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId, InstanceState, Joiner,
-    Level, LogIndex, Millis, Refused, Role, Segment, SystemUuid,
+    Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, SystemUuid,
 };
 use quorumfence_node::agent::{self, Agent, Controllers};
 use quorumfence_raft::Peer;
@@ -19,7 +20,7 @@ use super::runtime::{Node, Rate, in_the_world, mix};
 use super::{Sim, add};
 use crate::fault::{Gear, Levels};
 use crate::observation::Seen;
-use crate::story::{INSTANCES, Machine, Vm};
+use crate::story::{Guests, INSTANCES, Machine, Vm};
 
 /// From power to a running agent.
 const BOOT_TIME: Duration = Duration::from_millis(800);
@@ -66,7 +67,9 @@ impl Sim {
     }
 
     pub(super) async fn add_host(&mut self, number: u8, instances: u8) -> anyhow::Result<()> {
-        let domains = (0..instances).map(|which| domain(number, which)).collect();
+        let autostart = |which: u8| self.guests != Guests::Transient && (number + which).is_multiple_of(2);
+        let domains =
+            (0..instances).map(|which| Domain { autostart: autostart(which), ..domain(number, which) }).collect();
         let levels = Levels(vec![vec![Gear::Bmc]]);
         let machine = Machine {
             number,
@@ -84,7 +87,7 @@ impl Sim {
         let mut domains = Vec::new();
         for vm in &machine.instances {
             let id = InstanceId([INSTANCES + u8::try_from(self.domains.len() + domains.len())?; 16]);
-            domains.push(described(id, vm));
+            domains.push(if self.guests == Guests::Transient { described(id, vm) } else { defined(id, vm) });
         }
         self.seat_host(machine, domains).await
     }
@@ -103,7 +106,15 @@ impl Sim {
         }
         for domain in domains {
             self.domains.insert(domain.name.clone(), domain.clone());
-            self.laboratory().seed_instance(&host, domain);
+            if self.guests == Guests::Transient {
+                self.laboratory().seed_instance(&host, domain);
+            } else {
+                self.laboratory().define_instance(&host, domain.clone());
+                self.laboratory().start_by_hand(&host, domain);
+            }
+        }
+        if self.guests == Guests::Guarded {
+            self.laboratory().install_guard(&host);
         }
         self.join(host.as_str(), Role::Agent, Joiner::Agent { host: host.clone() }).await?;
         if let Some(levels) = &machine.levels {
@@ -187,6 +198,21 @@ impl Sim {
             tokio::time::sleep(time).await;
             node.resume();
         });
+    }
+
+    /// Records what `status` shows about defined guests, for the checker of L4.
+    pub(super) fn record_status(&self) {
+        let Some(leader) = self.leader().filter(|_| self.guests != Guests::Transient) else { return };
+        let shown = self.read(leader, |state| {
+            let problems = state.guest_problems();
+            let of = |kind| problems.iter().filter(move |problem| problem.kind == kind).map(|problem| problem.instance);
+            let unknown = state.instances().filter(|row| state.presence(row) == Presence::Unknown).map(|row| row.id);
+            Seen::Shown {
+                down: of(ProblemKind::Down).chain(unknown).collect(),
+                twice: of(ProblemKind::RunsTwice).collect(),
+            }
+        });
+        shown.into_iter().for_each(|shown| self.record.see(shown));
     }
 
     fn end_agent(&mut self, host: &HostId) {
@@ -316,11 +342,23 @@ pub(in crate::world) fn domain(number: u8, which: u8) -> Domain {
 }
 
 pub(in crate::world) fn described(id: InstanceId, vm: &Vm) -> Domain {
-    let Vm { name, priority, memory_mib, ha, local_disk: _ } = vm.clone();
+    let Vm { name, priority, memory_mib, ha, .. } = vm.clone();
     let tag = if priority == 500 { String::new() } else { format!(" priority='{priority}'") };
     let definition = format!(
         "<domain type='qemu'><name>{name}</name><uuid>{id}</uuid><memory unit='MiB'>{memory_mib}</memory>\
          <metadata><vm xmlns='https://quorumfence.dev/xmlns/vm/1' enabled='{ha}'{tag}/></metadata></domain>"
     );
-    Domain { instance: id, name, state: InstanceState::Running, definition, ha_enabled: ha, priority, memory_mib }
+    running(&definition)
+}
+
+fn defined(id: InstanceId, vm: &Vm) -> Domain {
+    let disk = "<devices><disk type='block'><source dev='/dev/local/disk'/></disk></devices></domain>";
+    let definition = described(id, vm).definition.replace("</domain>", if vm.local_disk { disk } else { "</domain>" });
+    Domain { autostart: vm.autostart, ..running(&definition) }
+}
+
+fn running(definition: &str) -> Domain {
+    let domain =
+        describe(definition, None, &HostView::default()).expect("a scenario's names and sizes make a definition");
+    Domain { state: InstanceState::Running, ..domain }
 }

@@ -189,6 +189,11 @@ impl Sim {
                 Err(why) => return self.tell(Aside::Refused(why)),
             },
             Deed::RevokeToken(id) => Change::JoinTokenRevoke { id: id.clone() },
+            Deed::Overcommit(percent) => Change::SegmentPlacement {
+                segment: Segment::default().id,
+                overcommit_percent: Some(*percent),
+                shared_storage: None,
+            },
             Deed::Upgrade => Change::ClusterUpgrade { to: Version::NEWEST },
             Deed::Retire(id) => Change::ControllerRetire { controller: *id },
             Deed::LetIn(name) => return self.ask(by, admission(name)),

@@ -99,7 +99,13 @@ impl Run {
     pub fn plan(&self) -> Plan {
         let plan = Plan::of(self.seed);
         let plan = if self.shape.nova { plan.on_nova() } else { plan };
+        let plan = if self.shape.defined { plan.with_defined_guests() } else { plan };
         Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }
+    }
+
+    /// Returns the run of a seed with defined guests under the start guard.
+    pub fn with_defined_guests(seed: u64) -> Self {
+        Self::planned(seed, Plan::of(seed).with_defined_guests())
     }
 
     fn planned(seed: u64, plan: Plan) -> Self {
@@ -143,6 +149,7 @@ fn stage(what: &Run, guilt: Option<Guilt>) -> anyhow::Result<Ended> {
             sim.converge(&clients, what.shape.outage, what.shape.last()).await;
         }
         let simulated = sim.laboratory().now();
+        sim.record_status();
         let (history, judged) = sim.record.close();
         let (broken, journal) = (sim.record.broken(), sim.record.journal());
         Ok(Ended { script, declined, history, broken, judged, stood: sim.stood(), simulated, journal })
@@ -168,6 +175,7 @@ impl Sim {
         self.options = Options { snapshot_after: shape.snapshot_after, log_kept, crowd, ..Options::default() };
         self.memory_mib = shape.memory_mib();
         self.ping = shape.ping;
+        self.guests = shape.guests();
         for (drift, id) in shape.drift.iter().zip(1..) {
             self.rates.insert(ControllerId(id), Rate::new(*drift));
         }
@@ -357,7 +365,7 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
     // A hypervisor that hung may answer late, and what its list says be owed a recovery yet.
     let is_asked = state.unlisted().keys().any(|host| stays_off.is_none_or(|dark| dark.host != *host));
     let is_placed = |instance: &Instance| match instance.recovery.as_ref().map(|recovery| &recovery.stage) {
-        None => true,
+        None => instance.tracking.requests.is_empty(),
         Some(RecoveryStage::Parked(Parking::NoRoom)) => stays_off.is_some(),
         Some(
             RecoveryStage::Parked(_)

@@ -146,6 +146,7 @@ pub(in crate::world) fn told(fact: Happening) -> Seen {
         Happening::OffOrdered { host } => Seen::OffTaken { host },
         Happening::Started { instance, host, token } => Seen::Started { instance, host, token },
         Happening::Ended { instance, host } => Seen::Ended { instance, host },
+        Happening::Changed { instance, host, change } => Seen::Changed { instance, host, change },
         Happening::Corrupted { instance, writers } => Seen::Corrupted { instance, writers },
     }
 }

@@ -66,6 +66,7 @@ pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<To
             }
         }
         let ended = sim.laboratory().now();
+        sim.record_status();
         let (history, judged) = sim.record.close();
         let (asides, broken, journal) = (sim.asides.close(), sim.record.broken(), sim.record.journal());
         Ok(Told { history, asides, began, ended, broken, judged, journal })
@@ -85,6 +86,7 @@ impl Sim {
         let (settings, segment) = (scene.settings.clone(), scene.segment.clone());
         self.record.see(Seen::Opened { run: "story".into(), settings: settings.clone(), segment: segment.clone() });
         self.host_nova(&segment);
+        self.guests = scene.guests;
         self.first_controller(settings).await?;
         for number in 2..=scene.controllers {
             self.join_controller(u64::from(number)).await?;

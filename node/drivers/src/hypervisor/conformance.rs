@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumfence_machine::{InstanceId, InstanceState, LogIndex, Outcome, Refusal, Token};
 
 use super::definition;
-use crate::order::{Domain, Hypervisor, StartOrder};
+use crate::order::{Domain, Hypervisor, StartOrder, StartPlan};
 
 /// Longest wait for one order of the suite; a guest start under emulation takes seconds.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -29,7 +29,7 @@ pub async fn all<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     a_stop_leaves_nothing_that_could_start(hypervisor, subject).await;
     a_definition_of_another_instance_is_refused(hypervisor, subject).await;
     a_definition_that_is_no_domain_is_refused(hypervisor, subject).await;
-    a_definition_that_the_schema_forbids_is_refused(hypervisor, subject).await;
+    a_definition_that_only_the_schema_forbids_is_started(hypervisor, subject).await;
     starts_and_stops_wake_the_agent(hypervisor, subject).await;
     no_time_at_all_is_unknown(hypervisor, subject).await;
 }
@@ -59,7 +59,7 @@ pub async fn a_second_start_changes_nothing<H: Hypervisor>(hypervisor: &H, subje
     assert_eq!(find(hypervisor, subject).await, before);
 }
 
-/// A stopped instance leaves no definition behind.
+/// A transient instance that is stopped leaves no definition behind.
 pub async fn a_stop_leaves_nothing_that_could_start<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
     assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
@@ -83,13 +83,16 @@ pub async fn a_definition_that_is_no_domain_is_refused<H: Hypervisor>(hypervisor
     }
 }
 
-/// A definition with a part that nobody knows is refused, not started without it.
-pub async fn a_definition_that_the_schema_forbids_is_refused<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
+/// libvirt's schema is stricter than libvirt, and forbids definitions of guests that ran.
+pub async fn a_definition_that_only_the_schema_forbids_is_started<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     let definition = subject.definition.replace("</domain>", "<unheard-of/></domain>");
-    let refused = hypervisor.start(StartOrder { definition, ..order(subject) }, PATIENCE).await;
-    assert_eq!(refused, Outcome::Refused(Refusal::Hypervisor));
-    assert_eq!(find(hypervisor, subject).await, None);
+    let started = hypervisor.start(StartOrder { definition, ..order(subject) }, PATIENCE).await;
+    assert_eq!(started, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
 }
+
+/// The name that release 0.1.0 gave to the check of such a definition.
+pub use a_definition_that_only_the_schema_forbids_is_started as a_definition_that_the_schema_forbids_is_refused;
 
 /// `changed` returns after a start and after a stop.
 pub async fn starts_and_stops_wake_the_agent<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
@@ -114,6 +117,7 @@ fn order(subject: &Subject) -> StartOrder {
         definition: subject.definition.clone(),
         token: Token(LogIndex(7)),
         send_within: PATIENCE,
+        plan: StartPlan::default(),
     }
 }
 

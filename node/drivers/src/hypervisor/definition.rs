@@ -13,16 +13,16 @@ pub const TAG_NAMESPACE: &str = "https://quorumfence.dev/xmlns/vm/1";
 pub const TAG_KEY: &str = "qf";
 
 /// The highest recovery priority.
-pub const PRIORITY_MAX: u16 = 1000;
+pub const PRIORITY_MAX: u16 = quorumfence_machine::PRIORITY_MAX;
 
 /// The recovery priority of a tag that names none.
 pub const PRIORITY_DEFAULT: u16 = 500;
 
 /// Longest accepted definition. Libvirt's own limit for a string in a remote call is 4 MiB; real definitions have 10 KiB.
-pub const DEFINITION_BYTES_MAX: usize = 64 << 10;
+pub const DEFINITION_BYTES_MAX: usize = 1 << 20;
 
 /// Most XML nodes in one definition. The parser itself does not recurse.
-const NODES_MAX: u32 = 100_000;
+const NODES_MAX: u32 = 1_000_000;
 
 /// What a definition says.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub enum Error {
     },
 }
 
-/// Why a tag was not understood. Its domain counts as not opted in until somebody corrects it.
+/// Why a tag was not understood.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum TagError {
     /// `enabled` is neither true nor false.
@@ -105,8 +105,10 @@ pub enum TagError {
 
 /// Reads a domain definition.
 pub fn parse(xml: &str) -> Result<Definition, Error> {
-    let document = document(xml)?;
-    let domain = document.root_element();
+    read(document(xml)?.root_element())
+}
+
+pub(super) fn read(domain: Node<'_, '_>) -> Result<Definition, Error> {
     let uuid = text_of(domain, "uuid")?;
     let instance = uuid.parse().map_err(|_| Error::Uuid { text: uuid.into() })?;
     Ok(Definition {
@@ -122,6 +124,11 @@ pub(super) fn document(xml: &str) -> Result<Document<'_>, Error> {
     if xml.len() > DEFINITION_BYTES_MAX {
         return Err(Error::TooLong { bytes: xml.len() });
     }
+    document_of_any_length(xml)
+}
+
+/// The same for a text from the local libvirt, which has its own limit.
+pub(super) fn document_of_any_length(xml: &str) -> Result<Document<'_>, Error> {
     let options = ParsingOptions { allow_dtd: false, nodes_limit: NODES_MAX, ..ParsingOptions::default() };
     let document = Document::parse_with_options(xml, options).map_err(Error::Xml)?;
     let root = document.root_element().tag_name().name();
@@ -140,6 +147,16 @@ pub fn without_passwords(xml: &str) -> Result<String, Error> {
         shown.replace_range(place, "");
     }
     Ok(shown)
+}
+
+/// Returns the first child element of a name.
+pub(super) fn child<'a, 'input>(node: Node<'a, 'input>, name: &str) -> Option<Node<'a, 'input>> {
+    node.children().find(|child| child.has_tag_name(name))
+}
+
+/// Returns the devices of a domain.
+pub(super) fn devices<'a, 'input>(domain: Node<'a, 'input>) -> impl Iterator<Item = Node<'a, 'input>> {
+    child(domain, "devices").into_iter().flat_map(|devices| devices.children()).filter(Node::is_element)
 }
 
 fn text_of<'a>(domain: Node<'a, '_>, element: &'static str) -> Result<&'a str, Error> {
@@ -189,24 +206,25 @@ fn tag(domain: Node<'_, '_>) -> Result<Tag, TagError> {
     Ok(Tag { enabled: metadata.descendants().any(says_ha_enabled), ..off })
 }
 
-fn enabled(text: Option<&str>) -> Result<bool, TagError> {
-    match text {
-        None | Some("false") => Ok(false),
-        Some("true") => Ok(true),
-        Some(text) => Err(TagError::Enabled { text: text.into() }),
+pub(super) fn enabled(text: Option<&str>) -> Result<bool, TagError> {
+    let Some(text) = text else { return Ok(false) };
+    match text.trim().to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err(TagError::Enabled { text: text.into() }),
     }
 }
 
-fn priority(text: Option<&str>) -> Result<u16, TagError> {
+pub(super) fn priority(text: Option<&str>) -> Result<u16, TagError> {
     let Some(text) = text else { return Ok(PRIORITY_DEFAULT) };
-    match text.parse() {
+    match text.trim().parse() {
         Ok(priority) if priority <= PRIORITY_MAX => Ok(priority),
         Ok(_) | Err(_) => Err(TagError::Priority { text: text.into() }),
     }
 }
 
 /// Accepts `<any HA_Enabled="True"/>`, `<HA_Enabled>True</HA_Enabled>` and `<any name="HA_Enabled">True</any>`.
-fn says_ha_enabled(node: Node<'_, '_>) -> bool {
+pub(super) fn says_ha_enabled(node: Node<'_, '_>) -> bool {
     let as_attribute = node.attributes().find(|attribute| attribute.name() == "HA_Enabled").map(|found| found.value());
     let named = node.tag_name().name() == "HA_Enabled" || node.attribute("name") == Some("HA_Enabled");
     let as_text = if named { node.text() } else { None };

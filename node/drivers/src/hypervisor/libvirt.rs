@@ -3,7 +3,7 @@
 //! ```text
 //!  agent ──order──▶ Libvirt::call ──▶ a thread of its own ──▶ Session (one connection) ──▶ libvirtd
 //!             ▲                │ deadline: Unknown(Timeout), the session is discarded
-//!             └── changed() ◀──┴── events (lifecycle, metadata, connection closed)
+//!             └── changed() ◀──┴── events (lifecycle, metadata, devices, block jobs, connection closed)
 //! ```
 //!
 //! Every libvirt call blocks and none can be cancelled. Each order therefore runs on a thread of its own, of which there
@@ -13,39 +13,83 @@
 //!
 //! Definitions come out of libvirt with their passwords (`VIR_DOMAIN_XML_SECURE`); nothing here logs one.
 
-use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::{BTreeMap, BTreeSet};
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, InstanceId, InstanceState, Outcome};
+use quorumfence_machine::{Doubt, GuardTable, HostDetails, InstanceId, InstanceState, Outcome, Refusal};
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout_at};
 
-use crate::order::{Domain, Hypervisor, StartOrder};
+use super::describe::one_line;
+use super::guard::GuardFiles;
+use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 
-mod calls;
 mod events;
+mod host;
+mod inventory;
 mod memory;
+mod operations;
 mod session;
+mod stamp;
+mod start;
+mod state;
 
 use events::News;
 use memory::Memory;
 use session::{Call, Link, Session};
+use stamp::Stamp;
+use start::Start;
 
 /// Most libvirt calls at a time, hung ones included. Four hung calls mean that libvirt is gone: the fifth is `Busy`.
 pub const CALLS_MAX: usize = 4;
+
+/// Most reasons of failures that are remembered. The agent reads each as soon as its call has returned.
+const FAILURES_MAX: usize = 1024;
+
+/// A requested start rests on a read of the log, which counts for so long.
+const REQUEST_LIFE: Duration = Duration::from_secs(5);
 
 /// The hypervisor of a libvirt connection URI.
 #[derive(Debug)]
 pub struct Libvirt {
     link: Arc<Link>,
     seats: Arc<Semaphore>,
-    starting: Arc<Mutex<BTreeSet<InstanceId>>>,
+    starting: Starts,
     news: Arc<News>,
     memory: Memory,
-    autostarts: AtomicU32,
+    /// `None` where libvirt is not this machine's QEMU driver, or no agent owns the connection.
+    files: Option<GuardFiles>,
+    seen: Arc<Mutex<Seen>>,
+}
+
+/// What the driver remembers between calls.
+#[derive(Debug, Default)]
+struct Seen {
+    host: HostDetails,
+    /// From before the last inventory.
+    stamp: Stamp,
+    table: GuardTable,
+    failures: BTreeMap<InstanceId, String>,
+    /// The guests whose autostart could not be switched off.
+    autostarts: BTreeSet<InstanceId>,
+}
+
+/// The starts that are under way, each with whether it may resume a saved image.
+#[derive(Debug, Clone, Default)]
+pub struct Starts(Arc<Mutex<BTreeMap<InstanceId, bool>>>);
+
+impl Starts {
+    /// Returns whether the driver's own start of a guest may resume a saved image; `None` if it is not starting the guest.
+    pub fn resumes(&self, instance: InstanceId) -> Option<bool> {
+        lock(&self.0).get(&instance).copied()
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Libvirt {
@@ -55,11 +99,65 @@ impl Libvirt {
         Self {
             link: Arc::new(Link::new(uri, Arc::clone(&news))),
             seats: Arc::new(Semaphore::new(CALLS_MAX)),
-            starting: Arc::default(),
+            starting: Starts::default(),
             news,
             memory: Memory::default(),
-            autostarts: AtomicU32::new(0),
+            files: None,
+            seen: Arc::default(),
         }
+    }
+
+    /// Returns the QEMU driver of this machine, together with its start guard.
+    pub fn guarded(uri: &str, files: GuardFiles) -> Self {
+        let seen = Arc::new(Mutex::new(Seen { table: files.table(), ..Seen::default() }));
+        Self { files: Some(files), seen, ..Self::new(uri) }
+    }
+
+    /// Returns the starts that this driver has under way, which the start guard lets through.
+    pub fn starts(&self) -> Starts {
+        self.starting.clone()
+    }
+
+    /// Makes a call that changes a guest, and remembers why it failed.
+    async fn change<T: Send + 'static>(
+        &self,
+        instance: InstanceId,
+        deadline: Duration,
+        send_within: Duration,
+        order: impl FnOnce(&Session) -> Result<T, Failure> + Send + 'static,
+    ) -> Outcome<T> {
+        lock(&self.seen).failures.remove(&instance);
+        let seen = Arc::clone(&self.seen);
+        let remember = move |failure: &Failure| {
+            let failures = &mut lock(&seen).failures;
+            if failures.len() >= FAILURES_MAX {
+                failures.pop_first();
+            }
+            failures.insert(instance, one_line(&failure.to_string()));
+        };
+        self.call(Call::Change, deadline, send_within, move |session| order(session).inspect_err(remember)).await
+    }
+
+    async fn start_guest(
+        &self,
+        instance: InstanceId,
+        definition: String,
+        plan: StartPlan,
+        deadline: Duration,
+        send_within: Duration,
+    ) -> Outcome<InstanceState> {
+        // A start that was given up may still take effect in libvirt: until it came back nobody knows, and a second one
+        // that fails must not be taken for an answer.
+        let Some(turn) = Turn::take(&self.starting, instance, plan.resumes) else {
+            return Outcome::Unknown(Doubt::Busy);
+        };
+        let start = Start { instance, definition, plan, files: self.files.clone() };
+        self.change(instance, deadline, send_within, move |session| {
+            let started = start.run(session);
+            drop(turn);
+            started
+        })
+        .await
     }
 
     /// Runs `order` on a thread of its own and waits for it until the deadline. What changes the world is sent within
@@ -107,59 +205,128 @@ impl Libvirt {
 
 impl Hypervisor for Libvirt {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
-        let listed = self.call(Call::Read, deadline, deadline, calls::inventory).await;
-        // What left while the list was made has told so by now, or does soon, and is listed then.
-        listed.map(|(domains, autostarts)| {
-            self.autostarts.store(autostarts, Ordering::Relaxed);
+        lock(&self.seen).stamp = Stamp::read();
+        let files = self.files.clone();
+        let list = move |session: &Session| {
+            let mut host = host::view(session.connect(), session.cpus());
+            let mut domains = inventory::list(session.connect(), &host)?;
+            if let Some(files) = files {
+                host.details.guard_missing = !files.is_loaded();
+                domains
+                    .iter_mut()
+                    .for_each(|domain| domain.details.start_deferred = files.is_deferred(domain.instance));
+            }
+            Ok((domains, host.details))
+        };
+        self.call(Call::Read, deadline, deadline, list).await.map(|(domains, host)| {
+            let mut seen = lock(&self.seen);
+            seen.host = host;
+            seen.autostarts.retain(|id| {
+                domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
+            });
+            // What left while the list was made has told so by now, or does soon, and is listed then.
             self.memory.with_migrated(domains, &self.news.migrated())
         })
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
-        // A start that was given up may still take effect in libvirt: until it came back nobody knows, and a second one
-        // that fails must not be taken for an answer.
-        let Some(turn) = Turn::take(&self.starting, order.instance) else {
-            return Outcome::Unknown(Doubt::Busy);
-        };
-        self.call(Call::Change, deadline, order.send_within, move |session| {
-            let started = calls::start(session, &order);
-            drop(turn);
-            started
-        })
-        .await
+        self.start_guest(order.instance, order.definition, order.plan, deadline, order.send_within).await
     }
 
     async fn stop(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        self.call(Call::Change, deadline, deadline, move |session| calls::stop(session, instance)).await
+        self.change(instance, deadline, deadline, move |session| operations::destroy(session, instance)).await
     }
 
     async fn changed(&self) {
-        self.news.change.notified().await;
+        let files_changed = async {
+            while Stamp::read() == lock(&self.seen).stamp {
+                tokio::time::sleep(stamp::POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = self.news.change.notified() => {}
+            () = files_changed, if self.files.is_some() => {}
+        }
     }
 
     fn autostarts(&self) -> u32 {
-        self.autostarts.load(Ordering::Relaxed)
+        u32::try_from(lock(&self.seen).autostarts.len()).unwrap_or(u32::MAX)
+    }
+}
+
+impl GuestControl for Libvirt {
+    fn host_details(&self) -> HostDetails {
+        lock(&self.seen).host.clone()
+    }
+
+    async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
+        type Order = Box<dyn FnOnce(&Session, InstanceId) -> Result<(), Failure> + Send>;
+        let takes_autostart = operation == Operation::TakeAutostart;
+        let order: Order = match operation {
+            Operation::Start { definition, plan } => {
+                let started = self.start_guest(instance, definition, plan, deadline, REQUEST_LIFE).await;
+                let has_crashed = started == Outcome::Observed(InstanceState::Crashed);
+                return if has_crashed { Outcome::Refused(Refusal::Hypervisor) } else { started.map(drop) };
+            }
+            Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
+            Operation::Shutdown => Box::new(operations::shutdown),
+            Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),
+            Operation::Tag(change) => Box::new(move |session, instance| operations::tag(session, instance, &change)),
+            Operation::TakeAutostart => Box::new(operations::take_autostart),
+            Operation::ReturnAutostart => {
+                Box::new(|session, instance| operations::give_autostart(session, instance, true))
+            }
+        };
+        let outcome = self.change(instance, deadline, deadline, move |session| order(session, instance)).await;
+        if takes_autostart && outcome != Outcome::Observed(()) {
+            lock(&self.seen).autostarts.insert(instance);
+        }
+        outcome
+    }
+
+    fn failure(&self, instance: InstanceId) -> Option<String> {
+        lock(&self.seen).failures.get(&instance).cloned()
+    }
+
+    fn guard_table(&self) -> GuardTable {
+        lock(&self.seen).table.clone()
+    }
+
+    async fn store_guard_table(&self, table: GuardTable) -> bool {
+        let (files, stored) = (self.files.clone(), table.clone());
+        let written =
+            tokio::task::spawn_blocking(move || files.iter().try_for_each(|files| files.store_table(&stored)));
+        if let Err(error) = written.await.unwrap_or_else(|error| Err(error.into())) {
+            tracing::error!(%error, "the start guard's table cannot be written; check the disk of the agent's directory");
+            return false;
+        }
+        lock(&self.seen).table = table;
+        true
     }
 }
 
 /// One instance's start under way, from the order until libvirt came back, however late.
 #[derive(Debug)]
 struct Turn {
-    starting: Arc<Mutex<BTreeSet<InstanceId>>>,
+    starting: Starts,
     instance: InstanceId,
 }
 
 impl Turn {
     /// Returns `None` while another start of the instance is under way.
-    fn take(starting: &Arc<Mutex<BTreeSet<InstanceId>>>, instance: InstanceId) -> Option<Self> {
-        let is_first = starting.lock().unwrap_or_else(PoisonError::into_inner).insert(instance);
-        is_first.then(|| Self { starting: Arc::clone(starting), instance })
+    fn take(starting: &Starts, instance: InstanceId, resumes: bool) -> Option<Self> {
+        let mut under_way = lock(&starting.0);
+        (!under_way.contains_key(&instance)).then(|| {
+            under_way.insert(instance, resumes);
+            Self { starting: starting.clone(), instance }
+        })
     }
 }
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        self.starting.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.instance);
+        lock(&self.starting.0).remove(&self.instance);
     }
 }
 
@@ -167,11 +334,11 @@ impl Drop for Turn {
 #[derive(Debug, thiserror::Error)]
 enum Failure {
     /// libvirt, or the way to it, said so.
-    #[error("libvirt failed")]
+    #[error("{}", .0.message())]
     Libvirt(#[from] virt::error::Error),
     /// The order cannot be carried out, and libvirt was asked: the instance does not run.
-    #[error("the start was refused")]
-    Refused,
+    #[error("{0}")]
+    Refused(String),
     /// The instance is not in the state that the order asked for.
     #[error("the instance is in another state than ordered")]
     Ambiguous,

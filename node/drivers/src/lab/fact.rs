@@ -58,6 +58,58 @@ pub enum Happening {
         /// Who had it open, and who came then.
         writers: [HostId; 2],
     },
+    /// Something was done to a defined guest.
+    Changed {
+        /// The guest.
+        instance: InstanceId,
+        /// Where.
+        host: HostId,
+        /// What.
+        change: GuestChange,
+    },
+}
+
+/// What was done to a defined guest.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum GuestChange {
+    /// Its owner opted in.
+    OptedIn,
+    /// Its owner opted out.
+    OptedOut,
+    /// It was saved to an image.
+    Saved,
+    /// It is about to be resumed from the host's image.
+    Resumed,
+    /// The start guard refused to start it.
+    StartRefused,
+    /// The cluster took over its autostart.
+    AutostartTaken,
+    /// The cluster gave its autostart back.
+    AutostartReturned,
+    /// The cluster replaced the host's definition of it.
+    Redefined,
+    /// The cluster is about to start it, and it has a disk that only one host has.
+    StartedOnLocalDisk,
+    /// The cluster is about to stop this copy.
+    CopyStopped,
+}
+
+impl fmt::Display for GuestChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::OptedIn => "is opted in",
+            Self::OptedOut => "is opted out",
+            Self::Saved => "is saved",
+            Self::Resumed => "is resumed from its image",
+            Self::StartRefused => "is refused by the start guard",
+            Self::AutostartTaken => "has its autostart taken over",
+            Self::AutostartReturned => "gets its autostart back",
+            Self::Redefined => "is redefined",
+            Self::StartedOnLocalDisk => "is started with a local disk",
+            Self::CopyStopped => "is stopped by the cluster",
+        })
+    }
 }
 
 /// Who cut a host's power.
@@ -84,6 +136,7 @@ impl fmt::Display for Fact {
             Happening::Started { instance, host, token: Some(token) } => {
                 write!(f, "{instance} runs on {host}, by order {token}")
             }
+            Happening::Changed { instance, host, change } => write!(f, "{instance} {change} on {host}"),
             Happening::Ended { instance, host } => write!(f, "{instance} ended on {host}"),
             Happening::Corrupted { instance, writers: [first, second] } => {
                 write!(f, "{first} and {second} write the volume of {instance}")

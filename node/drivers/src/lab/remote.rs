@@ -8,16 +8,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, HostId, InstanceId, InstanceState, Outcome, Token};
+use quorumfence_machine::{Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, Outcome, Token};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
 use super::Laboratory;
-use crate::order::{Domain, Hypervisor, StartOrder};
+use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 
 /// No question and no answer is longer: a definition has some kilobytes, and a host some dozens of instances.
 const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
@@ -32,27 +32,17 @@ const AGAIN: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone)]
 pub struct RemoteHypervisor {
     socket: PathBuf,
+    table: watch::Sender<GuardTable>,
     changes: Arc<Mutex<Option<BufReader<UnixStream>>>>,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
 enum Question {
     Inventory { deadline_ms: u64 },
-    Start { instance: InstanceId, definition: String, token: Token, deadline_ms: u64 },
+    Start { instance: InstanceId, definition: String, plan: StartPlan, token: Token, deadline_ms: u64 },
     Stop { instance: InstanceId, deadline_ms: u64 },
+    Operate { instance: InstanceId, operation: Operation, deadline_ms: u64 },
     Watch,
-}
-
-/// [`Domain`] on the wire.
-#[derive(Debug, Serialize, Deserialize)]
-struct Row {
-    instance: InstanceId,
-    name: String,
-    state: InstanceState,
-    definition: String,
-    ha_enabled: bool,
-    priority: u16,
-    memory_mib: u64,
 }
 
 impl RemoteHypervisor {
@@ -63,7 +53,7 @@ impl RemoteHypervisor {
     /// Nobody listens there.
     pub fn open(socket: &Path) -> io::Result<Self> {
         drop(std::os::unix::net::UnixStream::connect(socket)?);
-        Ok(Self { socket: socket.into(), changes: Arc::default() })
+        Ok(Self { socket: socket.into(), table: watch::Sender::default(), changes: Arc::default() })
     }
 
     async fn ask<T: for<'a> Deserialize<'a>>(&self, question: &Question, deadline: Duration) -> Outcome<T> {
@@ -88,16 +78,39 @@ impl RemoteHypervisor {
     }
 }
 
+/// Hosts behind a socket have transient guests and no start guard, so nothing but the agent reads the table.
+impl GuestControl for RemoteHypervisor {
+    fn host_details(&self) -> HostDetails {
+        HostDetails::default()
+    }
+
+    async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
+        self.ask(&Question::Operate { instance, operation, deadline_ms: millis(deadline) }, deadline).await
+    }
+
+    fn failure(&self, _instance: InstanceId) -> Option<String> {
+        None
+    }
+
+    fn guard_table(&self) -> GuardTable {
+        self.table.borrow().clone()
+    }
+
+    async fn store_guard_table(&self, table: GuardTable) -> bool {
+        self.table.send_replace(table);
+        true
+    }
+}
+
 impl Hypervisor for RemoteHypervisor {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
-        let rows = self.ask::<Vec<Row>>(&Question::Inventory { deadline_ms: millis(deadline) }, deadline).await;
-        rows.map(|rows| rows.into_iter().map(Domain::from).collect())
+        self.ask(&Question::Inventory { deadline_ms: millis(deadline) }, deadline).await
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
         // It is sent at once.
-        let StartOrder { instance, definition, token, send_within: _ } = order;
-        let question = Question::Start { instance, definition, token, deadline_ms: millis(deadline) };
+        let StartOrder { instance, definition, plan, token, send_within: _ } = order;
+        let question = Question::Start { instance, definition, plan, token, deadline_ms: millis(deadline) };
         self.ask(&question, deadline).await
     }
 
@@ -154,18 +167,21 @@ async fn answer(laboratory: &Laboratory, host: &HostId, connection: UnixStream) 
     match question {
         Question::Inventory { deadline_ms } => {
             let domains = hypervisor.inventory(Duration::from_millis(deadline_ms)).await;
-            let rows = domains.map(|domains| domains.into_iter().map(Row::from).collect::<Vec<_>>());
-            write_line(&mut connection, &rows).await
+            write_line(&mut connection, &domains).await
         }
-        Question::Start { instance, definition, token, deadline_ms } => {
+        Question::Start { instance, definition, plan, token, deadline_ms } => {
             let deadline = Duration::from_millis(deadline_ms);
-            let order = StartOrder { instance, definition, token, send_within: deadline };
+            let order = StartOrder { instance, definition, plan, token, send_within: deadline };
             let started = hypervisor.start(order, deadline).await;
             write_line(&mut connection, &started).await
         }
         Question::Stop { instance, deadline_ms } => {
             let stopped = hypervisor.stop(instance, Duration::from_millis(deadline_ms)).await;
             write_line(&mut connection, &stopped).await
+        }
+        Question::Operate { instance, operation, deadline_ms } => {
+            let done = hypervisor.operate(instance, operation, Duration::from_millis(deadline_ms)).await;
+            write_line(&mut connection, &done).await
         }
         Question::Watch => loop {
             hypervisor.changed().await;
@@ -190,20 +206,6 @@ async fn write_line(connection: &mut UnixStream, said: &impl Serialize) -> io::R
 
 fn millis(duration: Duration) -> u64 {
     super::millis(duration).0
-}
-
-impl From<Row> for Domain {
-    fn from(row: Row) -> Self {
-        let Row { instance, name, state, definition, ha_enabled, priority, memory_mib } = row;
-        Self { instance, name, state, definition, ha_enabled, priority, memory_mib }
-    }
-}
-
-impl From<Domain> for Row {
-    fn from(domain: Domain) -> Self {
-        let Domain { instance, name, state, definition, ha_enabled, priority, memory_mib } = domain;
-        Self { instance, name, state, definition, ha_enabled, priority, memory_mib }
-    }
 }
 
 #[cfg(test)]

@@ -42,7 +42,7 @@ fn started(at: u64) -> Fact {
 fn start_order() -> StartOrder {
     let definition =
         format!("<domain type='qemu'><name>vm5</name><uuid>{VM}</uuid><memory unit='MiB'>64</memory></domain>");
-    StartOrder { instance: VM, definition, token: TOKEN, send_within: DEADLINE }
+    StartOrder { instance: VM, definition, token: TOKEN, send_within: DEADLINE, plan: Default::default() }
 }
 
 #[tokio::test(start_paused = true)]

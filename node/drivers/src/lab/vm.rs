@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, HostId, InstanceId, InstanceState, Outcome, Refusal};
+use quorumfence_machine::{Doubt, GuardTable, HostDetails, HostId, InstanceId, InstanceState, Outcome, Refusal};
 use tokio::time::{sleep, timeout};
 
 use super::{HypervisorMode, Laboratory, millis};
-use crate::hypervisor::definition::{self, Definition};
-use crate::order::{Domain, Hypervisor, StartOrder};
+use crate::hypervisor::describe::describe;
+use crate::hypervisor::needs::HostView;
+use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
 
 /// The hypervisor of one simulated host.
 #[derive(Debug, Clone)]
@@ -43,7 +44,7 @@ impl Hypervisor for LaboratoryHypervisor {
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
         let (instance, token) = (order.instance, order.token);
-        let Some(domain) = domain(order) else { return Outcome::Refused(Refusal::Hypervisor) };
+        let Some(domain) = domain(instance, &order.definition) else { return Outcome::Refused(Refusal::Hypervisor) };
         if self.laboratory.world().is_coming(instance, &self.host) {
             return Outcome::Unknown(Doubt::Ambiguous);
         }
@@ -61,7 +62,9 @@ impl Hypervisor for LaboratoryHypervisor {
             Some(HypervisorMode::LosesAnswer) => (pace, false),
             Some(HypervisorMode::Late(after)) => (after, true),
         };
-        if deadline.is_zero() || !self.laboratory.world().order_start(&self.host, domain, token, millis(after)) {
+        if deadline.is_zero()
+            || !self.laboratory.world().order_start(&self.host, domain, order.plan, token, millis(after))
+        {
             return self.silence(deadline).await;
         }
         let is_in_time = timeout(deadline, sleep(after)).await.is_ok();
@@ -78,14 +81,14 @@ impl Hypervisor for LaboratoryHypervisor {
             Some(HypervisorMode::Fails) if self.runs(instance) => return Outcome::Unknown(Doubt::Internal),
             Some(HypervisorMode::Fails) => return Outcome::Observed(InstanceState::Stopped),
             Some(HypervisorMode::LosesAnswer) => {
-                self.laboratory.world().stop(&self.host, instance);
+                self.laboratory.world().stop_copy(&self.host, instance);
                 return self.silence(deadline).await;
             }
             Some(HypervisorMode::Works | HypervisorMode::RefusesLate(_) | HypervisorMode::Stale) => Duration::ZERO,
             Some(HypervisorMode::Late(after)) => after,
         };
         if after.is_zero() {
-            self.laboratory.world().stop(&self.host, instance);
+            self.laboratory.world().stop_copy(&self.host, instance);
             return Outcome::Observed(InstanceState::Stopped);
         }
         self.laboratory.world().order_stop(&self.host, instance, millis(after));
@@ -150,17 +153,49 @@ impl LaboratoryHypervisor {
 }
 
 /// Returns the domain that an order means; `None` when its definition is none, or that of another instance.
-fn domain(order: StartOrder) -> Option<Domain> {
-    let Ok(Definition { instance, name, memory_mib, tag: Ok(tag) }) = definition::parse(&order.definition) else {
-        return None;
-    };
-    (instance == order.instance).then_some(Domain {
-        instance,
-        name,
-        state: InstanceState::Running,
-        ha_enabled: tag.enabled,
-        priority: tag.priority,
-        memory_mib,
-        definition: order.definition,
-    })
+fn domain(instance: InstanceId, definition: &str) -> Option<Domain> {
+    let mut domain = describe(definition, None, &HostView::default()).ok()?;
+    (domain.state, domain.details.transient) = (InstanceState::Running, true);
+    (domain.instance == instance).then_some(domain)
+}
+
+impl GuestControl for LaboratoryHypervisor {
+    fn host_details(&self) -> HostDetails {
+        HostDetails { guard_missing: self.laboratory.world().lacks_guard(&self.host), ..HostDetails::default() }
+    }
+
+    async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
+        let Some(mode) = self.mode().filter(|mode| *mode != HypervisorMode::Hangs) else {
+            return self.silence(deadline).await;
+        };
+        let (mut world, host) = (self.laboratory.world(), &self.host);
+        match operation {
+            Operation::Ping => {}
+            Operation::Start { definition, plan } => {
+                let fails = matches!(mode, HypervisorMode::Fails | HypervisorMode::RefusesLate(_));
+                let Some(domain) = domain(instance, &definition).filter(|_| !fails) else {
+                    return Outcome::Refused(Refusal::Hypervisor);
+                };
+                world.start_planned(host, domain, &plan, None);
+            }
+            Operation::Shutdown | Operation::Destroy => world.stop(host, instance),
+            Operation::Tag(change) => world.tag(host, instance, &change),
+            Operation::TakeAutostart => world.move_autostart(host, instance, true),
+            Operation::ReturnAutostart => world.move_autostart(host, instance, false),
+        }
+        Outcome::Observed(())
+    }
+
+    fn failure(&self, _instance: InstanceId) -> Option<String> {
+        (self.mode() == Some(HypervisorMode::Fails)).then(|| "the simulated hypervisor is set to fail".into())
+    }
+
+    fn guard_table(&self) -> GuardTable {
+        self.laboratory.world().guard_table(&self.host)
+    }
+
+    async fn store_guard_table(&self, table: GuardTable) -> bool {
+        self.laboratory.world().store_guard_table(&self.host, table);
+        true
+    }
 }

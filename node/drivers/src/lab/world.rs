@@ -1,6 +1,8 @@
 //! The state of the simulated hardware.
 
-use std::collections::BTreeMap;
+mod defined;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Power, SystemUuid, Token};
 use tokio::sync::watch;
@@ -8,7 +10,7 @@ use tokio::sync::watch;
 use super::fact::{Cause, Fact, Happening};
 use super::mode::{BmcMode, HypervisorMode};
 use super::storage::Storage;
-use crate::order::Domain;
+use crate::order::{Domain, StartPlan};
 
 /// How long a power cycle leaves a host dark: the least that IPMI 2.0 allows (section 28.3).
 const CYCLE: Millis = Millis(1000);
@@ -38,7 +40,7 @@ enum Due {
     /// A watchdog runs out, if the host is still in this boot.
     Expiry { host: HostId, boot: BootId },
     /// A hypervisor starts an instance, if the host is still in this boot.
-    Start { host: HostId, boot: BootId, domain: Domain, token: Token },
+    Start { host: HostId, boot: BootId, domain: Domain, plan: StartPlan, token: Token },
     /// A hypervisor gives up starting an instance, in this boot.
     GiveUp { host: HostId, boot: BootId, domain: Domain },
     /// A hypervisor stops an instance, if the host is still in this boot.
@@ -66,6 +68,9 @@ struct Machine {
     /// What moves took away, until it is back. libvirt remembers it of a persistent domain, and tells it of the others.
     departed: BTreeMap<InstanceId, Domain>,
     changes: watch::Sender<u64>,
+    /// The guests whose start the guard has deferred in this boot.
+    deferred: BTreeSet<InstanceId>,
+    disk: defined::Disk,
 }
 
 impl Machine {
@@ -100,6 +105,8 @@ impl World {
             incoming: BTreeMap::new(),
             departed: BTreeMap::new(),
             changes: watch::Sender::new(0),
+            deferred: BTreeSet::new(),
+            disk: defined::Disk::default(),
         };
         self.hosts.insert(host, machine);
     }
@@ -183,16 +190,16 @@ impl World {
                         self.power_off(&host, Cause::Watchdog);
                     }
                 }
-                Due::Start { host, boot, domain, token } => {
+                Due::Start { host, boot, domain, plan, token } => {
                     if self.boot(&host) == Some(boot) {
-                        self.start(&host, domain, Some(token));
+                        self.start_planned(&host, domain, &plan, Some(token));
                     }
                 }
                 // It was listed until now, and has never run.
                 Due::GiveUp { .. } => {}
                 Due::Stop { host, boot, instance } => {
                     if self.boot(&host) == Some(boot) {
-                        self.stop(&host, instance);
+                        self.stop_copy(&host, instance);
                     }
                 }
             }
@@ -227,10 +234,17 @@ impl World {
 
     /// Takes a start order, unless the instance runs or the same order waits to be carried out. Returns false when the host
     /// has no power to take it.
-    pub(super) fn order_start(&mut self, host: &HostId, domain: Domain, token: Token, after: Millis) -> bool {
+    pub(super) fn order_start(
+        &mut self,
+        host: &HostId,
+        domain: Domain,
+        plan: StartPlan,
+        token: Token,
+        after: Millis,
+    ) -> bool {
         let Some(boot) = self.boot(host) else { return false };
         let instance = domain.instance;
-        let order = Due::Start { host: host.clone(), boot, domain, token };
+        let order = Due::Start { host: host.clone(), boot, domain, plan, token };
         let runs = self.hosts.get(host).is_some_and(|machine| machine.running.contains_key(&instance));
         if !runs && self.due.values().all(|due| *due != order) {
             self.schedule(after, order);
@@ -311,6 +325,7 @@ impl World {
         };
         machine.incoming.clear();
         machine.departed.clear();
+        machine.deferred.clear();
         machine.listed_then.clear();
         let ended = std::mem::take(&mut machine.running);
         self.note(Happening::PowerOff { host: host.clone(), cause });
@@ -329,6 +344,7 @@ impl World {
             machine.boot = Some(boot);
             machine.last_boot = boot;
             self.note(Happening::PowerOn { host: host.clone(), boot });
+            self.start_at_boot(host);
         }
     }
 
@@ -350,6 +366,7 @@ impl World {
             return;
         }
         machine.departed.remove(&instance);
+        machine.deferred.remove(&instance);
         if machine.running.insert(instance, domain).is_none() {
             machine.changes.send_modify(|changes| *changes += 1);
             self.note(Happening::Started { instance, host: host.clone(), token });
@@ -385,7 +402,8 @@ impl World {
         let may_move = from != to && self.moves_to(instance).is_none() && machine.can_move();
         let domain = machine.running.get(&instance).filter(|_| may_move).cloned();
         let target = self.hosts.get_mut(to).filter(|machine| machine.boot.is_some() && machine.can_move());
-        if let (Some(domain), Some(target)) = (domain, target) {
+        if let (Some(mut domain), Some(target)) = (domain, target) {
+            (domain.autostart, domain.details.booted) = (false, false);
             target.incoming.insert(instance, domain);
             target.changes.send_modify(|changes| *changes += 1);
         }
@@ -406,7 +424,7 @@ impl World {
             }
         }
         if let Some(domain) = domain {
-            self.start(&to, domain, None);
+            self.arrive(&to, domain);
         }
     }
 
@@ -446,7 +464,10 @@ impl World {
         let incoming = machine.incoming.values().map(in_state(InstanceState::Moving));
         let departed = departed.map(in_state(InstanceState::Migrated));
         let starting = starting.values().copied().map(in_state(InstanceState::Moving));
-        machine.running.values().cloned().chain(incoming).chain(starting).chain(departed).collect()
+        let mut listed: Vec<Domain> =
+            machine.running.values().cloned().chain(incoming).chain(starting).chain(departed).collect();
+        machine.add_stopped(&mut listed);
+        listed
     }
 
     pub(super) fn runs_on(&self, instance: InstanceId) -> Vec<HostId> {

@@ -65,6 +65,14 @@ impl ClusterKey {
         self.seal_as(Form::Compressed, instance, compressed.expose())
     }
 
+    /// Returns a keyed form of a definition's digest. The plain one would let a reader test guesses of a console's password.
+    pub fn seal_digest(&self, digest: u64) -> u64 {
+        let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
+        mac.update(b"quorumfence definition digest");
+        mac.update(&digest.to_le_bytes());
+        u64::from_le_bytes(*mac.finalize().into_bytes().first_chunk().expect("SHA-256 has 32 bytes"))
+    }
+
     /// Opens the definition of an instance; one that was kept in clear is returned as it is.
     pub fn open_definition(&self, instance: InstanceId, kept: &str) -> Result<String, Error> {
         let Some(sealed) = kept.strip_prefix(MARK) else { return Ok(kept.into()) };

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use futures_util::{Stream, stream};
 use quorumfence_machine::{
-    Actor, BootId, Change, ControllerId, EventRecord, HostId, InstanceId, Millis, RequestId, Segment, ServiceStep,
+    Actor, BootId, Change, ControllerId, HostId, InstanceId, Millis, RequestId, Segment, ServiceStep,
 };
 use quorumfence_proto::{convert, pb, status as detail};
 use sha2::{Digest, Sha256};
@@ -17,16 +17,13 @@ use super::backup::BackupStream;
 use super::events::EventStream;
 use super::receipt::Receipt;
 use super::{
-    audit, authority, backup, caller, certificates, enrolment, events, examination, fences, foresight, hosts,
+    audit, authority, backup, caller, certificates, enrolment, events, examination, explain, fences, foresight, hosts,
     instances, members, refusal, settings, status, tokens, upgrade,
 };
 use crate::environment::Environment;
 
 /// Longest reason that an operator may give.
 const REASON_BYTES_MAX: usize = 1024;
-
-/// Events that an explanation shows, the newest.
-const EXPLAINED_EVENTS_MAX: usize = 40;
 
 /// Answers operators.
 #[derive(Debug)]
@@ -139,6 +136,7 @@ pub(super) fn checked_reason(reason: &str) -> Result<String, Status> {
 
 #[tonic::async_trait]
 impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
+    type InstanceTargetsStream = Pin<Box<dyn Stream<Item = Result<pb::InstanceTargetsReply, Status>> + Send>>;
     type InstanceListStream = Pin<Box<dyn Stream<Item = Result<pb::Instance, Status>> + Send>>;
     type EventListStream = EventStream;
     type BackupStream = BackupStream;
@@ -335,6 +333,15 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         self.change(by, mutation.as_ref(), Change::SegmentSwitch { segment, evacuation_enabled }).await
     }
 
+    async fn segment_place(&self, request: Request<pb::SegmentPlaceRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::SegmentPlaceRequest { mutation, segment, overcommit_percent, shared_storage } = request.into_inner();
+        let segment = convert::name(segment, "segment")?;
+        let shared_storage = convert::optional(shared_storage, "shared_storage")?;
+        let change = Change::SegmentPlacement { segment, overcommit_percent, shared_storage };
+        self.change(by, mutation.as_ref(), change).await
+    }
+
     async fn segment_recover(&self, request: Request<pb::SegmentRecoverRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
         let request = request.into_inner();
@@ -367,15 +374,47 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         caller::person(&request)?;
         self.fresh(request.get_ref().local).await?;
         let rows = instances::list(&self.node);
-        Ok(Response::new(Box::pin(stream::iter(rows.map(|instance| Ok(instance.into()))))))
+        Ok(Response::new(Box::pin(stream::iter(rows.map(Ok)))))
     }
 
     async fn instance_show(&self, request: Request<pb::InstanceRequest>) -> Answer<pb::Instance> {
         caller::person(&request)?;
-        let request = request.into_inner();
-        let id = InstanceId(convert::uuid(request.instance, "instance")?);
-        self.fresh(request.local).await?;
-        Ok(Response::new(instances::show(&self.node, id)?.into()))
+        self.fresh(request.get_ref().local).await?;
+        instances::show(&self.node, request.get_ref()).map(Response::new)
+    }
+
+    async fn instance_export(&self, request: Request<pb::InstanceRequest>) -> Answer<pb::Instance> {
+        let by = caller::operator(&request)?;
+        self.fresh(request.get_ref().local).await?;
+        let guest = instances::export(&self.node, request.get_ref())?;
+        tracing::info!(%by, guest.name, "exported a definition");
+        Ok(Response::new(guest))
+    }
+
+    async fn instance_targets(
+        &self,
+        request: Request<pb::InstanceTargetsRequest>,
+    ) -> Answer<Self::InstanceTargetsStream> {
+        caller::person(&request)?;
+        let pb::InstanceTargetsRequest { instance, local } = request.into_inner();
+        let one = instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
+        self.fresh(local).await?;
+        Ok(Response::new(Box::pin(stream::iter(instances::targets(Arc::clone(&self.node), one).map(Ok)))))
+    }
+
+    async fn instance_act(&self, request: Request<pb::InstanceActRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::InstanceActRequest { mutation, instance, action } = request.into_inner();
+        let instance = InstanceId(convert::uuid(instance, "instance")?);
+        let change = Change::InstanceRequest { instance, action: convert::required(action, "action")? };
+        self.take_away(by, mutation.as_ref(), change).await
+    }
+
+    async fn instance_forget(&self, request: Request<pb::InstanceForgetRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::InstanceForgetRequest { mutation, instance } = request.into_inner();
+        let instance = InstanceId(convert::uuid(instance, "instance")?);
+        self.take_away(by, mutation.as_ref(), Change::InstanceForget { instance }).await
     }
 
     async fn event_list(&self, request: Request<pb::EventListRequest>) -> Answer<Self::EventListStream> {
@@ -386,25 +425,9 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
     }
 
     async fn explain(&self, request: Request<pb::ExplainRequest>) -> Answer<pb::ExplainReply> {
-        use pb::explain_request::Subject;
         caller::person(&request)?;
         self.fresh_at_leader(false).await?;
-        let (host, instance) = match request.into_inner().subject {
-            Some(Subject::Host(host)) => (convert::name(host, "host")?, None),
-            Some(Subject::Instance(id)) => {
-                let instance = instances::show(&self.node, InstanceId(convert::uuid(id, "instance")?))?;
-                (instance.owner.clone(), Some(instance))
-            }
-            None => return Err(Status::invalid_argument("field 'subject': it is missing")),
-        };
-        let needle = instance.as_ref().map_or_else(|| host.to_string(), |instance| instance.id.to_string());
-        let found = self.node.controller.replica().read(|state| hosts::known(state, &host).cloned())?;
-        Ok(Response::new(pb::ExplainReply {
-            host: Some(hosts::report(&self.node, found)),
-            instance: instance.map(Into::into),
-            fences: fences::status(&self.node, Some(&host))?.into_iter().map(Into::into).collect(),
-            events: self.named(&needle).into_iter().map(Into::into).collect(),
-        }))
+        explain::reply(&self.node, request.into_inner().subject).map(Response::new)
     }
 
     async fn arm(&self, request: Request<pb::Mutation>) -> Answer<pb::MutationReply> {
@@ -459,22 +482,5 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let by = caller::operator(&request)?;
         self.fresh_at_leader(false).await?;
         foresight::reply(&self.node, by, request.into_inner()).await.map(Response::new)
-    }
-}
-
-impl<E: Environment> Face<E> {
-    /// Returns the newest kept events that name a host or an instance, oldest first.
-    fn named(&self, name: &str) -> Vec<EventRecord> {
-        let names = |record: &&EventRecord| {
-            let words = record.event.to_string();
-            words
-                .split(|letter: char| !(letter.is_ascii_alphanumeric() || "-_.".contains(letter)))
-                .any(|word| word.trim_end_matches('.') == name)
-        };
-        let mut named: Vec<EventRecord> =
-            self.node.controller.replica().read(|state| state.events_from(0).filter(names).cloned().collect());
-        let surplus = named.len().saturating_sub(EXPLAINED_EVENTS_MAX);
-        named.drain(..surplus);
-        named
     }
 }

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use quorumfence_machine::{Host, HostId, Instance, Outcome, Power, Report, State};
+use quorumfence_machine::{Host, HostId, Instance, Outcome, Power, Presence, Report, State};
 use quorumfence_proto::pb;
 use tonic::Status;
 
 use super::super::Node;
+use super::instances;
 use crate::controller::Glimpse;
 use crate::environment::Environment;
 
@@ -22,10 +23,11 @@ pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
 }
 
 pub(super) fn show<E: Environment>(node: &Node<E>, id: &HostId) -> Result<pb::HostShowReply, Status> {
+    let down = node.controller.hypervisors_down();
     let found = node.controller.replica().read(|state| {
         let host = state.host(id)?.clone();
         let fence = host.fence().and_then(|token| state.fence(&token)).cloned();
-        let instances = state.instances_of(id).map(owned).collect();
+        let instances = state.instances_of(id).map(|row| owned(row, instances::presence(state, &down, row))).collect();
         Some((host, fence, instances))
     });
     let (host, fence, instances) = found.ok_or_else(|| unknown(id))?;
@@ -54,6 +56,7 @@ fn reasons<E: Environment>(node: &Node<E>) -> Arc<Report> {
 fn host_report(host: Host, sight: &Glimpse, report: &Report) -> pb::HostReport {
     let reasons = report.hosts.get(&host.id).cloned().unwrap_or_default();
     pb::HostReport {
+        hypervisor_down: sight.hypervisor_down && host.up_boot().is_some(),
         host: Some(host.into()),
         reasons: reasons.into_iter().map(Into::into).collect(),
         heartbeat_age_ms: sight.heartbeat_age.map(|age| age.0),
@@ -73,11 +76,12 @@ fn reading((address, power): &(String, Outcome<Power>)) -> pb::DeviceReading {
     pb::DeviceReading { address: address.clone(), power: Some(power.clone().into()) }
 }
 
-fn owned(instance: &Instance) -> pb::OwnedInstance {
+fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {
     pb::OwnedInstance {
         id: instance.id.0.to_vec(),
         name: instance.name.clone(),
-        state: pb::InstanceState::from(instance.state).into(),
+        state: pb::InstanceState::from(instances::shown_state(instance, presence)).into(),
+        presence: pb::Presence::from(presence).into(),
         ha_enabled: instance.ha_enabled,
         recovery: instance.recovery.clone().map(Into::into),
     }

@@ -19,6 +19,7 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let now = replica.cluster_time();
     // What a linearizable read waits for. Consensus hears of it later, and a leader's first entry leaves no trace in the state.
     let applied = *replica.applied().borrow();
+    let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -44,6 +45,8 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         laboratory: node.laboratory,
         version: env!("CARGO_PKG_VERSION").into(),
         digest: state.digest().to_string(),
+        hypervisors_down,
+        guest_problems: state.guest_problems().into_iter().map(Into::into).collect(),
         members_changing: raft.changing,
         never_armed: state.cluster().is_none_or(|cluster| !cluster.armed && cluster.armed_reason == NEVER_ARMED),
         rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),

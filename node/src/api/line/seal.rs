@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{Action, AgentReport, Version};
+use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, Version};
 
 use crate::agent::{AgentMessage, ControllerMessage};
 
@@ -41,7 +41,12 @@ fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> Agent
     let compresses = version >= Version::COMPRESSES_DEFINITIONS;
     let seal = if compresses { ClusterKey::compress_and_seal_definition } else { ClusterKey::seal_definition };
     for row in &mut report.instances {
-        row.definition = seal(key, row.id, &row.definition).into();
+        if !row.omits_definition() {
+            row.definition = seal(key, row.id, &row.definition).into();
+        }
+        if let Some(details) = row.details.as_mut().map(Arc::make_mut) {
+            details.digest = key.seal_digest(details.digest);
+        }
     }
     AgentMessage::Report(Arc::new(report))
 }
@@ -70,11 +75,17 @@ pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<Con
     Some(ControllerMessage::Order(order))
 }
 
+/// Opens the definition that comes with a requested start. One that does not open is left out: the host may have its own.
+pub(super) fn opened_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
+    if let Some(guest) = holding.guest.as_mut() {
+        guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();
+    }
+    holding
+}
+
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{
-        Answer, BootId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Order, Outcome, Token,
-    };
+    use quorumfence_machine::{Answer, BootId, InstanceReport, InstanceState, LogIndex, Millis, Order, Outcome, Token};
 
     use super::*;
 
@@ -103,6 +114,7 @@ mod tests {
             priority: 500,
             memory_mib: 64,
             definition: "<domain/>".into(),
+            details: Default::default(),
         };
         let list = |definition: &str| {
             let row = InstanceReport { definition: definition.into(), ..row.clone() };
@@ -114,11 +126,17 @@ mod tests {
                 cannot_refuse: false,
                 listed: Millis(7),
                 as_of: None,
+                details: Default::default(),
             }))
         };
         let answer = || {
             let outcome = Outcome::Observed(InstanceState::Running);
-            AgentMessage::Answer(Answer { token: Token(LogIndex(5)), instance: vm, outcome })
+            AgentMessage::Answer(Answer {
+                token: Token(LogIndex(5)),
+                instance: vm,
+                outcome,
+                reason: Default::default(),
+            })
         };
         let (mut seal, key) = (Seal::default(), key(1));
         let closed = list(&key.seal_definition(vm, "<domain/>"));

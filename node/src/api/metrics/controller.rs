@@ -4,6 +4,7 @@
 
 mod cloud;
 mod cover;
+mod guests;
 mod phases;
 
 use std::collections::BTreeMap;
@@ -56,6 +57,7 @@ struct Facts {
     instances_protected: usize,
     instances_parked: usize,
     cover: Cover,
+    guests: guests::GuestCounts,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -103,6 +105,7 @@ impl Facts {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
             hosts: hosts.collect(),
             cover: Cover::of(state),
+            guests: guests::GuestCounts::of(state),
             ..Self::default()
         };
         for fence in state.fences() {
@@ -408,6 +411,10 @@ const METRICS: &[Metric<Reading>] = &[
         },
     },
     phases::DURATIONS,
+    guests::PROBLEMS,
+    guests::COPIES_STOPPED,
+    guests::STATE_LEFT,
+    guests::WITHOUT_GUARD,
     Metric {
         name: "quorumfence_vms_unprotected",
         kind: Kind::Gauge,

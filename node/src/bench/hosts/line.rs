@@ -7,7 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorumfence_machine::{AgentReport, BootId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis};
+use quorumfence_drivers::hypervisor::{describe::describe, mounts::Mounts, needs::HostView};
+use quorumfence_machine::{
+    Added, AgentReport, BootId, HostDetails, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis,
+    Resource,
+};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::{agent_frame, controller_frame};
 use quorumfence_raft::Peer;
@@ -84,7 +88,8 @@ pub(super) struct Line {
 impl Host {
     /// Returns a host that runs so many instances.
     pub(super) fn new(id: HostId, identity: Identity, instances: u32) -> Self {
-        let mut instances: Vec<InstanceReport> = (1..=instances).map(|number| instance(&id, number)).collect();
+        let view = host_view();
+        let mut instances: Vec<InstanceReport> = (1..=instances).map(|number| instance(&id, number, &view)).collect();
         instances.sort_by_key(|instance| instance.id);
         let boot = BootId(request_id().0);
         let list = watch::Sender::new(Arc::new(AgentReport {
@@ -95,6 +100,7 @@ impl Host {
             cannot_refuse: false,
             listed: Millis::ZERO,
             as_of: Some(LogIndex::default()),
+            details: Added(Some(Arc::new(view.details))),
         }));
         let (told, last, is_silent, was_held_up) = Default::default();
         Self { id, boot, identity, list, told, last, is_silent, was_held_up, began: Instant::now() }
@@ -145,9 +151,22 @@ impl Host {
     }
 }
 
-fn instance(host: &HostId, number: u32) -> InstanceReport {
+/// Returns a host with its guests' disks on a file server, and as many CPU models and features as a current server reports.
+fn host_view() -> HostView {
+    let mounts = Mounts::parse("40 1 0:50 / /srv rw - nfs4 nas.example:/vm rw");
+    let mut details = HostDetails::default();
+    details.offer(Resource::Mount, mounts.names());
+    details.offer(Resource::Interface, ["br0", "eno1", "eno2", "lo"].map(String::from));
+    details.offer(Resource::Platform, ["kvm x86_64".into()]);
+    details.offer(Resource::CpuModel, (0..40).map(|number| format!("kvm Model-{number}")));
+    details.offer(Resource::CpuFeature, (0..130).map(|number| format!("flag{number}")));
+    HostView { mounts, details, ..HostView::default() }
+}
+
+fn instance(host: &HostId, number: u32, view: &HostView) -> InstanceReport {
     let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
-    let definition = DEFINITION.replace("NAME", &name).replace("UUID", &id.to_string()).into();
+    let definition: Arc<str> = DEFINITION.replace("NAME", &name).replace("UUID", &id.to_string()).into();
+    let details = describe(&definition, None, view).expect("the benchmark's definition is valid").details;
     InstanceReport {
         id,
         name,
@@ -156,6 +175,7 @@ fn instance(host: &HostId, number: u32) -> InstanceReport {
         priority: 500,
         memory_mib: INSTANCE_MEMORY_MIB,
         definition,
+        details: Added(Some(Arc::new(details))),
     }
 }
 
@@ -237,6 +257,7 @@ impl Line {
             laboratory: true,
             next_within,
             autostarts: 0,
+            hypervisor_down: false,
         }
     }
 

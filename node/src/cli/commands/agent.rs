@@ -1,5 +1,6 @@
 //! `quorumfence agent`: the nodes that are looked after.
 
+mod guard;
 mod join;
 mod run;
 
@@ -12,6 +13,9 @@ pub enum Verb {
     Run(run::Args),
     /// Join this machine to a cluster as a host.
     Join(join::Args),
+    /// Manage the libvirt hook that keeps protected guests from being started twice.
+    #[command(subcommand)]
+    Guard(guard::Verb),
 }
 
 impl Verb {
@@ -19,6 +23,7 @@ impl Verb {
         match self {
             Self::Run(args) => run::run(args, globals).await,
             Self::Join(args) => join::run(args, globals).await,
+            Self::Guard(verb) => verb.run(globals),
         }
     }
 }

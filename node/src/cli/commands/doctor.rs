@@ -17,13 +17,16 @@ mod times;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
-use quorumfence_machine::{ControllerId, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings};
+use quorumfence_machine::{
+    ControllerId, GuestProblem, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings,
+};
 use serde::Serialize;
 
 use super::super::client::Client;
 use super::super::listing::Look;
 use super::super::output::{Format, Printed, table};
 use super::super::view::age;
+use super::super::view::targets::TargetsView;
 use super::super::{Exit, Failure, Globals};
 
 /// Hosts whose rows are shown although all is well with them, unless every row is asked for.
@@ -57,6 +60,10 @@ struct Patient {
     segments: Vec<Segment>,
     hosts: Vec<Host>,
     instances: Vec<Instance>,
+    guest_problems: Vec<GuestProblem>,
+    /// Of each protected guest.
+    targets: Vec<TargetsView>,
+    hypervisors_down: Vec<String>,
     /// What each controller sees, or why it cannot be asked.
     sights: BTreeMap<ControllerId, Result<Sight, String>>,
     /// What the fencing devices of doubtful hosts said when they were asked for this.
@@ -146,6 +153,8 @@ pub(super) struct Diagnosis {
     checks: Vec<Check>,
     controllers: Vec<ControllerRow>,
     hosts: Vec<HostRow>,
+    /// Where each protected guest could be recovered.
+    guests: Vec<TargetsView>,
 }
 
 /// Whom a controller reaches.
@@ -246,6 +255,7 @@ impl Diagnosis {
         });
         Self {
             safe_to_arm: is_safe,
+            guests: patient.targets.clone(),
             controllers: controllers.collect(),
             hosts: patient.hosts.iter().filter_map(|host| HostRow::of(patient, host)).collect(),
             checks,
@@ -270,7 +280,7 @@ impl Diagnosis {
             let grade = word(Some(*grade));
             write!(text, "\n{grade:<9}{what}.\n{:9}{meaning}\n{:9}{advice}\n", "", "").expect("a text grows as needed");
         }
-        text + "\n" + &self.reach() + "\n" + &self.hearing(format)
+        text + "\n" + &self.reach() + "\n" + &self.hearing(format) + &guests::table(&self.guests, format)
     }
 
     /// Returns how long controllers take to answer each other.

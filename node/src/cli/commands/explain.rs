@@ -3,11 +3,11 @@
 mod host;
 mod instance;
 
-use quorumfence_machine::{EventRecord, Fence, Instance};
+use quorumfence_machine::{EventRecord, Fence};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::client::{Client, understood};
+use super::super::client::Client;
 use super::super::listing::{Look, listing};
 use super::super::output::{Format, Printed};
 use super::super::view::event::EventView;
@@ -58,12 +58,12 @@ async fn explain(subject: pb::explain_request::Subject, look: &Look, globals: &G
 
 fn explained(reply: pb::ExplainReply) -> Result<Explained, Failure> {
     let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
-    let instance: Option<Instance> = reply.instance.map(understood).transpose()?;
+
     let fences: Vec<Fence> = convert::list(reply.fences, "fences").map_err(odd)?;
     let events: Vec<EventRecord> = convert::list(reply.events, "events").map_err(odd)?;
     Ok(Explained {
         host: reply.host.map(HostView::of).transpose()?,
-        instance: instance.map(InstanceView::from),
+        instance: reply.instance.map(InstanceView::of).transpose()?,
         fences: fences.into_iter().map(FenceView::from).collect(),
         events: events.into_iter().map(EventView::from).collect(),
     })

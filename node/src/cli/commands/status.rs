@@ -1,6 +1,6 @@
 //! `quorumfence status`
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, Millis, Version};
+use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
@@ -13,6 +13,9 @@ use super::super::view::member::MemberView;
 use super::super::view::settings::SettingsView;
 use super::super::{Exit, Failure, Globals};
 use super::member::listed;
+
+/// Guests that the table names; `-o wide` names all.
+const PROBLEMS_SHOWN: usize = 10;
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
@@ -47,6 +50,8 @@ struct StatusView {
     hosts: HostsView,
     instances: u32,
     parked: u32,
+    guest_problems: Vec<ProblemView>,
+    hypervisors_down: Vec<String>,
     fences: Vec<FenceView>,
     settings: SettingsView,
 }
@@ -60,6 +65,20 @@ struct HostsView {
     fencing: u32,
     fenced: u32,
     maintenance: u32,
+}
+
+#[derive(Debug, Serialize)]
+struct ProblemView {
+    instance: InstanceId,
+    name: String,
+    problem: &'static str,
+    message: String,
+}
+
+impl From<GuestProblem> for ProblemView {
+    fn from(GuestProblem { instance, name, kind, text }: GuestProblem) -> Self {
+        Self { instance, message: format!("{name} {text}"), name, problem: kind.name() }
+    }
 }
 
 impl Printed for StatusView {
@@ -131,6 +150,12 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
         },
         instances: reply.instances,
         parked: reply.parked,
+        guest_problems: reply
+            .guest_problems
+            .into_iter()
+            .map(|row| understood::<_, GuestProblem>(row).map(Into::into))
+            .collect::<Result<_, _>>()?,
+        hypervisors_down: reply.hypervisors_down,
         fences: fences.into_iter().map(FenceView::from).collect(),
         settings: cluster.settings.into(),
     })
@@ -159,6 +184,14 @@ fn text(status: &StatusView, format: Format) -> String {
     if status.cluster_version < Version::NEWEST.0 {
         let what = "waits: 'quorumfence cluster upgrade' uses what this release brings, once every controller runs it";
         lines.push(("upgrade", what.into()));
+    }
+    if !status.hypervisors_down.is_empty() {
+        lines.push(("attention", format!("the hypervisor does not answer on {}", status.hypervisors_down.join(", "))));
+    }
+    let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
+    lines.extend(status.guest_problems.iter().take(shown).map(|problem| ("attention", problem.message.clone())));
+    if let more @ 1.. = status.guest_problems.len().saturating_sub(shown) {
+        lines.push(("attention", format!("{more} more; '-o wide' lists them")));
     }
     if status.storm_brake_closed {
         lines.insert(2, ("storm brake", "CLOSED: too many fences; 'quorumfence arm' opens it".into()));

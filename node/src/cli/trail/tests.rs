@@ -11,6 +11,7 @@ fn record(sequence: u64, reason: &str) -> EventRecord {
         clock: ClusterTime(sequence),
         by: Actor::Operator("ada".into()),
         event: Event::Armed { reason: reason.into() },
+        instance_name: Default::default(),
     }
 }
 

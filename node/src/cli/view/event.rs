@@ -18,6 +18,8 @@ pub(in super::super) struct EventView {
     cluster_clock_ms: u64,
     by: String,
     message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instance_name: Option<String>,
     event: Event,
 }
 
@@ -44,7 +46,8 @@ impl From<EventRecord> for EventView {
             wall: (record.wall != WallMillis(0)).then(|| instant(record.wall)),
             cluster_clock_ms: record.clock.0,
             by: record.by.to_string(),
-            message: record.event.to_string(),
+            message: record.message(),
+            instance_name: record.instance_name.into_set(),
             event: record.event,
         }
     }

@@ -32,6 +32,7 @@ pub(in super::super) struct HostView {
     compute_stopped: bool,
     agent_joined: bool,
     attending: bool,
+    hypervisor_down: bool,
     /// Whether its agent is a laboratory's.
     laboratory: bool,
     /// Whether its agent's disk does not keep what it refuses.
@@ -117,6 +118,7 @@ impl HostView {
             compute_stopped: host.service.is_stopped,
             agent_joined: host.agent_joined,
             attending: report.attending,
+            hypervisor_down: report.hypervisor_down,
             laboratory: report.laboratory,
             cannot_refuse: host.agent.as_ref().is_some_and(|agent| agent.cannot_refuse),
             heartbeat_age_ms: report.heartbeat_age_ms,
@@ -132,6 +134,10 @@ impl HostView {
             votes: host.votes.iter().map(|(voter, vote)| VoteView::of(*voter, vote)).collect(),
             reasons: reasons.iter().map(ToString::to_string).collect(),
         })
+    }
+
+    fn condition(&self) -> String {
+        format!("{}{}", self.state, if self.hypervisor_down { " (hypervisor down)" } else { "" })
     }
 }
 
@@ -192,7 +198,7 @@ impl Listed for HostView {
         Column::new("HOST", |host| host.name.to_string()),
         Column::new("STATE", |host| {
             let maintenance = host.maintenance.as_ref().map(|_| " (maintenance)").unwrap_or_default();
-            format!("{}{maintenance}", host.state)
+            format!("{}{maintenance}", host.condition())
         }),
         Column::new("SEGMENT", |host| dash(host.segment.as_ref())),
         Column::new("HEARTBEAT", |host| age(host.heartbeat_age_ms)),
@@ -216,7 +222,7 @@ pub(in super::super) fn host_facts(host: &HostView) -> String {
     };
     let mut lines = vec![
         ("host", host.name.to_string()),
-        ("state", host.state.to_string()),
+        ("state", host.condition()),
         ("boot", dash(host.boot)),
         ("fence", dash(host.fence.map(|token| format!("#{token}")))),
         ("segment", dash(host.segment.as_ref())),

@@ -1,11 +1,16 @@
 //! Instances as the command line shows them.
 
-use quorumfence_machine::{HostId, Instance, InstanceId, InstanceState, Recovery, RecoveryStage};
+use quorumfence_drivers::hypervisor::needs::disk_lock;
+use quorumfence_machine::{HostId, Instance, InstanceId, InstanceState, Recovery, RecoveryStage, StateKind};
+use quorumfence_proto::pb;
 use serde::Serialize;
 
+use super::super::Failure;
+use super::super::client::understood;
 use super::super::listing::{Column, Listed};
 use super::super::output::{Printed, facts};
 use super::dash;
+use super::targets::TargetsView;
 
 /// One instance.
 #[derive(Debug, Serialize)]
@@ -20,6 +25,18 @@ pub(in super::super) struct InstanceView {
     token: u64,
     state: &'static str,
     recovery: Option<RecoveryView>,
+    /// `None` where its agent or the cluster version is too old to say.
+    persistent: Option<bool>,
+    /// Whether its owner lists it.
+    defined: bool,
+    cluster_autostart: bool,
+    may_lose: Vec<&'static str>,
+    disk_lock: Option<&'static str>,
+    pending: Vec<String>,
+    problem: Option<String>,
+    last_failure: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(in super::super) targets: Option<TargetsView>,
 }
 
 /// An instance's way to a new owner.
@@ -37,9 +54,13 @@ impl Printed for InstanceView {
     const KIND: &'static str = "Instance";
 }
 
-impl From<Instance> for InstanceView {
-    fn from(instance: Instance) -> Self {
-        Self {
+impl InstanceView {
+    pub(in super::super) fn of(row: pb::Instance) -> Result<Self, Failure> {
+        let presence = row.presence();
+        let instance: Instance = understood(row)?;
+        let details = instance.details.as_deref();
+        let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+        Ok(Self {
             id: instance.id,
             name: instance.name,
             ha_enabled: instance.ha_enabled,
@@ -47,9 +68,18 @@ impl From<Instance> for InstanceView {
             memory_mib: instance.memory_mib,
             owner: instance.owner,
             token: instance.token.0.0,
-            state: state(instance.state),
+            state: state(instance.state, presence),
             recovery: instance.recovery.map(RecoveryView::from),
-        }
+            persistent: details.map(|details| !details.transient),
+            defined: !instance.tracking.undefined,
+            cluster_autostart: details.is_some_and(|details| details.autostart),
+            may_lose: details.iter().flat_map(|details| &details.may_lose).copied().map(StateKind::name).collect(),
+            disk_lock: disk_lock(&instance.definition),
+            pending: instance.tracking.requests.iter().map(|request| request.action.to_string()).collect(),
+            problem: details.and_then(|details| text(&details.problem)),
+            last_failure: text(&instance.tracking.failure),
+            targets: None,
+        })
     }
 }
 
@@ -75,8 +105,10 @@ impl RecoveryView {
 }
 
 /// Returns an instance's state in a word.
-pub(in super::super) fn state(state: InstanceState) -> &'static str {
+pub(in super::super) fn state(state: InstanceState, presence: pb::Presence) -> &'static str {
     match state {
+        _ if presence == pb::Presence::Down => "down",
+        _ if presence == pb::Presence::Unknown => "unknown",
         InstanceState::Running => "running",
         InstanceState::Stopped => "stopped",
         InstanceState::Crashed => "crashed",
@@ -102,7 +134,7 @@ impl Listed for InstanceView {
 
 /// Returns one instance with all that is known.
 pub(in super::super) fn instance_facts(instance: &InstanceView) -> String {
-    facts(&[
+    let mut lines = vec![
         ("instance", instance.id.to_string()),
         ("name", instance.name.clone()),
         ("owner", format!("{} (log #{})", instance.owner, instance.token)),
@@ -111,5 +143,21 @@ pub(in super::super) fn instance_facts(instance: &InstanceView) -> String {
         ("priority", instance.priority.to_string()),
         ("memory", format!("{} MiB", instance.memory_mib)),
         ("recovery", dash(instance.recovery.as_ref().map(RecoveryView::words))),
-    ])
+        ("disk lock", instance.disk_lock.unwrap_or("none in its definition").into()),
+    ];
+    let definition = match (instance.defined, instance.persistent) {
+        (false, _) => Some("only in the cluster's registry"),
+        (true, persistent) => persistent.map(|is| if is { "persistent" } else { "transient" }),
+    };
+    lines.extend(definition.map(|kind| ("definition", kind.into())));
+    lines.extend(instance.cluster_autostart.then(|| ("autostart", "by the cluster".into())));
+    lines.extend((!instance.may_lose.is_empty()).then(|| ("may lose", instance.may_lose.join(", "))));
+    lines.extend(instance.pending.iter().map(|request| ("pending", request.clone())));
+    lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
+    lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));
+    if let Some(targets) = &instance.targets {
+        lines.push(("could run on", targets.summary()));
+        lines.extend(targets.obstacles().filter(|_| !targets.hosts.is_empty()).map(|why| ("not on", why)));
+    }
+    facts(&lines)
 }

@@ -17,6 +17,8 @@ pub(in super::super) struct SegmentView {
     method: &'static str,
     minimum_healthy_percent: u8,
     instances: &'static str,
+    overcommit_percent: u32,
+    shared_storage: Vec<String>,
 }
 
 impl Printed for SegmentView {
@@ -32,6 +34,8 @@ impl From<Segment> for SegmentView {
             evacuation_enabled: segment.evacuation_enabled,
             method: segment.method.name(),
             minimum_healthy_percent: segment.minimum_healthy_percent,
+            overcommit_percent: segment.placement.overcommit_percent,
+            shared_storage: Vec::from_iter(segment.placement.0.shared_storage),
             instances: match segment.platform {
                 Platform::Libvirt => "libvirt",
                 Platform::Nova => "nova",
@@ -50,6 +54,10 @@ impl Listed for SegmentView {
         Column::new("METHOD", |segment| segment.method.to_string()),
         Column::new("KEEPS HEALTHY", |segment| format!("{} %", segment.minimum_healthy_percent)),
         Column::wide("INSTANCES", |segment| segment.instances.to_string()),
+        Column::wide("OVERCOMMIT", |segment| (f64::from(segment.overcommit_percent) / 100.0).to_string()),
+        Column::wide("SHARED STORAGE", |segment| {
+            super::dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
+        }),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
 }

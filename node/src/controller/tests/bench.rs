@@ -5,10 +5,10 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::order::{Domain, FenceDevice, FenceSession, Hypervisor, StartOrder};
+use quorumfence_drivers::order::{Domain, FenceDevice, FenceSession, GuestControl, Hypervisor, Operation, StartOrder};
 use quorumfence_machine::{
-    Actor, BootId, Device, Doubt, Holding, HostId, InstanceId, InstanceState, LogIndex, Millis, Outcome, Power,
-    Refusal, Refused, Settings, SystemUuid,
+    Actor, BootId, Device, Doubt, GuardTable, Holding, HostDetails, HostId, InstanceId, InstanceState, LogIndex,
+    Millis, Outcome, Power, Refusal, Refused, Settings, SystemUuid,
 };
 use quorumfence_raft::{
     CallError, Expect, Fatal, Folder, Identity, Lane, Options, Peer, Replica, Request, Response, Rocks, SystemClock,
@@ -204,6 +204,29 @@ impl FenceSession for Machine {
     async fn close(self) {}
 }
 
+impl GuestControl for Machine {
+    fn host_details(&self) -> HostDetails {
+        HostDetails::default()
+    }
+
+    async fn operate(&self, _: InstanceId, operation: Operation, _: Duration) -> Outcome<()> {
+        assert_eq!(operation, Operation::Ping, "these tests make no requests");
+        Outcome::Observed(())
+    }
+
+    fn failure(&self, _: InstanceId) -> Option<String> {
+        None
+    }
+
+    fn guard_table(&self) -> GuardTable {
+        GuardTable::default()
+    }
+
+    async fn store_guard_table(&self, _: GuardTable) -> bool {
+        true
+    }
+}
+
 impl Hypervisor for Machine {
     async fn inventory(&self, _: Duration) -> Outcome<Vec<Domain>> {
         let panics = self.lab.truth()[&self.host].driver_panics;
@@ -216,6 +239,8 @@ impl Hypervisor for Machine {
             ha_enabled: true,
             priority: 500,
             memory_mib: 512,
+            autostart: Default::default(),
+            details: Default::default(),
         };
         Outcome::Observed(self.lab.truth()[&self.host].running.iter().map(domain).collect())
     }

@@ -81,6 +81,7 @@ impl Host {
             &format!("host_uuid = \"{system_uuid}\"\nauth_unix_rw = \"none\"\n"),
         )?;
         write(&directory.join("etc/qemu.conf"), QEMU_CONF)?;
+        write(&directory.join("etc/libvirt-guests"), "ON_BOOT=start\nON_SHUTDOWN=suspend\n")?;
         let chassis = rig.join("chassis.sh");
         let bmc_address = Ipv4Addr::new(198, 18, *subnet, 1);
         let bmc = Bmc::create(&directory, &chassis, bmc_address, number, system_uuid, options)?;
@@ -260,4 +261,6 @@ security_driver = "none"
 namespaces = []
 cgroup_controllers = []
 stdio_handler = "file"
+swtpm_user = "root"
+swtpm_group = "root"
 "#;

@@ -40,6 +40,10 @@ mount --bind "$host_directory/etc" /etc/libvirt
 mount --bind "$host_directory/log" /var/log/libvirt
 mount --bind "$RIG/cache" /var/cache/libvirt
 mount --bind "$host_directory/run" /run
+mount --bind "$host_directory/etc/libvirt-guests" /etc/default/libvirt-guests
+for directory in /var/log/swtpm /var/lib/swtpm-localca; do
+    [ ! -d "$directory" ] || mount -t tmpfs swtpm "$directory"
+done
 
 # Returns when the socket answers.
 libvirtd --daemon

@@ -27,7 +27,7 @@ fn ordered(agent: &mut Agent, order: &Order) -> Vec<Output> {
 
 fn holder(agent: &mut Agent, host: &str, index: u64, boot: Option<BootId>) -> Vec<Output> {
     let holder = Holder { host: host.parse().expect("a name"), token: token(index), boot };
-    holding(agent, Holding { holder: Some(holder), strays: Vec::new() })
+    holding(agent, Holding { holder: Some(holder), strays: Vec::new(), guest: Default::default() })
 }
 
 fn holding(agent: &mut Agent, holding: Holding) -> Vec<Output> {
@@ -110,7 +110,11 @@ fn a_copy_is_stopped_only_where_the_log_wants_it_stopped_now() {
     let order = Order { action: Action::Stop, ..start(7) };
     let stray = |host: &str, boot| {
         let holder = Holder { host: "host3".parse().expect("a name"), token: token(7), boot: None };
-        Holding { holder: Some(holder), strays: vec![Stray { host: host.parse().expect("a name"), boot }] }
+        Holding {
+            holder: Some(holder),
+            strays: vec![Stray { host: host.parse().expect("a name"), boot }],
+            guest: Default::default(),
+        }
     };
     let mut agent = agent();
     let refused = answers(&order, Outcome::Refused(Refusal::NotAssigned));
@@ -347,7 +351,7 @@ fn a_copy_that_runs_is_stopped_all_the_same() {
     assert_eq!(ordered(&mut agent, &order), [Output::AskHolder { instance: VM }]);
     assert_eq!(listed(&mut agent, 9, &[VM]), []);
     let stray = Stray { host: "host1".parse().expect("a name"), boot: ME };
-    let outputs = holding(&mut agent, Holding { holder: None, strays: vec![stray] });
+    let outputs = holding(&mut agent, Holding { holder: None, strays: vec![stray], guest: Default::default() });
     assert_eq!(outputs, [Output::Carry { order }]);
     assert_eq!(agent.give(&VM, token(7), NOW), Some(WORD_LIFE));
 }
@@ -366,7 +370,7 @@ fn what_was_asked_for_an_earlier_order_is_no_answer_to_a_later_one() {
     assert_eq!(again, [Output::AskHolder { instance: VM }]);
     assert_eq!(holder(&mut agent, "host1", 7, Some(ME)), [], "that was asked before it came");
     let holder = Holder { host: "host1".parse().expect("a name"), token: token(7), boot: None };
-    let holding = Outcome::Observed(Holding { holder: Some(holder), strays: Vec::new() });
+    let holding = Outcome::Observed(Holding { holder: Some(holder), strays: Vec::new(), guest: Default::default() });
     let outputs = agent.handle(Input::Holder { instance: VM, asked: later, holding }, later);
     assert_eq!(outputs, answers(&order, Outcome::Refused(Refusal::NotAssigned)));
 }

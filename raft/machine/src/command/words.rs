@@ -16,6 +16,13 @@ impl fmt::Display for Change {
             Self::Arm { reason } => write!(f, "arm: {reason}"),
             Self::Disarm { reason } => write!(f, "disarm: {reason}"),
             Self::DisarmFor { reason, lasts } => write!(f, "disarm for {lasts}: {reason}"),
+            Self::InstanceRequest { instance, action } => write!(f, "request {action} for instance {instance}"),
+            Self::InstanceForget { instance } => write!(f, "forget instance {instance}"),
+            Self::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
+                write!(f, "change the placement of segment {segment}")?;
+                overcommit_percent.iter().try_for_each(|percent| write!(f, ", overcommit {percent} %"))?;
+                shared_storage.iter().try_for_each(|paths| write!(f, ", shared storage {paths:?}"))
+            }
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),
             Self::JoinTokenCreate { id, .. } => write!(f, "create join token {id}"),
@@ -86,7 +93,7 @@ impl fmt::Display for Change {
             }
             Self::FenceNewBoot { token, boot } => write!(f, "end a fence, token {token}: the host reports boot {boot}"),
             Self::RecoveryPlan { token, moves } => write!(f, "place {} instance(s), token {token}", moves.len()),
-            Self::RecoveryResult { instance, token, outcome } => {
+            Self::RecoveryResult { instance, token, outcome, .. } => {
                 write!(f, "result of starting {instance}, token {token}: {}", seen(outcome, "answered"))
             }
             Self::EvacuationPlan { token, instances: Outcome::Observed(instances), .. } => {
@@ -142,6 +149,7 @@ impl fmt::Display for Parking {
             Self::NoHost => f.pad("no healthy host in the segment"),
             Self::NoRoom => f.pad("no healthy host with enough memory"),
             Self::Refused(refusal) => write!(f, "every start was refused: {refusal}"),
+            Self::NoEligibleHost => f.pad("no healthy host can run it; 'quorumfence instance show' says why"),
             Self::EvacuationDisabled => f.pad("evacuation is switched off for the segment"),
         }
     }

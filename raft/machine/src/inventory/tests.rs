@@ -34,6 +34,7 @@ fn instance(number: u8, state: InstanceState) -> InstanceReport {
         priority: 500,
         memory_mib: 512,
         definition: "<domain/>".into(),
+        details: Default::default(),
     }
 }
 

@@ -17,6 +17,7 @@ pub(super) fn decide(
 ) {
     match host.state {
         HostState::New | HostState::Fenced { .. } => {}
+        HostState::Lost { .. } if crate::state::is_readmitted_in_place(state, host) => {}
         HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => return,
     }
     let Some(boot) = host.agent.as_ref().map(|agent| agent.boot) else {

@@ -39,7 +39,7 @@ pub struct TooMuch {
 /// Each host is tried alone; of several at once those that take most with them, as free memory and as need.
 pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Capacity {
     let members = hosts.iter().filter(|host| host.segment() == Some(&segment.id));
-    let room = Room::among(segment.method, members, instances.iter());
+    let room = Room::among(segment, members, instances.iter());
     let mut guests: BTreeMap<&HostId, Vec<&Instance>> = room.hosts().map(|(host, _)| (host, Vec::new())).collect();
     let is_protected = |row: &&Instance| row.ha_enabled && row.recovery.is_none() && row.state.dies_with_its_owner();
     for row in instances.iter().filter(is_protected) {

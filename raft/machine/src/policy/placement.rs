@@ -1,8 +1,8 @@
 //! Room: how much memory each host has left, and which host takes an instance.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod, Reserve, SegmentId, State};
+use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod, Reserve, Segment, State};
 
 /// The healthy hosts of one segment with what is free on them, as planned so far.
 #[derive(Clone)]
@@ -22,15 +22,14 @@ struct Free {
 
 impl Room {
     /// Returns the room in a segment. A host without heartbeats is no target, but that is for `healthy` to say.
-    pub(super) fn of(state: &State, segment: &SegmentId, healthy: impl Fn(&Host) -> bool) -> Self {
-        let method = state.segment(segment).map_or(RecoveryMethod::Auto, |segment| segment.method);
-        let members = state.hosts().filter(|host| host.segment() == Some(segment) && healthy(host));
-        Self::among(method, members, state.instances())
+    pub(super) fn of(state: &State, segment: &Segment, healthy: impl Fn(&Host) -> bool) -> Self {
+        let members = state.hosts().filter(|host| host.segment() == Some(&segment.id) && healthy(host));
+        Self::among(segment, members, state.instances())
     }
 
     /// Returns the room on those of these hosts that take instances.
     pub(super) fn among<'a>(
-        method: RecoveryMethod,
+        segment: &Segment,
         members: impl Iterator<Item = &'a Host>,
         instances: impl Iterator<Item = &'a Instance>,
     ) -> Self {
@@ -38,7 +37,8 @@ impl Room {
         for host in members.filter(|host| host.maintenance.is_none()) {
             let (Some(boot), Some(agent)) = (host.up_boot(), &host.agent) else { continue };
             if agent.boot == boot && !agent.cannot_refuse {
-                hosts.insert(host.id.clone(), Free { boot, memory_mib: agent.memory_mib, starting: 0 });
+                let memory_mib = segment.placement.usable_mib(agent.memory_mib);
+                hosts.insert(host.id.clone(), Free { boot, memory_mib, starting: 0 });
             }
             if host.service.reserve != Reserve::No {
                 reserve.insert(host.id.clone(), host.service.reserve.clone());
@@ -52,7 +52,7 @@ impl Room {
             }
             free.starting += u32::from(instance.assignment().is_some());
         }
-        Self { method, hosts, reserve }
+        Self { method: segment.method, hosts, reserve }
     }
 
     /// Returns the hosts, each with the memory that is free there.
@@ -69,7 +69,43 @@ impl Room {
     ///
     /// `None` means that a target exists and has as many starts in flight as allowed: ask again when one has ended.
     pub(super) fn take(&mut self, instance: &Instance, not: Option<&HostId>, starts_max: u32) -> Option<Destination> {
+        let to = self.choose(instance, not, starts_max, |_| true)?;
+        self.occupy(instance, &to);
+        Some(to)
+    }
+
+    /// Like [`Self::take`], among the eligible hosts only.
+    pub(super) fn take_eligible(
+        &mut self,
+        instance: &Instance,
+        not: Option<&HostId>,
+        starts_max: u32,
+        is_eligible: impl Fn(&HostId) -> bool,
+    ) -> Option<Destination> {
+        // The check is costly and the best host usually passes it, so the others are checked only if it does not.
+        let mut to = self.choose(instance, not, starts_max, |_| true)?;
+        if matches!(&to, Destination::Host { host, .. } if !is_eligible(host)) {
+            let eligible: BTreeSet<&HostId> = self.hosts.keys().filter(|id| is_eligible(id)).collect();
+            to = self.choose(instance, not, starts_max, |id| eligible.contains(id))?;
+            if to == Destination::Parked(Parking::NoHost) {
+                to = Destination::Parked(Parking::NoEligibleHost);
+            }
+        }
+        self.occupy(instance, &to);
+        Some(to)
+    }
+
+    fn choose(
+        &self,
+        instance: &Instance,
+        not: Option<&HostId>,
+        starts_max: u32,
+        is_eligible: impl Fn(&HostId) -> bool,
+    ) -> Option<Destination> {
         let rank = |id: &HostId| {
+            if !is_eligible(id) {
+                return None;
+            }
             let reserve = self.reserve.get(id).unwrap_or(&Reserve::No);
             let mut pools = self.method.pools().iter().enumerate();
             let ranked = pools.find_map(|(at, pool)| Some((at, pool.rank(reserve, &instance.owner)?)));
@@ -89,14 +125,19 @@ impl Room {
         }
         let (id, free) = self
             .hosts
-            .iter_mut()
+            .iter()
             .filter(|(id, free)| fits(id, free) && free.starting < starts_max && rank(id) == best)
             .max_by(|(a_id, a), (b_id, b)| a.memory_mib.cmp(&b.memory_mib).then(b_id.cmp(a_id)))?;
+        Some(Destination::Host { host: id.clone(), boot: free.boot })
+    }
+
+    fn occupy(&mut self, instance: &Instance, to: &Destination) {
+        let Destination::Host { host: id, .. } = to else { return };
+        let Some(free) = self.hosts.get_mut(id) else { return };
         free.memory_mib -= instance.memory_mib;
         free.starting += 1;
         if let Some(reserve @ Reserve::Reserved) = self.reserve.get_mut(id) {
             *reserve = Reserve::StandsIn(instance.owner.clone());
         }
-        Some(Destination::Host { host: id.clone(), boot: free.boot })
     }
 }

@@ -7,6 +7,7 @@ mod rh_priority;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::eligibility::{mismatch, pinned};
 use super::placement::Room;
 use super::report::{Decision, Reason};
 use crate::state::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
@@ -27,6 +28,7 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
             host.up_boot() == Some(beat.boot) && now - beat.at <= fresh
         })
     };
+    let healthy = |host: &Host| healthy(host) && !view.hypervisors_down.contains(&host.id);
     let mut open: Vec<(&Instance, &Recovery)> =
         state.instances_in_recovery().filter_map(|row| Some((row, row.recovery.as_ref()?))).collect();
     open.retain(|(_, recovery)| !matches!(recovery.stage, RecoveryStage::Assigned(_)));
@@ -143,10 +145,30 @@ fn destination(
     }
     // A host that left its segment died: a person said so. Whoever puts it back says where its instances may go.
     let Some(segment) = segment else { return Some(Destination::Parked(Parking::NoHost)) };
-    if !state.segment(segment)?.evacuation_enabled {
+    let segment = state.segment(segment)?;
+    if !segment.evacuation_enabled {
         return Some(Destination::Parked(Parking::EvacuationDisabled));
     }
     let pauses = clock < recovery.not_before;
+    let is_pinned = pinned(instance, &segment.placement).is_some();
+    let is_eligible = |id: &HostId| {
+        *id == instance.owner
+            || (!is_pinned && state.host(id).is_some_and(|host| mismatch(state, instance, host).is_none()))
+    };
+    let room = rooms.entry(segment.id.clone()).or_insert_with(|| Room::of(state, segment, healthy));
+    let refusers = &instance.tracking.refused_by;
+    if !refusers.is_empty() {
+        if pauses {
+            return None;
+        }
+        // Every eligible host is tried once before any is tried twice, and before the guest is parked.
+        let is_untried = |id: &HostId| !refusers.contains(id) && is_eligible(id);
+        if let to @ Destination::Host { .. } =
+            room.take_eligible(instance, None, settings.starts_per_host_max, is_untried)?
+        {
+            return Some(to);
+        }
+    }
     let refused_by = match &recovery.stage {
         RecoveryStage::Refused { refusal, .. } if recovery.refusals >= settings.max_restart_attempts => {
             return Some(Destination::Parked(Parking::Refused(*refusal)));
@@ -156,6 +178,5 @@ fn destination(
         RecoveryStage::Refused { host, .. } => Some(host),
         RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Parked(_) => None,
     };
-    let room = rooms.entry(segment.clone()).or_insert_with(|| Room::of(state, segment, healthy));
-    room.take(instance, refused_by, settings.starts_per_host_max)
+    room.take_eligible(instance, refused_by, settings.starts_per_host_max, is_eligible)
 }

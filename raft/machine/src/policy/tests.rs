@@ -275,7 +275,7 @@ fn an_instance_refused_too_often_is_parked_for_a_person() {
     rig.ok(decide(&rig.state, &view([0, 9000, 0]), NOW).changes[0].clone());
     let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
     let outcome = crate::Outcome::Refused(crate::Refusal::Hypervisor);
-    rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome });
+    rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome, reason: Default::default() });
     let decision = decide(&rig.state, &view([0, 9000, 0]), NOW);
     let Change::RecoveryPlan { moves, .. } = &decision.changes[0] else { panic!("{:?}", decision.changes) };
     assert_eq!(moves[0].to, Destination::Parked(Parking::Refused(crate::Refusal::Hypervisor)));
@@ -379,7 +379,7 @@ fn refused_starts_are_tried_again_after_a_pause_and_parked_ones_after_a_longer_o
         rig.ok(plan);
         let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
         let outcome = crate::Outcome::Refused(crate::Refusal::Hypervisor);
-        rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome });
+        rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome, reason: Default::default() });
     };
     for first_pause in [0, 30_000] {
         let first = decide(&rig.state, &after(first_pause), NOW).changes.remove(0);

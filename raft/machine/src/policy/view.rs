@@ -19,6 +19,8 @@ pub struct View {
     pub answering: BTreeSet<ControllerId>,
     /// What was seen of each host.
     pub hosts: BTreeMap<HostId, Sight>,
+    /// The hosts whose last heartbeat said that their hypervisor does not answer.
+    pub hypervisors_down: BTreeSet<HostId>,
 }
 
 /// An outage of one controller's network.

@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, evacuation, fence, host, notification, recovery, restart, segment, service, vote,
+    certificates, cluster, evacuation, fence, guest, host, notification, recovery, restart, segment, service, vote,
 };
 use crate::{
-    Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected, Reply,
+    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
+    Reply, Version,
 };
 
 /// What one change did: its answer and its events, or why it did nothing.
@@ -85,6 +86,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
                 applied: at,
                 version: *version,
                 rearm: Rearm(None),
+                disarmed_unarmed: Added(false),
             };
             state.cluster.insert((), row);
             state.controllers.insert(first, Controller { id: first, address: address.clone(), joined_at: at });
@@ -107,11 +109,13 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
                 cluster.rearm = Rearm(None);
                 cluster.storm = None;
                 cluster.decided.clear();
+                cluster.disarmed_unarmed = Added(false);
             })?;
             Ok((Reply::Done, vec![Event::Armed { reason: reason.clone() }]))
         }
         Change::Disarm { reason } => {
             with_cluster(state, |cluster| {
+                cluster.disarmed_unarmed = Added(cluster.version >= Version::GUARDS_GUESTS && !cluster.was_armed());
                 cluster.armed = false;
                 cluster.armed_reason.clone_from(reason);
                 cluster.rearm = Rearm(None);
@@ -176,7 +180,14 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::FenceResult { token, permit, outcomes } => fence::result(state, at, *token, *permit, outcomes),
         Change::FenceNewBoot { token, boot } => fence::new_boot(state, at, *token, *boot),
         Change::RecoveryPlan { token, moves } => recovery::plan(state, at, *token, moves),
-        Change::RecoveryResult { instance, token, outcome } => recovery::result(state, at, *instance, *token, outcome),
+        Change::RecoveryResult { instance, token, outcome, reason } => {
+            recovery::result(state, at, *instance, *token, outcome, reason)
+        }
+        Change::InstanceRequest { instance, action } => guest::request(state, at, *instance, action),
+        Change::InstanceForget { instance } => guest::forget(state, *instance),
+        Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
+            segment::change_placement(state, segment, *overcommit_percent, shared_storage.as_ref())
+        }
         Change::EvacuationPlan { token, instances, settled } => {
             evacuation::plan(state, at, *token, instances, *settled)
         }
@@ -217,7 +228,9 @@ fn record_events(state: &mut State, at: LogIndex, command: &Command, events: &[E
 
 fn push_event(state: &mut State, at: LogIndex, wall: crate::WallMillis, clock: ClusterTime, by: Actor, event: Event) {
     let sequence = state.events.last_key().unwrap_or(0) + 1;
-    state.events.insert(sequence, EventRecord { sequence, at, wall, clock, by, event });
+    let guest = event.unnamed_guest().filter(|_| state.guards_guests()).and_then(|id| state.instance(&id));
+    let instance_name = Added(guest.map(|row| row.name.clone()).unwrap_or_default());
+    state.events.insert(sequence, EventRecord { sequence, at, wall, clock, by, event, instance_name });
     if let Some(first) = state.events.first_key()
         && first + EVENTS_MAX <= sequence
     {

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use super::apply::Effect;
 use super::{Settings, State, certificates};
 use crate::{
-    Actor, ClusterId, ClusterTime, ControllerId, Event, HostId, JoinTokenId, Joiner, LogIndex, Millis, Rejected, Reply,
-    RequestId, Role, Version,
+    Actor, Added, ClusterId, ClusterTime, ControllerId, Event, HostId, JoinTokenId, Joiner, LogIndex, Millis, Rejected,
+    Reply, RequestId, Role, Version,
 };
 
 /// Why a cluster does not fence that nobody has armed or disarmed yet.
@@ -55,6 +55,9 @@ pub struct Cluster {
     /// When it arms itself again.
     #[serde(default)]
     pub rearm: Rearm,
+    /// It was never armed, although a `disarm` has replaced [`NEVER_ARMED`] as the reason.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub disarmed_unarmed: Added<bool>,
 }
 
 /// When a disarmed cluster arms itself again; never without a time.
@@ -148,6 +151,11 @@ impl Cluster {
     /// Returns how many votes make a majority of the voters.
     pub fn majority(&self) -> usize {
         self.voters.len() / 2 + 1
+    }
+
+    /// Returns whether it has ever been armed. Until then it changes nothing on hosts by itself (S11).
+    pub fn was_armed(&self) -> bool {
+        self.armed || (self.armed_reason != NEVER_ARMED && !*self.disarmed_unarmed)
     }
 }
 

@@ -1,10 +1,13 @@
 //! What the log knows of a host from its agent.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{AgentReport, BootId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, SystemUuid};
+use crate::{
+    Added, AgentReport, BootId, HostDetails, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, SystemUuid,
+};
 
 /// Boots that are remembered: a report is not under way for longer than it takes to boot so often.
 const EARLIER_BOOTS_MAX: usize = 16;
@@ -42,6 +45,9 @@ pub struct AgentFacts {
     pub heard_again_at: LogIndex,
     /// Boots that are over: those that it reported before, the last one last, and the present one once that is proven.
     pub earlier: Vec<BootId>,
+    /// What the host offers; `None` from an agent of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub details: Added<Option<Arc<HostDetails>>>,
 }
 
 impl AgentFacts {
@@ -67,6 +73,7 @@ impl AgentFacts {
             list_at: at,
             heard_again_at: LogIndex::default(),
             earlier: Vec::new(),
+            details: report.details.clone(),
         };
         let Some(before) = before else { return facts };
         let (ran_before, came_before) = (before.ran(before.boot), before.came(before.boot));
@@ -77,6 +84,10 @@ impl AgentFacts {
             facts.brought.extend(before.brought.intersection(&facts.running));
             (facts.ran_before, facts.came_before) = (before.ran_before, before.came_before);
             facts.heard_again_at = before.heard_again_at;
+            for row in report.instances.iter().filter(|row| row.details.as_ref().is_some_and(|details| details.booted))
+            {
+                facts.brought.remove(&row.id);
+            }
         } else {
             facts.ends(before.boot);
             (facts.ran_before, facts.came_before) = (ran_before, came_before);

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::group::Group;
 use super::apply::Effect;
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, instance, recovery, segment,
-    service,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, guest, instance, recovery,
+    segment, service,
 };
 use crate::{
     AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, InstanceId,
@@ -260,6 +260,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     if may_be_over || is_over(state, name, report.boot) {
         return Err(Rejected::WrongBoot(name.clone()));
     }
+    let second_copies = guest::second_copies(state, name, report.boot);
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let machine = host.agent.as_ref().and_then(|agent| agent.system_uuid);
     if let (Some(known), Some(reported)) = (machine, report.system_uuid)
@@ -305,6 +306,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
         events.extend(instance::settle(state, at, name));
     }
     events.extend(recovery::settle_deaths(state, at, name, report));
+    events.extend(guest::stopped_copies(state, name, &second_copies));
     Ok((Reply::Done, events))
 }
 
@@ -375,6 +377,8 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     if let Some(reason) = admission_waits_for(state, host, clock).first() {
         return Err(Rejected::Held(reason.clone()));
     }
+    let has_booted = host.state != HostState::New;
+    let unfenced = host.agent.as_ref().filter(|_| host.fence().is_none()).map(|facts| facts.ran_before.clone());
     recovery::remember_deaths(state, name);
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     host.state = HostState::Up { boot };
@@ -389,6 +393,9 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     events.extend(service::admitted(state, at, name));
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
     events.extend(instance::settle(state, at, name));
+    if has_booted {
+        events.extend(guest::admitted(state, at, name, unfenced));
+    }
     Ok((Reply::Done, events))
 }
 
@@ -404,6 +411,8 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
     };
     match host.state {
         HostState::New => {}
+        // A host that has left its segment keeps its guests too.
+        HostState::Lost { .. } if guest::is_readmitted_in_place(state, host) => reasons.clear(),
         HostState::Fenced { token } => {
             let settings = state.settings();
             let Some(fence) = state.fence(&token) else { return vec![Reason::WaitsForNewBoot] };
@@ -433,14 +442,20 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
 /// What the fenced boot ran is gone with it: until the agent reports another boot, nothing of its list is left there.
 fn instances_left(state: &State, host: &Host, fence: &Fence) -> Option<Reason> {
     let returned = host.agent.as_ref().filter(|agent| fence.boot != Some(agent.boot));
-    let is_stray = |id: &&InstanceId| state.instance(id).is_some_and(|row| row.is_stray_on(host));
+    let is_copy = |row| guest::is_second_copy(state, row, host) || guest::may_become_second_copy(row, host);
+    let is_stray = |id: &&InstanceId| state.instance(id).is_some_and(is_copy);
     let strays: BTreeSet<InstanceId> =
         returned.into_iter().flat_map(|agent| &agent.running).filter(is_stray).copied().collect();
     let on_its_way = |row: &&Instance| {
         let stage = row.recovery.as_ref().map(|recovery| &recovery.stage);
         stage.is_some_and(|stage| !matches!(stage, RecoveryStage::Parked(_)))
     };
-    let owned = state.instances_of(&host.id).filter(on_its_way).map(|row| row.id).collect();
+    let owned = state
+        .instances_of(&host.id)
+        .filter(on_its_way)
+        .filter(|row| !guest::is_adopted(state, row))
+        .map(|row| row.id)
+        .collect();
     let nobody_up = state.hosts.values().all(|other| other.up_boot().is_none());
     let left = if nobody_up { strays.len() } else { strays.union(&owned).count() };
     (left > 0).then(|| Reason::WaitsForInstances { left: u32::try_from(left).unwrap_or(u32::MAX) })

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::indexed::Grouped;
-use super::{AgentFacts, Host, HostState, State, recovery};
+use super::{AgentFacts, Host, HostState, State, guest, recovery};
 use crate::{
-    AgentReport, BootId, ClusterTime, Event, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Parking,
-    Refusal, Token,
+    Added, AgentReport, BootId, ClusterTime, Event, GuestDetails, HostId, InstanceId, InstanceReport, InstanceState,
+    LogIndex, Parking, Refusal, Token, Tracking,
 };
 
 /// An instance and who may run it.
@@ -47,6 +47,12 @@ pub struct Instance {
     /// here once that host is admitted again, and with the host before.
     #[serde(default)]
     pub may_have_died: Option<Death>,
+    /// What it needs of a host, as its owner reported last.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub details: Added<Option<Arc<GuestDetails>>>,
+    /// Open requests, and what went wrong last.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub tracking: Added<Tracking>,
 }
 
 /// The proven end of a boot of a host.
@@ -184,6 +190,8 @@ impl Instance {
         self.seen_as_of = None;
         self.left_at = None;
         self.may_have_died = None;
+        self.drop_power_request();
+        self.runs_again();
     }
 
     /// Returns whether what a host lists of it may change who it belongs to.
@@ -238,12 +246,14 @@ pub(super) fn inventory(
     });
     let mut events = Vec::new();
     for row in &report.instances {
+        let before = before.filter(|facts| facts.boot == report.boot || !state.guards_guests());
         let newly_running = row.state == InstanceState::Running && !before.is_some_and(|facts| facts.runs(&row.id));
         events.extend(one(state, at, host, report, row, Standing { may_own, newly_running }));
     }
     if may_own {
         events.extend(follow_migrations(state, at, host, report, &running_before));
         end_missing(state, host, report, &running_before);
+        events.extend(guest::reported(state, host, report));
     }
     events
 }
@@ -345,9 +355,11 @@ fn one(
         // What left it may be back, although the host is lost by now.
         let is_lost_here = state.hosts.get(host).is_some_and(|here| state.is_lost_in(here, report.boot));
         let is_back = is_lost_here && known.left_at.is_some() && row.state == InstanceState::Running;
-        if (standing.may_own || is_back) && known.recovery.is_none() {
+        if (standing.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
+            let event = guest::listed(state, at, row, standing.newly_running);
             update(state, row, report.as_of);
             follow_list(state, at, row, report.as_of);
+            return event.into_iter().collect();
         }
         return Vec::new();
     }
@@ -407,6 +419,8 @@ fn register(state: &mut State, at: LogIndex, host: &HostId, row: &InstanceReport
         started_at: None,
         recovery: None,
         may_have_died: None,
+        details: row.details.clone(),
+        tracking: Added(Tracking { definition_outdated: row.omits_definition(), ..Tracking::default() }),
     };
     state.instances.insert(row.id, instance);
     vec![Event::InstanceRegistered { instance: row.id, name: row.name.clone(), host: host.clone() }]
@@ -418,9 +432,7 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
     instance.ha_enabled = row.ha_enabled;
     instance.priority = row.priority;
     instance.memory_mib = row.memory_mib;
-    if *instance.definition != *row.definition {
-        instance.definition = Arc::clone(&row.definition);
-    }
+    instance.take_definition(row);
     instance.state = instance.state_after(row.state, as_of);
 }
 

@@ -6,16 +6,16 @@ use std::collections::BTreeSet;
 
 use super::apply::Effect;
 use super::{
-    AgentFacts, Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, evacuation,
+    AgentFacts, Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, evacuation, guest,
     instance, reserve,
 };
 use crate::{
-    AgentReport, BootId, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex, Move,
-    Outcome, Parking, Refusal, Rejected, Reply, StartWork, StopWork, Stray, Token, Work,
+    Added, AgentReport, BootId, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex,
+    Move, Outcome, Parking, Refusal, Rejected, Reply, StartWork, StopWork, Stray, Token, Work,
 };
 
 pub(crate) use self::death::waits_for_lists;
-pub(super) use self::death::{keep_unsettled, remember_deaths, settle_deaths, to_be_listed};
+pub(super) use self::death::{keep_unsettled, may_have_died, remember_deaths, settle_deaths, to_be_listed};
 
 /// Opens the recovery of everything that a fenced host ran or was about to run, and of what other hands had moved there, if
 /// its owner can never tell any more. What it had let go and another host runs goes to that host.
@@ -24,6 +24,7 @@ pub(super) use self::death::{keep_unsettled, remember_deaths, settle_deaths, to_
 /// reboot, which is a second copy (rule 39).
 pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token) -> Vec<Event> {
     evacuation::open(state, host, token);
+    guest::owner_died(state, host);
     let mut events = death::end_with(state, at, host);
     let touched: Vec<InstanceId> = state
         .instances
@@ -50,6 +51,7 @@ pub(super) fn wait(state: &mut State, id: InstanceId, fence: Token) {
     let stage = RecoveryStage::Waiting;
     instance.recovery = Some(Recovery { fence, stage, refusals, not_before: ClusterTime::default() });
     instance.may_have_died = None;
+    instance.drop_power_request();
 }
 
 /// Returns the hosts that must list again what they listed before the log gave it to another one, before another host did,
@@ -156,6 +158,7 @@ pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let round_pause = state.settings().human_retry_pause;
+    let is_tracked = state.guards_guests();
     let mut events = Vec::new();
     for step in moves {
         let Some(instance) = state.instances.get_mut(&step.instance) else { continue };
@@ -170,6 +173,7 @@ pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]
         if recovery.stage != stage {
             if matches!(step.to, Destination::Parked(Parking::Refused(_))) {
                 recovery.refusals = 0;
+                instance.tracking.refused_by.clear();
                 recovery.not_before = clock.after(round_pause);
             }
             recovery.stage = stage;
@@ -181,6 +185,7 @@ pub(super) fn plan(state: &mut State, at: LogIndex, token: Token, moves: &[Move]
             });
         }
         if let Destination::Host { host, .. } = &step.to {
+            instance.tracking.ordered_elsewhere |= is_tracked && *host != from;
             events.extend(reserve::consume(state, at, host, &from));
         }
     }
@@ -289,6 +294,7 @@ pub(super) fn result(
     id: InstanceId,
     token: Token,
     outcome: &Outcome<InstanceState>,
+    reason: &str,
 ) -> Effect {
     let instance = state.instances.get(&id).ok_or(Rejected::NoAssignment(id))?;
     let assignment = instance.assignment().filter(|assignment| assignment.token == token).cloned();
@@ -296,9 +302,9 @@ pub(super) fn result(
     let events = match outcome {
         Outcome::Observed(InstanceState::Running) => started(state, at, id, token),
         Outcome::Observed(InstanceState::Stopped | InstanceState::Crashed) => {
-            refused(state, id, &assignment, Refusal::Hypervisor)
+            refused(state, id, &assignment, Refusal::Hypervisor, reason)
         }
-        Outcome::Refused(refusal) => refused(state, id, &assignment, *refusal),
+        Outcome::Refused(refusal) => refused(state, id, &assignment, *refusal, reason),
         Outcome::Observed(InstanceState::Moving | InstanceState::Migrated) | Outcome::Unknown(_) => Vec::new(),
     };
     Ok((Reply::Done, events))
@@ -321,6 +327,8 @@ pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId
 
 /// Settles an instance on its assigned host.
 pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: Token) -> Vec<Event> {
+    let target = state.instance(&id).and_then(Instance::assignment);
+    let left_behind = target.and_then(|target| guest::state_left_behind(state, id, &target.host));
     let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
     let Some(assignment) = instance.assignment().filter(|assignment| assignment.token == token).cloned() else {
         return Vec::new();
@@ -333,21 +341,41 @@ pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: To
         fence.started += 1;
     }
     let mut events = vec![Event::InstanceStarted { instance: id, host: assignment.host, token }];
+    events.extend(left_behind);
     events.extend(finished(state, recovery.fence));
     events
 }
 
-fn refused(state: &mut State, id: InstanceId, assignment: &Assignment, refusal: Refusal) -> Vec<Event> {
+pub(super) fn refused(
+    state: &mut State,
+    id: InstanceId,
+    assignment: &Assignment,
+    refusal: Refusal,
+    reason: &str,
+) -> Vec<Event> {
+    let is_tracked = state.guards_guests();
     let settings = state.settings();
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
     if let Some(recovery) = &mut instance.recovery {
-        let doublings = recovery.refusals.min(10);
+        if is_tracked {
+            instance.tracking.refused_by.insert(assignment.host.clone());
+            let reason = if reason.is_empty() { refusal.to_string() } else { reason.into() };
+            instance.tracking.failure = format!("{}: {reason}", assignment.host);
+        }
+        // A round tries every eligible host, so the pause stops growing with the usual number of attempts.
+        let doublings = recovery.refusals.min(if is_tracked { settings.max_restart_attempts.min(10) } else { 10 });
         recovery.refusals += 1;
         recovery.not_before = clock.after(settings.retry_pause.times(1 << doublings));
         recovery.stage = RecoveryStage::Refused { host: assignment.host.clone(), refusal };
     }
-    vec![Event::StartRefused { instance: id, host: assignment.host.clone(), token: assignment.token, refusal }]
+    vec![Event::StartRefused {
+        instance: id,
+        host: assignment.host.clone(),
+        token: assignment.token,
+        refusal,
+        reason: Added(reason.into()),
+    }]
 }
 
 /// What a fence set out to move, once nothing of it is on its way any more.
@@ -419,7 +447,7 @@ fn strays(state: &State) -> impl Iterator<Item = Work> {
         let agent = host.agent.as_ref().filter(|agent| returned.is_some_and(|boot| boot != Some(agent.boot)));
         agent.into_iter().flat_map(move |agent| {
             agent.running.iter().filter_map(move |id| {
-                let row = state.instances.get(id).filter(|row| row.is_stray_on(host))?;
+                let row = state.instances.get(id).filter(|row| guest::is_second_copy(state, row, host))?;
                 let token = match (row.holder(), &row.recovery) {
                     (Some((_, token, _)), _) => token,
                     (None, Some(recovery)) => recovery.fence,

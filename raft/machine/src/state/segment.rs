@@ -1,10 +1,13 @@
 //! Segments, and which hosts belong to them.
 
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
 use super::apply::Effect;
 use super::{AgentFacts, Host, HostState, State, certificates, evacuation, reserve, waits_for_lists};
 use crate::{
-    Enrolment, Event, HostId, InstanceId, Label, LogIndex, RecoveryMethod, Rejected, Reply, Rules, Segment, SegmentId,
-    Stay,
+    Enrolment, Event, HostId, InstanceId, Label, LogIndex, Placement, RecoveryMethod, Rejected, Reply, Rules, Segment,
+    SegmentId, Stay,
 };
 
 /// A page of text fits in; more is a wrong file.
@@ -15,6 +18,15 @@ const KEY_BYTES_MAX: usize = 255;
 
 /// With their back-off, more do not fit into the hour in which they count.
 const RESTART_ATTEMPTS_MAX: u32 = 10;
+
+/// Outside this range a ratio is more likely a percentage or a typing error.
+const OVERCOMMIT_PERCENT: RangeInclusive<u32> = 10..=1000;
+
+/// Every file of a guest is compared with each declared path.
+const SHARED_PATHS_MAX: usize = 64;
+
+/// `PATH_MAX` of Linux.
+const PATH_BYTES_MAX: usize = 4096;
 
 pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     if state.segments.contains(&segment.id) {
@@ -47,7 +59,46 @@ fn check(segment: &Segment) -> Result<(), Rejected> {
         let why = format!("no server can have this key: Nova takes 1 to {KEY_BYTES_MAX} letters, digits and '-_:. '");
         return Err(Rejected::Invalid(why));
     }
+    check_placement(segment)?;
     check_label(&segment.label)
+}
+
+fn check_placement(segment: &Segment) -> Result<(), Rejected> {
+    let placement = &segment.placement;
+    let is_plain = |path: &str| {
+        let has_plain_parts = |rest: &str| rest.split('/').all(|part| !matches!(part, "" | "." | ".."));
+        path.strip_prefix('/').is_some_and(has_plain_parts) && !path.contains(char::is_control)
+    };
+    let paths = &placement.shared_storage;
+    let why = if segment.platform.is_nova() && !placement.is_unset() {
+        format!("Nova places the instances of segment {}; overcommit and shared storage are for libvirt", segment.id)
+    } else if !OVERCOMMIT_PERCENT.contains(&placement.overcommit_percent) {
+        "the overcommit ratio is a number from 0.1 to 10".into()
+    } else if paths.len() > SHARED_PATHS_MAX || paths.iter().any(|path| path.len() > PATH_BYTES_MAX) {
+        format!("a segment has at most {SHARED_PATHS_MAX} shared paths of {PATH_BYTES_MAX} bytes; name a common parent")
+    } else if let Some(path) = paths.iter().find(|path| !is_plain(path)) {
+        format!("{path:?} cannot be shared storage; give an absolute path below '/' without '..', such as /srv/vm")
+    } else {
+        return Ok(());
+    };
+    Err(Rejected::Invalid(why))
+}
+
+pub(super) fn change_placement(
+    state: &mut State,
+    id: &SegmentId,
+    overcommit_percent: Option<u32>,
+    shared_storage: Option<&BTreeSet<String>>,
+) -> Effect {
+    let mut segment = state.segments.get(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?.clone();
+    let placement = Placement {
+        overcommit_percent: overcommit_percent.unwrap_or(segment.placement.overcommit_percent),
+        shared_storage: shared_storage.unwrap_or(&segment.placement.shared_storage).clone(),
+    };
+    *segment.placement = placement.clone();
+    check_placement(&segment)?;
+    state.segments.insert(id.clone(), segment);
+    Ok((Reply::Done, vec![Event::PlacementChanged { segment: id.clone(), placement }]))
 }
 
 fn check_label(label: &Label) -> Result<(), Rejected> {

@@ -10,6 +10,7 @@ mod evacuation;
 mod executor;
 mod fence;
 mod flaws;
+mod guests;
 mod limits;
 mod lists;
 mod login;

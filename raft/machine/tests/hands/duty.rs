@@ -138,7 +138,12 @@ impl Life {
         };
         let is_lost = !self.is_calm && matches!(outcome, Outcome::Observed(_)) && self.chance.one_in(3);
         if !is_lost {
-            self.proposed.push_back(Change::RecoveryResult { instance: INSTANCE, token: work.token, outcome });
+            self.proposed.push_back(Change::RecoveryResult {
+                instance: INSTANCE,
+                token: work.token,
+                outcome,
+                reason: Default::default(),
+            });
         }
     }
 

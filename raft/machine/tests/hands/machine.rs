@@ -120,6 +120,7 @@ impl Machine {
             cannot_refuse: false,
             listed: now,
             as_of: Some(self.agent.told),
+            details: Default::default(),
         };
         let says_the_same = self.agent.last.as_ref().is_some_and(|last| {
             let same = AgentReport { listed: last.listed, as_of: last.as_of, ..report.clone() };
@@ -156,5 +157,6 @@ fn row(state: InstanceState) -> InstanceReport {
         priority: 500,
         memory_mib: 64,
         definition: "<domain/>".into(),
+        details: Default::default(),
     }
 }

@@ -23,7 +23,7 @@ kinds! {
     ReasonGive SegmentSwitch DisarmFor Rearm
 ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
     SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
-    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart
+    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart InstanceRequest InstanceForget SegmentPlacement
 }
 
 kinds! {
@@ -35,7 +35,7 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged
+    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged
 }
 
 kinds! {

@@ -94,11 +94,11 @@ impl Link for SimLink {
             arrives: Arrives::PerhapsTwice,
         };
         let serve = || {
-            let ether = Arc::clone(&self.ether);
+            let (ether, host) = (Arc::clone(&self.ether), self.host.clone());
             async move {
                 let station = ether.station(to)?;
                 let attended = station.controller?;
-                station.node.spawn(async move { attended.holder(instance).await }).await.ok()
+                station.node.spawn(async move { attended.holding(instance, Some(host)).await }).await.ok()
             }
         };
         match self.ether.ask(errand, deadline, serve).await {

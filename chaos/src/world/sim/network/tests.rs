@@ -146,7 +146,8 @@ fn offs(sim: &Sim) -> Vec<HostId> {
             | Happening::OffOrdered { .. }
             | Happening::Started { .. }
             | Happening::Ended { .. }
-            | Happening::Corrupted { .. } => None,
+            | Happening::Corrupted { .. }
+            | Happening::Changed { .. } => None,
         })
         .collect()
 }

@@ -31,7 +31,11 @@ fn the_tag_opts_in_and_orders() {
     check_tag(&vm("enabled='true' priority='0'"), on(0));
     check_tag(&vm("enabled='true' priority='1000'"), on(1000));
     check_tag(&vm("enabled='false' priority='7'"), Ok(Tag { enabled: false, priority: 7 }));
-    check_tag(&vm("enabled='True'"), Err(TagError::Enabled { text: "True".into() }));
+    for (yes, no) in [("True", "False"), ("yes", "NO"), (" on ", "off"), ("1", "0")] {
+        check_tag(&vm(&format!("enabled='{yes}'")), on(500));
+        check_tag(&vm(&format!("enabled='{no}'")), Ok(off));
+    }
+    check_tag(&vm("enabled='ture'"), Err(TagError::Enabled { text: "ture".into() }));
     check_tag(&vm("enabled='true' priority='1001'"), Err(TagError::Priority { text: "1001".into() }));
     check_tag(&vm("enabled='true' priority='-1'"), Err(TagError::Priority { text: "-1".into() }));
     check_tag("<metadata><vm enabled='true' xmlns='https://elsewhere.example/'/></metadata>", Ok(off));

@@ -10,7 +10,7 @@ use std::ptr;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread;
 
-use quorumfence_machine::InstanceId;
+use quorumfence_machine::{HostDetails, InstanceId};
 use tokio::sync::Notify;
 use virt::connect::Connect;
 use virt::error::Error;
@@ -103,14 +103,18 @@ pub(super) fn run_loop() -> Result<(), Error> {
 pub(super) struct Watched {
     connect: Connect,
     callbacks: Vec<c_int>,
+    pub(super) cpus: OnceLock<HostDetails>,
 }
 
 impl Watched {
-    /// Tells `news` of every lifecycle event, and wakes it at every change of metadata and when the connection ends.
+    /// Tells `news` of every lifecycle event, and wakes it at every change of metadata, devices or block jobs, and when the connection ends.
     pub(super) fn register(connect: Connect, news: &Arc<News>) -> Result<Self, Error> {
-        let mut watch = Self { connect, callbacks: Vec::new() };
+        let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new() };
         watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), news)?;
         watch.add(sys::VIR_DOMAIN_EVENT_ID_METADATA_CHANGE, generic_metadata(), news)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_ADDED, generic_device(), news)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic_device(), news)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic_block_job(), news)?;
         watch.add_close(news)?;
         Ok(watch)
     }
@@ -199,6 +203,36 @@ fn generic_metadata() -> sys::virConnectDomainEventGenericCallback {
     let callback: Metadata = on_metadata;
     // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_METADATA_CHANGE.
     Some(unsafe { std::mem::transmute::<Metadata, GenericCallback>(callback) })
+}
+
+#[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
+fn generic_device() -> sys::virConnectDomainEventGenericCallback {
+    type Device = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, *mut c_void);
+    unsafe extern "C" fn on_device(_: sys::virConnectPtr, _: sys::virDomainPtr, _: *const c_char, opaque: *mut c_void) {
+        // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+        unsafe { news(opaque) }.change.notify_one();
+    }
+    // SAFETY: libvirt casts it back to this type before it calls it for a device that was added or removed.
+    Some(unsafe { std::mem::transmute::<Device, GenericCallback>(on_device) })
+}
+
+#[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
+fn generic_block_job() -> sys::virConnectDomainEventGenericCallback {
+    type BlockJob =
+        unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, c_int, c_int, *mut c_void);
+    unsafe extern "C" fn on_block_job(
+        _: sys::virConnectPtr,
+        _: sys::virDomainPtr,
+        _: *const c_char,
+        _: c_int,
+        _: c_int,
+        opaque: *mut c_void,
+    ) {
+        // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+        unsafe { news(opaque) }.change.notify_one();
+    }
+    // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2.
+    Some(unsafe { std::mem::transmute::<BlockJob, GenericCallback>(on_block_job) })
 }
 
 type GenericCallback = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *mut c_void);

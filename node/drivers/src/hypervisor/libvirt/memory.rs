@@ -55,7 +55,17 @@ mod tests {
 
     fn domain(instance: InstanceId, state: InstanceState) -> Domain {
         let definition = "<domain/>".into();
-        Domain { instance, name: "vm".into(), state, definition, ha_enabled: true, priority: 0, memory_mib: 64 }
+        Domain {
+            instance,
+            name: "vm".into(),
+            state,
+            definition,
+            ha_enabled: true,
+            priority: 0,
+            memory_mib: 64,
+            autostart: Default::default(),
+            details: Default::default(),
+        }
     }
 
     #[test]

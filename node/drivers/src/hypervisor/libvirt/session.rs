@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
 
-use quorumfence_machine::{Doubt, Outcome, Refusal};
+use quorumfence_machine::{Doubt, HostDetails, Outcome, Refusal};
 use tokio::time::Instant;
 use virt::connect::Connect;
 use virt::error::{ErrorDomain, ErrorDomainEnum, ErrorNumber, ErrorNumberEnum};
@@ -62,6 +62,11 @@ impl Session {
         self.connection.connect()
     }
 
+    /// Returns the CPUs that the host offers. They are read once for each connection.
+    pub(super) fn cpus(&self) -> HostDetails {
+        self.connection.cpus.get_or_init(|| super::host::cpus(self.connect()).unwrap_or_default()).clone()
+    }
+
     /// Returns the connection for a call that changes the world, unless the order was given up already.
     ///
     /// A thread can wait for its turn or hang while it connects, long before it sends anything. Its caller has said `Unknown` by
@@ -102,7 +107,7 @@ impl Link {
         let session = Session { connection, send_until };
         match order(&session) {
             Ok(seen) => Outcome::Observed(seen),
-            Err(Failure::Refused) => Outcome::Refused(Refusal::Hypervisor),
+            Err(Failure::Refused(_)) => Outcome::Refused(Refusal::Hypervisor),
             Err(Failure::Ambiguous) => Outcome::Unknown(Doubt::Ambiguous),
             Err(Failure::Late) => Outcome::Unknown(Doubt::Timeout),
             Err(Failure::Libvirt(error)) => {
@@ -187,7 +192,7 @@ impl Fault {
 /// Returns what a failed call means.
 ///
 /// Who is not let in or not allowed knows nothing of the instance, and an earlier order whose answer was lost may have
-/// taken effect. A call that changes something is therefore never refused here: only [`super::calls::start`] refuses,
+/// taken effect. A call that changes something is therefore never refused here: only [`super::start::Start::run`] refuses,
 /// after it saw that the instance is not there.
 fn outcome<T>(call: Call, fault: Fault) -> Outcome<T> {
     match (call, fault) {

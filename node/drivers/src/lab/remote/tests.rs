@@ -12,7 +12,13 @@ fn definition() -> String {
 }
 
 fn start_order() -> StartOrder {
-    StartOrder { instance: VM, definition: definition(), token: Token(LogIndex(9)), send_within: DEADLINE }
+    StartOrder {
+        instance: VM,
+        definition: definition(),
+        token: Token(LogIndex(9)),
+        send_within: DEADLINE,
+        plan: Default::default(),
+    }
 }
 
 /// A laboratory with one host, whose hypervisor answers at a socket.

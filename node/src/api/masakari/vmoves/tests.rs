@@ -88,7 +88,12 @@ fn every_instance_of_a_dead_host_has_its_way_and_its_end() {
     let parked = ("failed", None, no_room);
     assert_eq!(recovery.ways(), [("ongoing", b.clone(), None), ("ongoing", b.clone(), None), parked.clone()]);
 
-    let result = |number, outcome| Change::RecoveryResult { instance: InstanceId([number; 16]), token: start, outcome };
+    let result = |number, outcome| Change::RecoveryResult {
+        instance: InstanceId([number; 16]),
+        token: start,
+        outcome,
+        reason: Default::default(),
+    };
     recovery.done(result(1, Outcome::Observed(quorumfence_machine::InstanceState::Running)));
     recovery.done(result(2, Outcome::Refused(Refusal::Hypervisor)));
     let refused = ("pending", None, Some(Refusal::Hypervisor.to_string()));

@@ -58,7 +58,7 @@ impl Cover {
         let mut cover = Self { recoveries: Recoveries::of(state), ..Self::default() };
         let hosts = state.hosts().map(|host| {
             let segment = host.segment().and_then(|segment| state.segment(segment));
-            (&host.id, (host, segment, Target::of(host)))
+            (&host.id, (host, segment, segment.and_then(|segment| Target::of(host, segment))))
         });
         // What Nova has on its hosts is not known before they are fenced.
         let mut hosts: BTreeMap<&HostId, _> =
@@ -128,10 +128,10 @@ fn losses(targets: &[Target]) -> usize {
 }
 
 impl Target {
-    fn of(host: &Host) -> Option<Self> {
+    fn of(host: &Host, segment: &Segment) -> Option<Self> {
         let agent = host.agent.as_ref()?;
         let takes = host.maintenance.is_none() && host.up_boot() == Some(agent.boot) && !agent.cannot_refuse;
-        takes.then(|| Self { free_mib: agent.memory_mib, guests: Vec::new() })
+        takes.then(|| Self { free_mib: segment.placement.usable_mib(agent.memory_mib), guests: Vec::new() })
     }
 }
 

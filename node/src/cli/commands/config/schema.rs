@@ -60,7 +60,7 @@ fn table(keys: &[&'static str]) -> Schema {
 fn value(key: &str) -> Schema {
     match key {
         "laboratory" | "masakari_keystone" | "shared_disks" => Schema::Boolean,
-        "log_kept" | "id" | "memory_mib" => Schema::Integer { minimum: 0 },
+        "log_kept" | "id" | "memory_mib" | "reserved_memory_mib" => Schema::Integer { minimum: 0 },
         "snapshot_after" => Schema::Integer { minimum: 1 },
         "snapshots_kept" => Schema::Integer { minimum: SNAPSHOTS_KEPT_MIN as u64 },
         "certificate_life_seconds" => Schema::Integer { minimum: CERTIFICATE_LIFE_SECONDS_MIN },

@@ -3,9 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_drivers::hypervisor::ties::{Tie, ties};
-use quorumfence_machine::{Host, HostId, Instance};
+use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
 
 use super::{Check, Finding, Patient, named};
+use crate::cli::output::{self, Format};
+use crate::cli::view::targets::TargetsView;
+
+/// With more protected guests the table shows only those without a target, unless it is wide.
+const GUESTS_SHOWN: usize = 20;
 
 /// Where libvirt keeps images unless told otherwise: on the host's own disk.
 const OWN_DISK: &str = "/var/lib/libvirt/";
@@ -13,13 +18,17 @@ const OWN_DISK: &str = "/var/lib/libvirt/";
 pub(super) fn check(patient: &Patient) -> Check {
     let protected: Vec<&Instance> = patient.instances.iter().filter(|row| row.ha_enabled).collect();
     let mut findings = self_starting(patient);
+    findings.extend(patient.guest_problems.iter().map(problem));
+    findings.extend(unguarded(patient));
+    findings.extend(without_target(patient));
+    findings.extend(transient(&protected));
     findings.extend(tied(&protected));
     findings.extend(kept(patient, &protected));
     if protected.is_empty() && !patient.instances.is_empty() {
         findings.push(Finding::warning(
             "no guest takes part",
             "Nothing starts elsewhere when a host dies.",
-            "Opt guests in with the metadata tag <vm enabled=\"true\"/> in their libvirt definition.",
+            "Opt each guest in with 'quorumfence instance set GUEST --protection on'.",
         ));
     }
     let seen = format!("{} of {} guests take part", protected.len(), patient.instances.len());
@@ -44,7 +53,8 @@ fn self_starting(patient: &Patient) -> Vec<Finding> {
 fn tied(protected: &[&Instance]) -> Vec<Finding> {
     const ELSEWHERE: &str = "Keep such guests where they are, or give them what every host has.";
     let (mut tpm, mut devices, mut folders, mut files) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-    for row in protected {
+    // Guests with details are checked by the controllers.
+    for row in protected.iter().filter(|row| row.details.is_none()) {
         // A definition that cannot be read was refused by the agent that reported it.
         let ties: BTreeSet<Tie> = ties(&row.definition).unwrap_or_default();
         let has = |is_wanted: fn(&Tie) -> bool| ties.iter().any(is_wanted);
@@ -94,6 +104,102 @@ fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
         })
     });
     finding.collect()
+}
+
+fn problem(problem: &GuestProblem) -> Finding {
+    let what = format!("{} {}", problem.name, problem.text);
+    match problem.kind {
+        ProblemKind::RunsTwice => Finding::stop(
+            what,
+            "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
+            "Stop the copy on the host that it does not belong to with 'virsh destroy', then check its file systems.",
+        ),
+        ProblemKind::Down => Finding::warning(
+            what,
+            "It is protected, and its owner did not stop it.",
+            "'quorumfence instance show GUEST' says more, and 'quorumfence instance start GUEST' tries again.",
+        ),
+        ProblemKind::Misconfigured => Finding::warning(
+            what,
+            "It may not be recovered as its owner intends.",
+            "Correct its definition; 'quorumfence instance set GUEST --protection on|off' rewrites both of its tags.",
+        ),
+        ProblemKind::Pinned => Finding::warning(
+            what,
+            "If its host dies, it stays down until that host is back.",
+            "If all hosts share the path, say so with 'quorumfence segment set SEGMENT --shared-storage PATH'. To recover it \
+             without that state, use 'quorumfence instance set GUEST --may-lose KINDS'.",
+        ),
+    }
+}
+
+/// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a second copy.
+fn unguarded(patient: &Patient) -> Vec<Finding> {
+    const ADVICE: &str = "Run 'quorumfence agent guard install' there, unless the package is installed, and then 'systemctl reload libvirtd'.";
+    let is_libvirt = |host: &&Host| {
+        patient.segments.iter().any(|segment| host.segment() == Some(&segment.id) && !segment.platform.is_nova())
+    };
+    let (mut findings, mut hosts) = (Vec::new(), Vec::new());
+    for host in patient.hosts.iter().filter(is_libvirt) {
+        let details = host.agent.as_ref().and_then(|agent| agent.details.as_ref());
+        let Some(details) = details.filter(|details| details.guard_missing) else { continue };
+        if details.unguarded.is_empty() {
+            hosts.push(host.id.to_string());
+            continue;
+        }
+        let guests = patient.instances.iter().filter(|row| details.unguarded.contains(&row.id));
+        let guests = named(&Vec::from_iter(guests.map(|row| row.name.clone())));
+        let what = format!("{} has no start guard, and has definitions of other hosts' guests: {guests}", host.id);
+        findings.push(Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", ADVICE));
+    }
+    if !hosts.is_empty() {
+        let what = format!("libvirt has not loaded the start guard on {}", named(&hosts));
+        findings.push(Finding::warning(
+            what,
+            "A host that returns from a fence could start its former guests a second time.",
+            ADVICE,
+        ));
+    }
+    findings
+}
+
+fn without_target(patient: &Patient) -> Option<Finding> {
+    let stuck = patient.targets.iter().filter(|guest| guest.pinned.is_none() && guest.hosts.is_empty());
+    let names: Vec<String> = stuck.map(|guest| guest.name.clone()).collect();
+    (!names.is_empty()).then(|| {
+        Finding::warning(
+            format!("no other host can start {}", named(&names)),
+            "Such a guest stays down if its host dies.",
+            "'quorumfence instance show GUEST' says what each host lacks.",
+        )
+    })
+}
+
+fn transient(protected: &[&Instance]) -> Option<Finding> {
+    let is_at_risk = |row: &&&Instance| {
+        let details = row.details.as_ref().filter(|details| details.transient && !row.tracking.undefined);
+        details.is_some_and(|details| details.files.iter().any(|file| file.kind == quorumfence_machine::StateKind::Tpm))
+    };
+    let names: Vec<String> = protected.iter().filter(is_at_risk).map(|row| row.name.clone()).collect();
+    (!names.is_empty()).then(|| {
+        Finding::warning(
+            format!("{} guest(s) have a TPM and no persistent definition: {}", names.len(), named(&names)),
+            "libvirt deletes the TPM's state when such a guest shuts down.",
+            "Define each on its host: 'virsh dumpxml --inactive --security-info GUEST | virsh define /dev/stdin'.",
+        )
+    })
+}
+
+/// Returns the table of where protected guests could be recovered; empty if there are none.
+pub(super) fn table(guests: &[TargetsView], format: Format) -> String {
+    if guests.is_empty() {
+        return String::new();
+    }
+    let all = format == Format::Wide || guests.len() <= GUESTS_SHOWN;
+    let shown = guests.iter().filter(|guest| all || guest.hosts.is_empty());
+    let rows = shown.map(|guest| vec![guest.name.clone(), guest.summary()]).collect();
+    let none = "Every protected guest could run on another host; '-o wide' lists them.";
+    format!("\n{}", output::table(&["GUEST", "COULD RUN ON"], rows, none))
 }
 
 #[cfg(test)]

@@ -14,6 +14,13 @@ pub(super) fn check(patient: &Patient) -> Check {
     let enrolled = patient.hosts.iter().filter(|host| host.enrolment.is_some()).count();
     let up = patient.hosts.iter().filter(|host| host.up_boot().is_some()).count();
     let mut findings: Vec<Finding> = patient.hosts.iter().filter_map(|host| finding(patient, host)).collect();
+    if !patient.hypervisors_down.is_empty() {
+        findings.push(Finding::warning(
+            format!("the hypervisor does not answer on {}", super::named(&patient.hypervisors_down)),
+            "No guest is recovered there, and changes of its guests are not seen.",
+            "Run 'virsh list' there, and restart libvirtd if that fails.",
+        ));
+    }
     if enrolled == 0 {
         findings.push(Finding::warning(
             "no host is enrolled",

@@ -16,6 +16,7 @@ use tonic::transport::Channel;
 use super::super::super::client::{Client, understood};
 use super::super::super::progress::waiting;
 use super::super::super::view::carried;
+use super::super::super::view::targets::TargetsView;
 use super::super::super::{Exit, Failure};
 use super::super::{instance, segment, status};
 use super::{Clock, Glance, Member, Patient, Readings, Sight};
@@ -58,6 +59,9 @@ pub(super) async fn look(client: &mut Client) -> Result<Patient, Failure> {
         members,
         segments: segment::listed(client, false).await?,
         instances: instance::listed(client, false).await?,
+        guest_problems: status.guest_problems.into_iter().map(understood).collect::<Result<_, _>>()?,
+        targets: TargetsView::read(client, None, false).await?,
+        hypervisors_down: status.hypervisors_down,
         hosts,
         sights,
         tests,

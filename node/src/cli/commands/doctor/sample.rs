@@ -30,6 +30,9 @@ pub(super) fn patient() -> Patient {
         instances: log.state.instances().cloned().collect(),
         sights: ids.map(|id| (id, Ok(sight(id, &ids)))).into(),
         tests: BTreeMap::new(),
+        guest_problems: Default::default(),
+        hypervisors_down: Default::default(),
+        targets: Default::default(),
     }
 }
 

@@ -1,21 +1,22 @@
 //! `quorumfence explain instance`
 
-use quorumfence_machine::InstanceId;
 use quorumfence_proto::pb::explain_request::Subject;
 
 use super::super::super::listing::Look;
 use super::super::super::{Failure, Globals};
+use super::super::instance::Guest;
 use super::explain;
 
 /// Arguments of `explain instance`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The instance's UUID.
-    instance: InstanceId,
+    /// The guest's name or UUID.
+    instance: Guest,
     #[command(flatten)]
     look: Look,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    explain(Subject::Instance(args.instance.0.to_vec()), &args.look, globals).await
+    let id = args.instance.id(&mut globals.client()?).await?;
+    explain(Subject::Instance(id.0.into()), &args.look, globals).await
 }

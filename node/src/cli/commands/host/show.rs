@@ -64,12 +64,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 fn owned(row: pb::OwnedInstance) -> Result<OwnedView, Failure> {
     let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let presence = row.presence();
     let seen: InstanceState = convert::number::<pb::InstanceState, _>(row.state, "state").map_err(odd)?;
     let recovery: Option<Recovery> = row.recovery.map(understood).transpose()?;
     Ok(OwnedView {
         id: InstanceId(convert::uuid(row.id, "id").map_err(odd)?),
         name: row.name,
-        state: state(seen),
+        state: state(seen, presence),
         ha_enabled: row.ha_enabled,
         recovery: recovery.map(RecoveryView::from),
     })

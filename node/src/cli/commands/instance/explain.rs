@@ -12,15 +12,17 @@ use tokio::time::timeout;
 use super::super::super::client::{Client, understood};
 use super::super::super::output::{self, Printed, facts};
 use super::super::super::view::carried;
+use super::super::super::view::instance::instance_facts;
 use super::super::super::{Exit, Failure, Globals, places};
 use super::super::openstack::cloud_of;
 use super::super::segment;
+use super::{Guest, show};
 
 /// Arguments of `instance explain`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Nova's UUID of the server. Of an instance of libvirt 'quorumfence explain instance' tells.
-    instance: InstanceId,
+    /// The UUID of a server of Nova, or the name of a libvirt guest.
+    instance: Guest,
     /// The configuration of a controller, on its own machine: it names the cloud.
     #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
     config: PathBuf,
@@ -49,8 +51,12 @@ impl Printed for Fate {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Guest::Id(server) = args.instance else {
+        let guest = show::view(&mut globals.client()?, &args.instance, false).await?;
+        return output::print(globals.output, &[guest], |shown| shown.iter().map(instance_facts).collect());
+    };
     let nova = cloud_of(&args.config)?.nova();
-    let fate = fate(&nova, &mut globals.client()?, args.instance).await?;
+    let fate = fate(&nova, &mut globals.client()?, server).await?;
     let then = match &fate.stays {
         Some(why) => format!("it stays: {why}"),
         None if fate.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", fate.method),

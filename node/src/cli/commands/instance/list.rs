@@ -19,21 +19,26 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
-        let instances = listed(client, args.local).await?;
-        Ok(instances.into_iter().map(InstanceView::from).collect::<Vec<_>>())
-    };
+    let ask = async |client: &mut Client| each(client, args.local, InstanceView::of).await;
     args.look.print(globals, ask).await
 }
 
 /// Returns every instance, with its definition.
 pub(in super::super) async fn listed(client: &mut Client, local: bool) -> Result<Vec<Instance>, Failure> {
+    each(client, local, understood).await
+}
+
+async fn each<T>(
+    client: &mut Client,
+    local: bool,
+    read: fn(pb::Instance) -> Result<T, Failure>,
+) -> Result<Vec<T>, Failure> {
     let request = pb::ReadRequest { local };
     let mut rows =
         client.read(request, |mut client, request| async move { client.instance_list(request).await }).await?;
     let mut instances = Vec::new();
     while let Some(row) = rows.message().await? {
-        instances.push(understood(row)?);
+        instances.push(read(row)?);
     }
     Ok(instances)
 }

@@ -1,18 +1,17 @@
 //! `quorumfence instance show`
 
-use quorumfence_machine::{Instance, InstanceId};
-use quorumfence_proto::pb;
-
-use super::super::super::client::{Client, understood};
-use super::super::super::listing::Look;
-use super::super::super::view::instance::{InstanceView, instance_facts};
-use super::super::super::{Failure, Globals};
+use super::Guest;
+use crate::cli::client::Client;
+use crate::cli::listing::Look;
+use crate::cli::view::instance::{InstanceView, instance_facts};
+use crate::cli::view::targets::TargetsView;
+use crate::cli::{Failure, Globals};
 
 /// Arguments of `instance show`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The instance's UUID.
-    instance: InstanceId,
+    /// The guest's name or UUID.
+    instance: Guest,
     /// Ask one controller for what it has, without a quorum; it may be old.
     #[arg(long)]
     local: bool,
@@ -21,12 +20,12 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
-        let request = pb::InstanceRequest { instance: args.instance.0.to_vec(), local: args.local };
-        let reply =
-            client.read(request, |mut client, request| async move { client.instance_show(request).await }).await?;
-        let instance: Instance = understood(reply)?;
-        Ok(vec![InstanceView::from(instance)])
-    };
+    let ask = async |client: &mut Client| Ok(vec![view(client, &args.instance, args.local).await?]);
     args.look.print(globals, ask, |shown| shown.iter().map(instance_facts).collect()).await
+}
+
+pub(super) async fn view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {
+    let mut view = InstanceView::of(guest.row(client, local).await?)?;
+    view.targets = TargetsView::read(client, Some(view.id), local).await?.pop();
+    Ok(view)
 }

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Change, Millis, Platform, Segment, SegmentId};
+use quorumfence_machine::{Added, Change, Millis, Platform, Segment, SegmentId};
 use quorumfence_proto::pb;
 
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals, duration};
+use super::placement::PlacementArgs;
 
 /// Arguments of `segment create`.
 #[derive(Debug, clap::Args)]
@@ -30,6 +31,8 @@ pub struct Args {
     /// Who starts and stops the instances of its hosts. It stays so.
     #[arg(long, value_name = "PLATFORM", default_value = "libvirt")]
     instances: PlatformName,
+    #[command(flatten)]
+    placement: PlacementArgs,
     #[command(flatten)]
     once: Once,
     #[command(flatten)]
@@ -66,6 +69,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         evacuation_enabled: !args.no_evacuation,
         minimum_healthy_percent: args.minimum_healthy,
         platform: args.instances.into(),
+        placement: Added(args.placement.or_default()),
         ..Segment::default()
     };
     let mut client = globals.client()?;

@@ -8,6 +8,7 @@ use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::once::Once;
 use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
+use super::placement::PlacementArgs;
 
 /// Arguments of `segment set`.
 #[derive(Debug, clap::Args)]
@@ -15,8 +16,16 @@ pub struct Args {
     /// The segment.
     segment: SegmentId,
     /// Whether instances are moved after a fence.
-    #[arg(long, value_enum, value_name = "SWITCH")]
-    evacuation: Switch,
+    #[arg(
+        long,
+        value_enum,
+        value_name = "SWITCH",
+        required_unless_present = "placement",
+        conflicts_with = "placement"
+    )]
+    evacuation: Option<Switch>,
+    #[command(flatten)]
+    placement: PlacementArgs,
     #[command(flatten)]
     once: Once,
     #[command(flatten)]
@@ -32,7 +41,8 @@ enum Switch {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, evacuation, once, dry_run } = args;
+    let Some(evacuation) = args.evacuation else { return place(args, globals).await };
+    let Args { segment, once, dry_run, .. } = args;
     let evacuation_enabled = Some(evacuation == Switch::On);
     let mut client = globals.client()?;
     let change = Change::SegmentSwitch { segment: segment.clone(), evacuation_enabled: evacuation == Switch::On };
@@ -54,4 +64,28 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Switch::Off => format!("instances of segment {segment} stay down after a fence"),
     };
     print_change(globals.output, reply.at, message)
+}
+
+async fn place(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { segment, placement, once, dry_run, .. } = args;
+    let mut client = globals.client()?;
+    let overcommit_percent = placement.overcommit;
+    let change =
+        Change::SegmentPlacement { segment: segment.clone(), overcommit_percent, shared_storage: placement.paths() };
+    if dry_run.is_wanted {
+        return foresee(&mut client, globals, change).await;
+    }
+    let request = pb::SegmentPlaceRequest {
+        mutation: Some(once.mutation(&mut client, &change, "").await?),
+        segment: segment.to_string(),
+        overcommit_percent,
+        shared_storage: placement.paths().map(Into::into),
+    };
+    let reply =
+        client.change(request, |mut client, request| async move { client.segment_place(request).await }).await?;
+    print_change(
+        globals.output,
+        reply.at,
+        format!("segment {segment} changed; 'quorumfence doctor' shows where its guests could run"),
+    )
 }

@@ -28,6 +28,7 @@ fn report(rig: &mut Rig, number: u8, memory_mib: u64, vms: &[Vm]) {
         priority: vm.priority,
         memory_mib: vm.memory_mib,
         definition: "<domain/>".into(),
+        details: Default::default(),
     };
     let instances = vms.iter().map(row).collect();
     let report = AgentReport {
@@ -38,6 +39,7 @@ fn report(rig: &mut Rig, number: u8, memory_mib: u64, vms: &[Vm]) {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(number), report });
 }
@@ -134,7 +136,7 @@ fn a_target_starts_so_many_at_once_and_the_rest_waits_without_being_parked() {
     let token = Token(LogIndex(rig.index));
     assert_eq!(plan(&rig), [], "both starts are still in flight");
     let outcome = Outcome::Observed(InstanceState::Running);
-    rig.ok(Change::RecoveryResult { instance: instance(1), token, outcome });
+    rig.ok(Change::RecoveryResult { instance: instance(1), token, outcome, reason: Default::default() });
     assert_eq!(plan(&rig), [(instance(4), 1)]);
 }
 
@@ -142,7 +144,12 @@ fn a_target_starts_so_many_at_once_and_the_rest_waits_without_being_parked() {
 fn a_host_that_refused_is_asked_again_only_when_there_is_no_other() {
     let refuse = |rig: &mut Rig| {
         let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
-        rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome: Outcome::Refused(Refusal::Hypervisor) });
+        rig.ok(Change::RecoveryResult {
+            instance: instance(2),
+            token,
+            outcome: Outcome::Refused(Refusal::Hypervisor),
+            reason: Default::default(),
+        });
         rig.clock += 1000;
         rig.vote(1, 1, alive(1));
     };
@@ -235,6 +242,7 @@ fn one_entry_carries_so_many_moves_and_the_next_the_rest() {
         priority: 500,
         memory_mib: 10_000,
         definition: String::new().into(),
+        details: Default::default(),
     };
     let instances = (1000..1257).map(row).collect();
     let report = AgentReport {
@@ -245,6 +253,7 @@ fn one_entry_carries_so_many_moves_and_the_next_the_rest() {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(2), report });
     rig.fence(2);
@@ -265,7 +274,12 @@ fn a_refused_start_waits_for_its_pause_and_a_round_of_them_for_a_longer_one() {
     for (pause, refusals) in [(1000, 1), (0, 2)] {
         rig.ok(decide(&rig.state, &at(rig.clock), NOW).changes.remove(0));
         let token = rig.state.instance(&instance(2)).unwrap().assignment().unwrap().token;
-        rig.ok(Change::RecoveryResult { instance: instance(2), token, outcome: Outcome::Refused(Refusal::Hypervisor) });
+        rig.ok(Change::RecoveryResult {
+            instance: instance(2),
+            token,
+            outcome: Outcome::Refused(Refusal::Hypervisor),
+            reason: Default::default(),
+        });
         let recovery = rig.state.instance(&instance(2)).unwrap().recovery.clone().unwrap();
         assert_eq!(recovery.refusals, refusals);
         rig.clock += pause;
@@ -305,6 +319,7 @@ fn nothing_goes_to_a_host_whose_disk_keeps_no_refusals() {
         cannot_refuse: true,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(1), report: full });
     assert_eq!(plan(&rig), [(instance(1), 3)], "it could not say no");

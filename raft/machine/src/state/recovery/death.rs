@@ -357,3 +357,8 @@ pub(crate) fn waits_for_lists(state: &State) -> impl Iterator<Item = (&HostId, &
         (claim.dead, other.filter(|_| has_told).map_or(claim.owner, |other| &other.id))
     })
 }
+
+/// Returns whether it is still open if an instance died with a host that did not own it.
+pub(in crate::state) fn may_have_died(state: &State, id: InstanceId) -> bool {
+    claims(state).any(|claim| claim.id == id)
+}

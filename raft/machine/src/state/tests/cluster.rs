@@ -149,6 +149,7 @@ fn a_device_of_another_machine_is_refused() {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(1), report });
     let Change::HostEnrol { host, mut enrolment } = rig.enrolment(1, 1) else { unreachable!() };
@@ -257,6 +258,7 @@ fn the_devices_of_a_host_belong_to_the_machine_that_its_agent_saw() {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(1), report });
     assert_eq!(machine(&rig), Some(SystemUuid([1; 16])));

@@ -245,6 +245,7 @@ fn a_late_report_of_a_dead_boot_is_no_news() {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     let late = Change::AgentReport { host: host(2), report: late };
     assert_eq!(rig.refused(late.clone()), Rejected::WrongBoot(host(2)));
@@ -409,6 +410,7 @@ fn report_of(machine: u8, boot_number: u8) -> Change {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     Change::AgentReport { host: host(2), report }
 }

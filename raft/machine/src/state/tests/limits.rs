@@ -118,6 +118,7 @@ fn reboot(rig: &mut Rig, life: u16) -> Token {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(2), report });
     let lost_at = LogIndex(rig.index);

@@ -29,7 +29,12 @@ impl Rig {
     pub(super) fn recover(&mut self, fence: Token, number: u8, target: u8) {
         self.ok(plan(fence, number, to(target, target)));
         let (instance, token) = (instance(number), Token(LogIndex(self.index)));
-        self.ok(Change::RecoveryResult { instance, token, outcome: Outcome::Observed(InstanceState::Running) });
+        self.ok(Change::RecoveryResult {
+            instance,
+            token,
+            outcome: Outcome::Observed(InstanceState::Running),
+            reason: Default::default(),
+        });
     }
 }
 

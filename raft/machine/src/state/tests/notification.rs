@@ -76,7 +76,7 @@ fn a_dead_hosts_notification_ends_with_its_recovery() {
     let start = rig.state.instance(&instance(1)).unwrap().assignment().unwrap().token;
     assert_eq!(due(&rig), []);
     let outcome = Outcome::Observed(crate::InstanceState::Running);
-    rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome });
+    rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome, reason: Default::default() });
     wait(&mut rig, 0);
     assert_eq!(findings(&rig.state), [Some(Finding::Recovered { started: 1 })]);
     let row = rig.state.notifications().next().unwrap().clone();
@@ -181,7 +181,7 @@ fn dies_and_returns(rig: &mut Rig, boot_number: u8) -> Token {
         rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
         let start = rig.state.instance(&instance(1)).unwrap().assignment().unwrap().token;
         let outcome = Outcome::Observed(crate::InstanceState::Running);
-        rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome });
+        rig.ok(Change::RecoveryResult { instance: instance(1), token: start, outcome, reason: Default::default() });
     }
     rig.report(1, boot_number, &[]);
     for _ in 0..2 {

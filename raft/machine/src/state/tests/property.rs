@@ -130,7 +130,12 @@ fn change(rig: &Rig, step: &Step) -> Option<Change> {
                 2 => Outcome::Unknown(Doubt::Timeout),
                 _ => Outcome::Refused(Refusal::Hypervisor),
             };
-            Change::RecoveryResult { instance: instance(*id), token: Token(LogIndex(token.0.0)), outcome }
+            Change::RecoveryResult {
+                instance: instance(*id),
+                token: Token(LogIndex(token.0.0)),
+                outcome,
+                reason: Default::default(),
+            }
         }
         Step::Maintenance(number, on) => {
             Change::HostMaintenance { host: host(*number), reason: on.then(|| "work".into()) }
@@ -163,6 +168,7 @@ fn report(boot: crate::BootId, running: &[u8]) -> AgentReport {
         priority: u16::from(*id),
         memory_mib: 64,
         definition: String::new().into(),
+        details: Default::default(),
     };
     AgentReport {
         boot,
@@ -172,6 +178,7 @@ fn report(boot: crate::BootId, running: &[u8]) -> AgentReport {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) fn plan(token: Token, instance_number: u8, to: Destination) -> Change
 }
 
 pub(super) fn result(number: u8, token: Token, outcome: Outcome<InstanceState>) -> Change {
-    Change::RecoveryResult { instance: instance(number), token, outcome }
+    Change::RecoveryResult { instance: instance(number), token, outcome, reason: Default::default() }
 }
 
 pub(super) const RUNS: Outcome<InstanceState> = Outcome::Observed(InstanceState::Running);
@@ -267,6 +267,7 @@ fn report_state(rig: &mut Rig, number: u8, state: Option<InstanceState>) {
         priority: 500,
         memory_mib: 64,
         definition: "<domain/>".into(),
+        details: Default::default(),
     };
     let report = AgentReport {
         boot: boot(number),
@@ -276,6 +277,7 @@ fn report_state(rig: &mut Rig, number: u8, state: Option<InstanceState>) {
         cannot_refuse: false,
         listed: Millis(0),
         as_of: None,
+        details: Default::default(),
     };
     rig.ok(Change::AgentReport { host: host(number), report });
 }
@@ -338,6 +340,7 @@ fn an_instance_that_nobody_protects_is_still_its_hosts_own_and_does_not_keep_it_
             priority: 500,
             memory_mib: 64,
             definition: "<domain/>".into(),
+            details: Default::default(),
         };
         let report = AgentReport {
             boot: boot(boot_number),
@@ -347,6 +350,7 @@ fn an_instance_that_nobody_protects_is_still_its_hosts_own_and_does_not_keep_it_
             cannot_refuse: false,
             listed: Millis(0),
             as_of: None,
+            details: Default::default(),
         };
         Change::AgentReport { host: host(2), report }
     };

@@ -210,7 +210,12 @@ fn a_host_of_libvirt_changes_places_with_the_one_that_took_its_instances() {
     assert_eq!(lead(&mut rig)[1..], [stands_in(4, 1)]);
     let Some(Work::Start(start)) = rig.state.work().pop() else { panic!("it is to be started") };
     let outcome = Outcome::Observed(InstanceState::Running);
-    rig.ok(Change::RecoveryResult { instance: start.instance, token: start.token, outcome });
+    rig.ok(Change::RecoveryResult {
+        instance: start.instance,
+        token: start.token,
+        outcome,
+        reason: Default::default(),
+    });
     assert_eq!(back(&mut rig, 11), ["host host4 is not reserved", "host host1 is reserved"]);
     assert!(rig.state.hosts().all(|host| host.service.errand.is_none()), "there is no Nova to tell");
 }
@@ -248,7 +253,12 @@ fn a_host_of_libvirt_that_stood_in_and_started_nothing_is_reserved_again() {
     lead(&mut rig);
     let Some(Work::Start(start)) = rig.state.work().pop() else { panic!("it is to be started") };
     let outcome = Outcome::Refused(crate::Refusal::Hypervisor);
-    rig.ok(Change::RecoveryResult { instance: start.instance, token: start.token, outcome });
+    rig.ok(Change::RecoveryResult {
+        instance: start.instance,
+        token: start.token,
+        outcome,
+        reason: Default::default(),
+    });
     rig.clock += 60_000;
     for number in [3, 4] {
         rig.ok(Change::HostMaintenance { host: host(number), reason: Some("why".into()) });

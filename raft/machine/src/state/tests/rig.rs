@@ -124,6 +124,7 @@ impl Rig {
             priority: 500,
             memory_mib: 64,
             definition: "<domain/>".into(),
+            details: Default::default(),
         };
         AgentReport {
             boot: boot(boot_number),
@@ -133,6 +134,7 @@ impl Rig {
             cannot_refuse: false,
             listed: Millis(0),
             as_of: Some(NOW),
+            details: Default::default(),
         }
     }
 

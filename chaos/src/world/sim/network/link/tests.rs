@@ -58,6 +58,7 @@ fn beat(sequence: u64) -> AgentMessage {
         laboratory: false,
         next_within: Millis(0),
         autostarts: 0,
+        hypervisor_down: Default::default(),
     })
 }
 
@@ -72,6 +73,7 @@ fn ack(sequence: u64) -> ControllerMessage {
         list_as_of: None,
         applied: LogIndex(0),
         renew: None,
+        custody: Default::default(),
     })
 }
 

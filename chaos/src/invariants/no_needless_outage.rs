@@ -1,0 +1,99 @@
+//! S10, as far as it concerns guests: the cluster stops neither the only running copy of a guest, nor one that did not opt in.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{Destination, Event, HostId, InstanceId};
+
+use super::Promise;
+use super::committed::Committed;
+use crate::observation::{GuestChange, Observation, Seen};
+
+/// Checks S10 whenever the cluster stops a copy of a defined guest. A returning host that keeps a copy counts as a check too.
+#[derive(Debug, Default)]
+pub struct NoNeedlessOutage {
+    committed: Committed,
+    copies: BTreeSet<(InstanceId, HostId)>,
+    /// Whether each defined guest has opted in.
+    opted_in: BTreeMap<InstanceId, bool>,
+    /// The guests with a start order in flight, which cannot be called back.
+    ordered: BTreeSet<InstanceId>,
+    /// The hosts that have booted and are not admitted yet.
+    returning: BTreeSet<HostId>,
+    judged: u64,
+}
+
+impl Promise for NoNeedlessOutage {
+    fn id(&self) -> &'static str {
+        "S10"
+    }
+
+    fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        if let Some(entry) = self.committed.entry(observation) {
+            entry.events.iter().for_each(|event| self.take(event));
+        } else if let Seen::Started { instance, host, .. } = &observation.seen {
+            self.copies.insert((*instance, host.clone()));
+        } else if let Seen::Ended { instance, host } = &observation.seen {
+            self.copies.remove(&(*instance, host.clone()));
+        } else if let Seen::PowerOn { host, .. } = &observation.seen {
+            self.returning.insert(host.clone());
+        } else if let Seen::Changed {
+            instance, change: change @ (GuestChange::OptedIn | GuestChange::OptedOut), ..
+        } = &observation.seen
+        {
+            self.opted_in.insert(*instance, *change == GuestChange::OptedIn);
+        } else if let Seen::Changed { instance, host, change: GuestChange::CopyStopped } = &observation.seen {
+            self.judged += 1;
+            if self.opted_in.get(instance) == Some(&false) {
+                return Err(format!("{instance} is stopped on {host}, and has not opted in"));
+            }
+            if !self.ordered.contains(instance)
+                && !self.copies.iter().any(|(id, other)| id == instance && other != host)
+            {
+                return Err(format!("the only copy of {instance} is stopped on {host}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn judged(&self) -> u64 {
+        self.judged
+    }
+}
+
+impl NoNeedlessOutage {
+    fn take(&mut self, event: &Event) {
+        if let Event::RecoveryPlanned { instance, to: Destination::Host { .. }, .. } = event {
+            self.ordered.insert(*instance);
+        } else if let Event::RecoveryPlanned { instance, .. }
+        | Event::InstanceStarted { instance, .. }
+        | Event::InstanceMoved { instance, .. }
+        | Event::StartRefused { instance, .. } = event
+        {
+            self.ordered.remove(instance);
+        } else if let Event::HostAdmitted { host, .. } = event
+            && self.returning.remove(host)
+        {
+            self.judged += u64::from(self.copies.iter().any(|(id, on)| on == host && self.opted_in.contains_key(id)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::sample::{Story, acquits, convicts, planned, refused};
+
+    #[test]
+    fn only_a_second_copy_of_a_protected_guest_may_be_stopped() {
+        let one = Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
+        let stopped = |story: Story| story.changed(1, "a", GuestChange::CopyStopped);
+        let (two, ordered) =
+            (one.clone().started(1, "b", Some(9)), one.clone().entry(9, vec![planned(1, "a", "b", 9)]));
+        acquits::<NoNeedlessOutage>(&stopped(two.clone()));
+        acquits::<NoNeedlessOutage>(&stopped(ordered.clone()));
+        for alone in [one, two.clone().ended(1, "b"), ordered.entry(10, vec![refused(1, "b", 9)])] {
+            convicts::<NoNeedlessOutage>(&stopped(alone), "the only copy");
+        }
+        convicts::<NoNeedlessOutage>(&stopped(two.changed(1, "b", GuestChange::OptedOut)), "has not opted in");
+    }
+}

@@ -1,0 +1,102 @@
+//! S11: no guest goes back to an older definition, memory image or disk, and nothing is changed before the first `arm`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{Event, HostId, InstanceId};
+
+use super::Promise;
+use super::committed::Committed;
+use crate::observation::{GuestChange, Observation, Seen};
+
+/// Checks S11 at each change of a defined guest.
+#[derive(Debug, Default)]
+pub struct NothingDestroyed {
+    committed: Committed,
+    was_armed: bool,
+    ever_opted_in: BTreeSet<InstanceId>,
+    /// Where each guest ran last. That host has its newest state.
+    last_host: BTreeMap<InstanceId, HostId>,
+    /// The guests that have not run since they were saved.
+    saved: BTreeSet<InstanceId>,
+    judged: u64,
+}
+
+impl Promise for NothingDestroyed {
+    fn id(&self) -> &'static str {
+        "S11"
+    }
+
+    fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        if let Some(entry) = self.committed.entry(observation) {
+            self.was_armed |= entry.events.iter().any(|event| matches!(event, Event::Armed { .. }));
+        } else if let Seen::Started { instance, host, .. } = &observation.seen {
+            self.last_host.insert(*instance, host.clone());
+            self.saved.remove(instance);
+        } else if let Seen::Changed { instance, host, change } = &observation.seen
+            && let Some(why) = self.violation(*instance, host, *change)
+        {
+            return Err(format!("{instance} {change} on {host}, {why}"));
+        }
+        Ok(())
+    }
+
+    fn judged(&self) -> u64 {
+        self.judged
+    }
+}
+
+impl NothingDestroyed {
+    fn violation(&mut self, instance: InstanceId, host: &HostId, change: GuestChange) -> Option<&'static str> {
+        self.ever_opted_in.extend((change == GuestChange::OptedIn).then_some(instance));
+        self.saved.extend((change == GuestChange::Saved).then_some(instance));
+        let ran_here_last = self.last_host.get(&instance) == Some(host);
+        let why = match change {
+            GuestChange::OptedIn | GuestChange::OptedOut | GuestChange::Saved => return None,
+            GuestChange::Resumed => {
+                (!ran_here_last || !self.saved.contains(&instance)).then_some("and has run since it was saved")
+            }
+            _ if !self.was_armed => Some("and the cluster was never armed"),
+            _ if !self.ever_opted_in.contains(&instance) => Some("and never opted in"),
+            GuestChange::Redefined => ran_here_last.then_some("which had its newest definition"),
+            GuestChange::StartedOnLocalDisk => (!ran_here_last).then_some("and its data is on another host"),
+            GuestChange::StartRefused
+            | GuestChange::AutostartTaken
+            | GuestChange::AutostartReturned
+            | GuestChange::CopyStopped => None,
+        };
+        self.judged += 1;
+        why
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::sample::{Story, acquits, armed, convicts};
+
+    fn observed() -> Story {
+        Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None)
+    }
+
+    #[test]
+    fn a_guest_is_changed_only_after_its_opt_in_and_the_first_arm() {
+        let taken = |story: Story, guest| story.changed(guest, "a", GuestChange::AutostartTaken);
+        convicts::<NothingDestroyed>(&taken(observed(), 1), "never armed");
+        convicts::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 2), "never opted in");
+        acquits::<NothingDestroyed>(&taken(observed().entry(5, vec![armed()]), 1));
+    }
+
+    #[test]
+    fn a_guest_never_goes_back_to_older_state() {
+        let saved = observed().entry(5, vec![armed()]).changed(1, "a", GuestChange::Saved);
+        let moved = saved.clone().started(1, "b", Some(9));
+        for (change, right, wrong, why) in [
+            (GuestChange::Resumed, &saved, &moved, "has run since"),
+            (GuestChange::StartedOnLocalDisk, &saved, &moved, "on another host"),
+            (GuestChange::Redefined, &moved, &saved, "newest definition"),
+        ] {
+            acquits::<NothingDestroyed>(&right.clone().changed(1, "a", change));
+            convicts::<NothingDestroyed>(&wrong.clone().changed(1, "a", change), why);
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! L4, as far as it concerns guests: operators are shown a guest that runs twice, and a protected guest that died with its host.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{Event, GuestEvent, HostId, InstanceId, Millis};
+
+use crate::invariants::Promise;
+use crate::invariants::committed::Committed;
+use crate::observation::{GuestChange, Observation, Seen};
+
+/// The cluster's time to notice a change.
+const NOTICE: Millis = Millis(20_000);
+
+/// Checks L4 whenever a world records what `status` shows.
+#[derive(Debug, Default)]
+pub struct Visible {
+    committed: Committed,
+    guests: BTreeMap<InstanceId, Guest>,
+    judged: u64,
+}
+
+#[derive(Debug, Default)]
+struct Guest {
+    hosts: BTreeSet<HostId>,
+    changed_at: Millis,
+    is_protected: bool,
+    has_died: bool,
+    /// An operator has stopped or forgotten it.
+    is_given_up: bool,
+}
+
+impl Promise for Visible {
+    fn id(&self) -> &'static str {
+        "L4"
+    }
+
+    fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        if let Some(entry) = self.committed.entry(observation) {
+            for event in entry.events {
+                if let Event::InstanceChanged { instance, what: GuestEvent::Requested(action), .. } = event
+                    && let Some(is_to_run) = action.power()
+                {
+                    self.guests.entry(*instance).or_default().is_given_up = !is_to_run;
+                } else if let Event::InstanceChanged { instance, what: GuestEvent::Forgotten(_), .. } = event {
+                    self.guests.entry(*instance).or_default().is_given_up = true;
+                }
+            }
+        } else if let Seen::Started { instance, host, .. } = &observation.seen {
+            let guest = self.guests.entry(*instance).or_default();
+            guest.hosts.insert(host.clone());
+            (guest.changed_at, guest.has_died) = (observation.at, false);
+        } else if let Seen::Ended { instance, host } = &observation.seen {
+            let guest = self.guests.entry(*instance).or_default();
+            guest.hosts.remove(host);
+            guest.changed_at = observation.at;
+        } else if let Seen::PowerOff { host, .. } = &observation.seen {
+            self.guests.values_mut().for_each(|guest| guest.has_died |= guest.hosts.contains(host));
+        } else if let Seen::Changed {
+            instance, change: change @ (GuestChange::OptedIn | GuestChange::OptedOut), ..
+        } = &observation.seen
+        {
+            self.guests.entry(*instance).or_default().is_protected = *change == GuestChange::OptedIn;
+        } else if let Seen::Shown { down, twice } = &observation.seen {
+            for (id, guest) in self.guests.iter().filter(|(_, guest)| guest.changed_at + NOTICE <= observation.at) {
+                self.judged += 1;
+                if guest.hosts.len() > 1 && !twice.contains(id) {
+                    return Err(format!("{id} runs twice, and status does not show it"));
+                }
+                if guest.hosts.is_empty()
+                    && guest.is_protected
+                    && guest.has_died
+                    && !guest.is_given_up
+                    && !down.contains(id)
+                {
+                    return Err(format!("{id} died with its host, and status does not show it"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn judged(&self) -> u64 {
+        self.judged
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::invariants::sample::{Story, acquits, convicts, instance};
+    use crate::observation::Cause;
+
+    #[test]
+    fn a_guest_that_died_or_runs_twice_must_be_shown() {
+        let runs = Story::new().changed(1, "a", GuestChange::OptedIn).started(1, "a", None);
+        let shown = |story: &Story, down, twice| story.clone().at(60_000).seen(Seen::Shown { down, twice });
+        let (died, twice) =
+            (runs.clone().power_off("a", Cause::Outside).ended(1, "a"), runs.clone().started(1, "b", None));
+        convicts::<Visible>(&shown(&died, vec![], vec![]), "died with its host");
+        convicts::<Visible>(&shown(&twice, vec![], vec![]), "runs twice");
+        acquits::<Visible>(&shown(&died, vec![instance(1)], vec![]));
+        acquits::<Visible>(&shown(&twice, vec![], vec![instance(1)]));
+        acquits::<Visible>(&shown(&runs.ended(1, "a"), vec![], vec![]));
+    }
+}

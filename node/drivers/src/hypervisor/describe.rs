@@ -1,0 +1,105 @@
+//! Builds a guest's inventory row from its persistent and its live definition.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{GuestDetails, InstanceState};
+use roxmltree::Node;
+use sha2::{Digest, Sha256};
+
+use super::definition::{self, DEFINITION_BYTES_MAX, Error, TAG_NAMESPACE, child, devices, document_of_any_length};
+use super::metadata::{self, AUTOSTART_NAMESPACE, Protection};
+use super::needs::{HostView, Needs};
+use crate::order::Domain;
+
+/// Longest text about one guest that enters the log. A longer one ends with a mark that says so.
+const MESSAGE_CHARACTERS_MAX: usize = 1000;
+
+/// Returns the row of a stopped, persistent guest; the caller sets what only the hypervisor knows.
+///
+/// Its definition is the persistent one, with the tag that is in effect and with the disks that the guest is really writing.
+pub fn describe(persistent: &str, live: Option<&str>, host: &HostView) -> Result<Domain, Error> {
+    let document = document_of_any_length(persistent)?;
+    let live = live.map(document_of_any_length).transpose()?;
+    let (domain, live) = (document.root_element(), live.as_ref().map(|live| live.root_element()));
+    let guest = definition::read(domain)?;
+
+    let mut problems = BTreeSet::new();
+    let stored = Protection::read(domain, &mut problems);
+    let running = live.map_or_else(|| stored.clone(), |live| Protection::read(live, &mut problems));
+    if stored.clone().unwrap_or_default() != running.clone().unwrap_or_default() {
+        problems.insert("its live and its persistent tag differ".into());
+    }
+    let mut protection = Protection::combine(stored.clone(), running);
+    let mut text = live.map_or_else(|| persistent.into(), |live| with_live_disks(domain, live));
+    if protection.enabled && text != persistent {
+        problems.insert("it runs on other disks than its persistent definition names".into());
+    }
+    if protection != stored.unwrap_or_default() {
+        text = metadata::with_element(&text, TAG_NAMESPACE, Some(&protection.element()))?;
+    }
+    let digest = Sha256::digest(&text).first_chunk().map_or(0, |bytes| u64::from_le_bytes(*bytes));
+    if text.len() > DEFINITION_BYTES_MAX {
+        problems.extend(protection.enabled.then(|| Error::TooLong { bytes: text.len() }.to_string()));
+        (protection.enabled, text) = (false, String::new());
+    }
+
+    let mut details = GuestDetails {
+        autostart: metadata::element(domain, AUTOSTART_NAMESPACE).is_some(),
+        may_lose: protection.may_lose,
+        problem: one_line(&Vec::from_iter(problems).join("; ")),
+        digest,
+        ..GuestDetails::default()
+    };
+    if protection.enabled {
+        let changed = (text != persistent).then(|| document_of_any_length(&text)).transpose()?;
+        let mut needs = Needs::of(changed.as_ref().unwrap_or(&document).root_element(), &guest, host);
+        live.into_iter().for_each(|live| needs.backing_files(live));
+        (details.files, details.needs) = (Vec::from_iter(needs.files), Vec::from_iter(needs.resources));
+    }
+    Ok(Domain {
+        instance: guest.instance,
+        name: guest.name,
+        state: InstanceState::Stopped,
+        definition: text,
+        ha_enabled: protection.enabled,
+        priority: protection.priority,
+        memory_mib: guest.memory_mib,
+        autostart: false,
+        details,
+    })
+}
+
+/// Returns a message on one line, and of bounded length.
+pub fn one_line(message: &str) -> String {
+    let mut letters = message.trim().chars().map(|letter| if letter.is_control() { ' ' } else { letter });
+    let line: String = letters.by_ref().take(MESSAGE_CHARACTERS_MAX).collect();
+    if letters.next().is_some() { line + " [shortened]" } else { line }
+}
+
+/// Returns the persistent definition, in which each disk that has another source at run time is replaced by the live one.
+fn with_live_disks(persistent: Node<'_, '_>, live: Node<'_, '_>) -> String {
+    let mut text = persistent.document().input_text().to_string();
+    // From the end, so that the ranges before stay valid.
+    for (target, disk) in disks(persistent).into_iter().rev() {
+        let used = disks(live).into_iter().find(|(other, used)| *other == target && source(*used) != source(disk));
+        if let Some((_, used)) = used {
+            text.replace_range(disk.range(), &live.document().input_text()[used.range()]);
+        }
+    }
+    text
+}
+
+fn disks<'a, 'input>(domain: Node<'a, 'input>) -> Vec<(&'a str, Node<'a, 'input>)> {
+    let is_disk = |node: &Node<'_, '_>| {
+        let is_scratch = child(*node, "transient").is_some();
+        node.has_tag_name("disk") && node.attribute("device").is_none_or(|kind| kind == "disk") && !is_scratch
+    };
+    devices(domain).filter(is_disk).filter_map(|disk| Some((child(disk, "target")?.attribute("dev")?, disk))).collect()
+}
+
+fn source<'a>(disk: Node<'a, '_>) -> [Option<&'a str>; 5] {
+    ["file", "dev", "pool", "volume", "name"].map(|attribute| child(disk, "source")?.attribute(attribute))
+}

@@ -1,0 +1,154 @@
+//! The start guard: a libvirt hook that refuses to start a protected guest which may run on another host.
+//!
+//! libvirt runs the hook as root, in a process of its own. The hook asks the agent over a socket, and falls back on the table
+//! that the agent keeps on disk. What it has to remember within one boot it keeps as empty files below `/run`.
+
+mod hook;
+#[cfg(test)]
+mod tests;
+
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::os::fd::AsRawFd;
+use std::path::{Path, PathBuf};
+
+use quorumfence_machine::{GuardTable, InstanceId, Ownership};
+use serde::{Deserialize, Serialize};
+
+pub use self::hook::{ANSWER_TIMEOUT, Hook, OVERRIDE_LIFE};
+
+/// What every refusal of the hook begins with.
+pub const REFUSAL: &str = "Quorumfence refuses to start";
+
+/// The agent's answer to the hook, which sends the 16 bytes of a guest's UUID.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GuardAnswer {
+    /// The agent itself is starting the guest.
+    Ordered {
+        /// Whether a saved image may be resumed.
+        resumes: bool,
+    },
+    /// What a quorum says about the guest.
+    Confirmed(Ownership),
+    /// No quorum answered.
+    NoQuorum,
+}
+
+/// The files that the agent and the hook share.
+#[derive(Debug, Clone)]
+pub struct GuardFiles {
+    /// The agent's directory.
+    pub data_dir: PathBuf,
+    /// The root of the file system.
+    pub root: PathBuf,
+}
+
+/// What the hook remembers about a guest.
+#[derive(Debug, Clone, Copy)]
+enum Marker {
+    /// An operator allows one start. By name; the others are by UUID.
+    Override,
+    /// A migration to this host has begun.
+    Incoming,
+    /// Its QEMU ended here during a migration.
+    Migrated,
+    /// A start was refused because the host was not admitted yet.
+    Deferred,
+}
+
+impl GuardFiles {
+    /// Returns the files of the agent with this directory.
+    pub fn new(data_dir: &Path) -> Self {
+        Self { data_dir: data_dir.into(), root: "/".into() }
+    }
+
+    /// Returns whether libvirt has loaded the hook. The daemon hook leaves a file when it does.
+    pub fn is_loaded(&self) -> bool {
+        let hook = fs::metadata(self.root.join("etc/libvirt/hooks/qemu.d/quorumfence"));
+        let is_executable = |file: fs::Metadata| std::os::unix::fs::MetadataExt::mode(&file) & 0o100 != 0;
+        // On some distributions only root may look into /etc/libvirt.
+        let is_installed = hook.map_or_else(|error| error.kind() == io::ErrorKind::PermissionDenied, is_executable);
+        is_installed && self.runtime().join("loaded").exists()
+    }
+
+    /// Returns whether a start of a guest was refused in this boot because the host was not admitted yet.
+    pub fn is_deferred(&self, instance: InstanceId) -> bool {
+        self.marker(Marker::Deferred, &instance.to_string()).exists()
+    }
+
+    /// Lets the next start of a guest through. `guest` is its name or its UUID.
+    pub fn allow_once(&self, guest: &str) -> io::Result<()> {
+        if guest.is_empty() || guest.contains('/') {
+            return Err(io::Error::new(io::ErrorKind::InvalidInput, "a guest's name is not empty and has no '/'"));
+        }
+        self.mark(Marker::Override, guest)
+    }
+
+    /// Reads the table. Without one the guard is not in force. One that cannot be read knows no guest, so tagged ones are refused.
+    pub fn table(&self) -> GuardTable {
+        let path = self.data_dir.join("guard.json");
+        match fs::read(&path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
+            Ok(table) => table,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => GuardTable::default(),
+            Err(error) => {
+                tracing::warn!(path = %path.display(), %error, "the start guard's table is unreadable; the agent rewrites it");
+                GuardTable { enforced: true, ..GuardTable::default() }
+            }
+        }
+    }
+
+    /// Replaces the table durably.
+    pub fn store_table(&self, table: &GuardTable) -> io::Result<()> {
+        write_durably(&self.data_dir, "guard.json", &serde_json::to_vec(table)?)
+    }
+
+    /// Keeps a definition that is about to be replaced. Equal ones are kept once.
+    pub(super) fn keep_definition(&self, instance: InstanceId, xml: &str) -> io::Result<()> {
+        let directory = self.data_dir.join("replaced");
+        fs::create_dir_all(&directory)?;
+        let digest = <sha2::Sha256 as sha2::Digest>::digest(xml);
+        write_durably(&directory, &format!("{instance}.{digest:.12x}.xml"), xml.as_bytes())
+    }
+
+    /// Calls `using` with a short path of the agent's socket: an address has 108 bytes, and the directory's path may be longer.
+    pub fn with_socket<T>(&self, using: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
+        let directory = File::open(&self.data_dir)?;
+        using(Path::new(&format!("/proc/self/fd/{}/guard.sock", directory.as_raw_fd())))
+    }
+
+    fn runtime(&self) -> PathBuf {
+        self.root.join("run/quorumfence-guard")
+    }
+
+    fn marker(&self, marker: Marker, guest: &str) -> PathBuf {
+        let kind = match marker {
+            Marker::Override => "override",
+            Marker::Incoming => "incoming",
+            Marker::Migrated => "migrated",
+            Marker::Deferred => "deferred",
+        };
+        self.runtime().join(format!("{kind}.{guest}"))
+    }
+
+    fn mark(&self, marker: Marker, guest: &str) -> io::Result<()> {
+        fs::create_dir_all(self.runtime())?;
+        File::create(self.marker(marker, guest)).map(drop)
+    }
+
+    fn unmark(&self, marker: Marker, guest: &str) -> io::Result<()> {
+        match fs::remove_file(self.marker(marker, guest)) {
+            Err(error) if !matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::InvalidFilename) => {
+                Err(error)
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}
+
+fn write_durably(directory: &Path, name: &str, bytes: &[u8]) -> io::Result<()> {
+    let mut file = tempfile::NamedTempFile::new_in(directory)?;
+    file.write_all(bytes)?;
+    file.as_file().sync_all()?;
+    file.persist(directory.join(name))?;
+    File::open(directory)?.sync_all()
+}

@@ -1,0 +1,183 @@
+//! The start guard's side inside libvirt: one call of the QEMU hook. It must not call libvirt, which waits for it.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use quorumfence_machine::{BootId, GuardTable, InstanceId, Location, Ownership, StartVerdict};
+
+use super::{GuardAnswer, GuardFiles, Marker, REFUSAL};
+use crate::hypervisor::definition;
+use crate::hypervisor::metadata::Protection;
+
+/// How long the hook waits for the agent. libvirt holds the domain's lock meanwhile.
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An override that was not used in this time lapses.
+pub const OVERRIDE_LIFE: Duration = Duration::from_secs(600);
+
+/// `prepare` follows `migrate` within one call of libvirt, which may first have to probe QEMU.
+const INCOMING_LIFE: Duration = Duration::from_secs(30);
+
+/// An answer holds a host's name at most.
+const ANSWER_BYTES_MAX: u64 = 4096;
+
+/// One call of the hook.
+#[derive(Debug)]
+pub struct Hook<'a> {
+    files: &'a GuardFiles,
+    boot: BootId,
+    instance: InstanceId,
+    uuid: String,
+    name: String,
+    tagged: bool,
+}
+
+impl<'a> Hook<'a> {
+    /// Reads the definition that libvirt passes.
+    pub fn new(files: &'a GuardFiles, boot: BootId, xml: &str) -> Result<Self, definition::Error> {
+        let document = definition::document_of_any_length(xml)?;
+        let definition::Definition { instance, name, .. } = definition::read(document.root_element())?;
+        let tagged = Protection::read(document.root_element(), &mut BTreeSet::new()).is_some_and(|tag| tag.enabled);
+        Ok(Self { files, boot, instance, uuid: instance.to_string(), name, tagged })
+    }
+
+    /// Handles a phase, and returns the refusal if there is one. Only `prepare` is ever refused.
+    pub fn run(&self, phase: &str) -> io::Result<Option<String>> {
+        let table = self.files.table();
+        match phase {
+            _ if !table.enforced => {}
+            "prepare" => return self.prepare(&table),
+            "migrate" => self.files.mark(Marker::Incoming, &self.uuid)?,
+            "started" => {
+                self.files.unmark(Marker::Migrated, &self.uuid)?;
+                self.files.unmark(Marker::Deferred, &self.uuid)?;
+            }
+            "stopped" if self.is_migrating() => self.files.mark(Marker::Migrated, &self.uuid)?,
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    fn prepare(&self, table: &GuardTable) -> io::Result<Option<String>> {
+        let stored = table.ownership(&self.instance, self.boot);
+        let is_protected =
+            |known: &Option<Ownership>| self.tagged || known.as_ref().is_some_and(|known| known.protected);
+        if self.take_incoming()? {
+            return if is_protected(&stored) { self.set_image_aside().map(|_| None) } else { Ok(None) };
+        }
+        let mut ownership = match self.ask_agent() {
+            Ok(GuardAnswer::Ordered { resumes }) => return self.check_image(!resumes),
+            Ok(GuardAnswer::Confirmed(ownership)) => Some(ownership),
+            Ok(GuardAnswer::NoQuorum) | Err(_) => stored,
+        };
+        // The log hears of a migration later than this host, or never while the agent is away.
+        if self.files.marker(Marker::Migrated, &self.uuid).exists()
+            && let Some(known) = ownership.as_mut().filter(|known| known.location == Location::Here)
+        {
+            known.location = Location::Migrated;
+        }
+        let is_stale = is_protected(&ownership) && ownership.as_ref().is_some_and(|known| known.stale);
+        let stale_image = self.check_image(is_stale)?;
+        let keys = [&self.name, &self.uuid];
+        let is_overridden = keys.iter().any(|key| self.marked_within(Marker::Override, key, OVERRIDE_LIFE).is_some());
+        let verdict =
+            if is_overridden { StartVerdict::Allow } else { StartVerdict::of(self.tagged, ownership.as_ref()) };
+        if verdict == StartVerdict::Defer {
+            self.files.mark(Marker::Deferred, &self.uuid)?;
+        }
+        let refusal = self.refusal(&verdict).or(stale_image);
+        if refusal.is_none() {
+            keys.iter().try_for_each(|key| self.files.unmark(Marker::Override, key))?;
+        }
+        Ok(refusal)
+    }
+
+    fn refusal(&self, verdict: &StartVerdict) -> Option<String> {
+        let why = match verdict {
+            StartVerdict::Allow => return None,
+            StartVerdict::Elsewhere(host) => format!("it belongs to {host} and may be running there"),
+            StartVerdict::Migrated => "it left this host by live migration and may be running elsewhere".into(),
+            StartVerdict::Unknown => {
+                "it is protected, and the cluster cannot be asked whether it runs elsewhere".into()
+            }
+            StartVerdict::Defer => {
+                "it may have been recovered on another host. The cluster starts it here once this host is \
+                                    admitted, if it still belongs here"
+                    .into()
+            }
+        };
+        // The command is meant to be pasted into a shell.
+        let is_plain = self.name.chars().all(|letter| letter.is_ascii_alphanumeric() || "._-".contains(letter));
+        let guest = if is_plain && !self.name.starts_with('-') { &self.name } else { &self.uuid };
+        Some(format!(
+            "{REFUSAL} {}: {why}. See 'quorumfence instance show {guest}'. If you are sure that it runs nowhere else, run \
+             'quorumfence agent guard allow {guest}' as root on this host and start it again.",
+            self.name
+        ))
+    }
+
+    fn ask_agent(&self) -> io::Result<GuardAnswer> {
+        let mut agent = self.files.with_socket(|path| UnixStream::connect(path))?;
+        agent.set_read_timeout(Some(ANSWER_TIMEOUT))?;
+        agent.write_all(&self.instance.0)?;
+        let mut answer = Vec::new();
+        agent.take(ANSWER_BYTES_MAX).read_to_end(&mut answer)?;
+        Ok(serde_json::from_slice(&answer)?)
+    }
+
+    /// Returns whether this start is the target of a live migration.
+    fn take_incoming(&self) -> io::Result<bool> {
+        let Some(began) = self.marked_within(Marker::Incoming, &self.uuid, INCOMING_LIFE) else { return Ok(false) };
+        self.files.unmark(Marker::Incoming, &self.uuid)?;
+        // An offline migration runs `migrate` too, and then writes the definition in place of starting anything.
+        Ok(modified(&self.libvirt_file("etc/libvirt/qemu", "xml"))
+            .is_none_or(|written| written < began || written > SystemTime::now()))
+    }
+
+    /// Returns whether the domain's status file, which libvirt removes after `stopped`, shows a migration.
+    fn is_migrating(&self) -> bool {
+        let status = fs::read_to_string(self.libvirt_file("run/libvirt/qemu", "xml")).unwrap_or_default();
+        roxmltree::Document::parse(&status).is_ok_and(|status| {
+            let job = definition::child(status.root_element(), "job");
+            job.and_then(|job| job.attribute("async")).is_some_and(|kind| kind.starts_with("migration"))
+        })
+    }
+
+    /// libvirt has opened a saved image by now, so the start that would resume a stale one has to fail.
+    fn check_image(&self, is_stale: bool) -> io::Result<Option<String>> {
+        let kept = if is_stale { self.set_image_aside()? } else { None };
+        Ok(kept.map(|kept| {
+            format!(
+                "{REFUSAL} {} from its saved image: it may have run on another host since, and its disks would be corrupted. \
+                 The image is now {}. Start the guest again to boot it.",
+                self.name,
+                kept.display()
+            )
+        }))
+    }
+
+    fn set_image_aside(&self) -> io::Result<Option<PathBuf>> {
+        let image = self.libvirt_file("var/lib/libvirt/qemu/save", "save");
+        let Some(saved) = modified(&image) else { return Ok(None) };
+        let seconds = saved.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs();
+        let kept = image.with_extension(format!("stale-{seconds}"));
+        fs::rename(image, &kept)?;
+        Ok(Some(kept))
+    }
+
+    fn marked_within(&self, marker: Marker, key: &str, life: Duration) -> Option<SystemTime> {
+        modified(&self.files.marker(marker, key)).filter(|at| at.elapsed().unwrap_or_default() <= life)
+    }
+
+    fn libvirt_file(&self, directory: &str, extension: &str) -> PathBuf {
+        self.files.root.join(directory).join(format!("{}.{extension}", self.name))
+    }
+}
+
+fn modified(path: &Path) -> Option<SystemTime> {
+    fs::metadata(path).and_then(|file| file.modified()).ok()
+}

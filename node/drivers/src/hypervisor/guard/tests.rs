@@ -1,0 +1,141 @@
+use std::time::{Duration, SystemTime};
+
+use quorumfence_machine::{BootId, Location};
+
+use super::*;
+
+const GUEST: InstanceId = InstanceId([1; 16]);
+const BOOT: BootId = BootId([2; 16]);
+const IMAGE: &str = "var/lib/libvirt/qemu/save/db.save";
+
+/// A host whose agent is away.
+struct Host {
+    _root: tempfile::TempDir,
+    files: GuardFiles,
+    boot: BootId,
+    tagged: bool,
+}
+
+impl Host {
+    fn unarmed() -> Self {
+        let root = tempfile::tempdir().unwrap();
+        let files = GuardFiles { data_dir: root.path().into(), root: root.path().into() };
+        Self { _root: root, files, boot: BOOT, tagged: true }
+    }
+
+    fn with(location: Location, protected: bool) -> Self {
+        let host = Self::unarmed();
+        let guests = [(GUEST, Ownership { protected, stale: location == elsewhere(), location })].into();
+        host.files
+            .store_table(&GuardTable { boot: Some(BOOT), enforced: true, guests, ..GuardTable::default() })
+            .unwrap();
+        host
+    }
+
+    /// Returns the refusal, or "allowed".
+    fn hook(&self, phase: &str) -> String {
+        let tag = format!("<vm xmlns='{}' enabled='{}'/>", crate::hypervisor::definition::TAG_NAMESPACE, self.tagged);
+        let xml =
+            format!("<domain><name>db</name><uuid>{GUEST}</uuid><memory>1</memory><metadata>{tag}</metadata></domain>");
+        Hook::new(&self.files, self.boot, &xml).unwrap().run(phase).unwrap().unwrap_or("allowed".into())
+    }
+
+    #[track_caller]
+    fn start(&self, expected: &str) {
+        let said = self.hook("prepare");
+        assert!(said.contains(expected), "{said}");
+    }
+
+    fn write(&self, path: &str, text: &str) -> PathBuf {
+        let path = self.files.root.join(path);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(&path, text).unwrap();
+        path
+    }
+}
+
+fn elsewhere() -> Location {
+    Location::Elsewhere("kvm2".parse().unwrap())
+}
+
+#[test]
+fn before_the_first_arm_the_hook_refuses_and_writes_nothing() {
+    let host = Host::unarmed();
+    assert_eq!(["migrate", "prepare", "stopped"].map(|phase| host.hook(phase)), ["allowed"; 3]);
+    assert_eq!(fs::read_dir(&host.files.root).unwrap().count(), 0);
+}
+
+#[test]
+fn permission_lasts_for_one_boot_and_a_start_in_the_next_is_deferred() {
+    let mut host = Host::with(Location::Here, true);
+    host.start("allowed");
+    host.boot = BootId([3; 16]);
+    host.start("once this host is admitted");
+    assert!(host.files.is_deferred(GUEST));
+    host.hook("started");
+    assert!(!host.files.is_deferred(GUEST));
+}
+
+#[test]
+fn another_host_s_guest_is_refused_if_the_log_or_the_definition_protects_it() {
+    for (protected, tagged, expected) in
+        [(true, false, "belongs to kvm2"), (false, true, "belongs to kvm2"), (false, false, "allowed")]
+    {
+        let host = Host { tagged, ..Host::with(elsewhere(), protected) };
+        host.start(expected);
+        assert_eq!(
+            ["reconnect", "restore", "start", "started", "release"].map(|phase| host.hook(phase)),
+            ["allowed"; 5]
+        );
+    }
+}
+
+#[test]
+fn an_override_lets_one_start_through_and_lapses() {
+    let host = Host::with(elsewhere(), true);
+    host.files.allow_once("db").unwrap();
+    host.start("allowed");
+    host.start("'quorumfence agent guard allow db'");
+    host.files.allow_once("db").unwrap();
+    let marker = File::open(host.files.marker(Marker::Override, "db")).unwrap();
+    marker.set_modified(SystemTime::now() - OVERRIDE_LIFE - Duration::from_secs(1)).unwrap();
+    host.start("belongs to kvm2");
+    assert!(host.files.allow_once("../db").is_err());
+}
+
+#[test]
+fn a_live_migration_passes_and_an_offline_one_opens_no_way_for_a_start() {
+    let host = Host::with(elsewhere(), true);
+    let image = host.write(IMAGE, "memory");
+    host.hook("migrate");
+    host.start("allowed");
+    assert!(!image.exists());
+    host.start("belongs to kvm2");
+    host.hook("migrate");
+    host.write("etc/libvirt/qemu/db.xml", "<domain/>");
+    host.start("belongs to kvm2");
+}
+
+#[test]
+fn a_stale_image_is_kept_and_not_even_an_override_resumes_it() {
+    let host = Host::with(elsewhere(), true);
+    let image = host.write(IMAGE, "memory");
+    host.files.allow_once("db").unwrap();
+    host.start("from its saved image");
+    host.start("allowed");
+    let kept: Vec<PathBuf> = fs::read_dir(image.parent().unwrap()).unwrap().map(|file| file.unwrap().path()).collect();
+    assert_eq!((image.exists(), fs::read_to_string(&kept[0]).unwrap().as_str()), (false, "memory"));
+
+    let owner = Host::with(Location::Here, true);
+    let image = owner.write(IMAGE, "memory");
+    owner.start("allowed");
+    assert!(image.exists());
+}
+
+#[test]
+fn a_damaged_table_refuses_tagged_guests_only() {
+    let host = Host::unarmed();
+    host.write("guard.json", "{");
+    host.start("cannot be asked");
+    Host { tagged: false, ..host }.start("allowed");
+}

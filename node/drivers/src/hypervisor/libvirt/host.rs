@@ -1,0 +1,77 @@
+//! Reads what a libvirt host offers to guests: storage, networks, secrets and CPUs.
+//!
+//! libvirt's storage, network and secret drivers are optional. A host on which one of them fails offers nothing of that kind.
+
+use std::collections::BTreeMap;
+
+use quorumfence_machine::{HostDetails, Resource};
+use roxmltree::Document;
+use virt::connect::Connect;
+use virt::sys;
+
+use crate::hypervisor::definition::child;
+use crate::hypervisor::mounts::Mounts;
+use crate::hypervisor::needs::{HostView, Pool};
+
+/// Interfaces that come and go with guests and containers.
+const GUEST_INTERFACES: [&str; 4] = ["vnet", "macvtap", "tap", "veth"];
+
+/// Reads the host's mounts and pools.
+pub(super) fn storage(connect: &Connect) -> HostView {
+    let mounts = Mounts::read().unwrap_or_else(|error| {
+        tracing::warn!(%error, "the mount table cannot be read, so no file server is recognised");
+        Mounts::default()
+    });
+    let active = connect.list_all_storage_pools(sys::VIR_CONNECT_LIST_STORAGE_POOLS_ACTIVE).unwrap_or_default();
+    let pools: BTreeMap<String, Pool> = active.iter().filter_map(|pool| Pool::parse(&pool.xml_desc(0).ok()?)).collect();
+    HostView { mounts, pools, details: HostDetails::default() }
+}
+
+/// Reads everything but the CPUs, which are passed in.
+pub(super) fn view(connect: &Connect, cpus: HostDetails) -> HostView {
+    let mut host = HostView { details: cpus, ..storage(connect) };
+    host.details.offer(Resource::Mount, host.mounts.names());
+    host.details.offer(Resource::Pool, host.pools.values().map(|pool| pool.identity.clone()));
+    let networks = connect.list_all_networks(sys::VIR_CONNECT_LIST_NETWORKS_ACTIVE).unwrap_or_default();
+    host.details.offer(Resource::Network, networks.iter().flat_map(|network| network.name()));
+    let secrets = connect.list_all_secrets(0).unwrap_or_default();
+    let secrets = secrets.iter().flat_map(|secret| [secret.uuid_string(), secret.usage_id()]);
+    host.details.offer(Resource::Secret, secrets.flatten());
+    let interfaces = std::fs::read_to_string("/proc/self/net/dev").unwrap_or_default();
+    let interfaces = interfaces.lines().filter_map(|line| Some(line.split_once(':')?.0.trim()));
+    let is_bridge = |name: &str| std::path::Path::new("/sys/class/net").join(name).join("bridge").exists();
+    let lasts = |name: &&str| !GUEST_INTERFACES.iter().any(|prefix| name.starts_with(prefix)) || is_bridge(name);
+    host.details.offer(Resource::Interface, interfaces.filter(lasts).map(String::from));
+    host
+}
+
+/// Reads the domain types, CPU models and CPU features of the host's own architecture. It takes libvirt long.
+pub(super) fn cpus(connect: &Connect) -> Option<HostDetails> {
+    let text = connect.capabilities().ok()?;
+    let capabilities = Document::parse(&text).ok()?;
+    let cpu = child(child(capabilities.root_element(), "host")?, "cpu")?;
+    let architecture = child(cpu, "arch")?.text()?;
+    let native = capabilities
+        .descendants()
+        .filter(|node| node.has_tag_name("arch") && node.attribute("name") == Some(architecture));
+    let kinds = native.flat_map(|node| node.children()).filter(|node| node.has_tag_name("domain"));
+    let kinds: Vec<&str> = kinds.filter_map(|node| node.attribute("type")).collect();
+
+    let models = |kind: &&str| {
+        let text = connect.domain_capabilities(None, Some(architecture), None, Some(kind), 0).ok()?;
+        let document = Document::parse(&text).ok()?;
+        let usable = document.descendants().filter(|node| node.attribute("usable") == Some("yes"));
+        Some(Vec::from_iter(usable.filter_map(|model| Some(format!("{kind} {}", model.text()?)))))
+    };
+    let features = || {
+        let text = connect.baseline_cpu(&[&text[cpu.range()]], sys::VIR_CONNECT_BASELINE_CPU_EXPAND_FEATURES).ok()?;
+        let document = Document::parse(&text).ok()?;
+        let present = document.descendants().filter(|node| node.attribute("policy") == Some("require"));
+        Some(Vec::from_iter(present.filter_map(|feature| feature.attribute("name")).map(String::from)))
+    };
+    let mut details = HostDetails::default();
+    details.offer(Resource::Platform, kinds.iter().map(|kind| format!("{kind} {architecture}")));
+    details.offer(Resource::CpuModel, kinds.iter().filter_map(models).flatten());
+    details.offer(Resource::CpuFeature, features().unwrap_or_default());
+    Some(details)
+}

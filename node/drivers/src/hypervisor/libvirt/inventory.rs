@@ -1,0 +1,77 @@
+//! Lists the domains of a libvirt host. It changes nothing.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{GuestDetails, InstanceState};
+use virt::connect::Connect;
+use virt::domain::Domain as Guest;
+use virt::error::ErrorNumber;
+use virt::sys;
+
+use super::Failure;
+use super::session::Fault;
+use super::state::{state, was_booted};
+use crate::hypervisor::definition::PRIORITY_DEFAULT;
+use crate::hypervisor::describe::{describe, one_line};
+use crate::hypervisor::needs::HostView;
+use crate::order::Domain;
+
+/// Lists every domain that libvirt knows, running or not, in the order of their UUIDs.
+pub(super) fn list(connect: &Connect, host: &HostView) -> Result<Vec<Domain>, Failure> {
+    let uuids = |flags| connect.list_all_domains(flags)?.iter().map(Guest::uuid).collect::<Result<BTreeSet<_>, _>>();
+    let guests = connect.list_all_domains(0)?;
+    let transient = uuids(sys::VIR_CONNECT_LIST_DOMAINS_TRANSIENT)?;
+    let autostart = uuids(sys::VIR_CONNECT_LIST_DOMAINS_AUTOSTART)?;
+    let mut domains = Vec::new();
+    for guest in guests {
+        let uuid = guest.uuid()?;
+        let mut domain = match read(&guest, host) {
+            Ok(domain) => domain,
+            Err(Failure::Libvirt(error)) if error.code() == ErrorNumber::NoDomain.into() => continue,
+            Err(Failure::Libvirt(error)) if Fault::of(&error) != Fault::Permission && connect.is_alive()? => {
+                unreadable(&guest, error.message())?
+            }
+            Err(Failure::Refused(why)) => unreadable(&guest, &why)?,
+            Err(failure) => return Err(failure),
+        };
+        (domain.autostart, domain.details.transient) = (autostart.contains(&uuid), transient.contains(&uuid));
+        domains.push(domain);
+    }
+    domains.sort_by_key(|domain| domain.instance);
+    Ok(domains)
+}
+
+/// Returns the definition with which a domain would be started, with its passwords.
+pub(super) fn inactive_definition(guest: &Guest) -> Result<String, Failure> {
+    Ok(guest.xml_desc(sys::VIR_DOMAIN_XML_INACTIVE | sys::VIR_DOMAIN_XML_SECURE)?)
+}
+
+/// Reads one domain.
+pub(super) fn read(guest: &Guest, host: &HostView) -> Result<Domain, Failure> {
+    let persistent = inactive_definition(guest)?;
+    let state = state(guest)?;
+    let live = state.is_here().then(|| guest.xml_desc(sys::VIR_DOMAIN_XML_SECURE)).transpose()?;
+    let mut domain =
+        describe(&persistent, live.as_deref(), host).map_err(|error| Failure::Refused(error.to_string()))?;
+    domain.state = state;
+    domain.details.booted = state == InstanceState::Running && was_booted(guest)?;
+    Ok(domain)
+}
+
+/// Returns the row of a domain whose definition cannot be read. It is named, and the others stay protected.
+fn unreadable(guest: &Guest, why: &str) -> Result<Domain, Failure> {
+    Ok(Domain {
+        instance: quorumfence_machine::InstanceId(guest.uuid()?.into_bytes()),
+        name: guest.name()?,
+        state: state(guest)?,
+        definition: String::new(),
+        ha_enabled: false,
+        priority: PRIORITY_DEFAULT,
+        memory_mib: guest.max_memory()?.div_ceil(1024),
+        autostart: false,
+        details: GuestDetails {
+            problem: one_line(&format!("its definition cannot be read: {why}")),
+            ..GuestDetails::default()
+        },
+    })
+}

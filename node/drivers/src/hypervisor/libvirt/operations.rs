@@ -1,0 +1,85 @@
+//! Stops a libvirt domain, and changes its metadata and its autostart.
+
+use quorumfence_machine::{InstanceId, InstanceState, TagChange};
+use virt::connect::Connect;
+use virt::domain::Domain as Guest;
+use virt::sys;
+
+use super::session::Session;
+use super::state::{find, runs};
+use super::{Failure, inventory};
+use crate::hypervisor::definition::{TAG_KEY, TAG_NAMESPACE};
+use crate::hypervisor::metadata::{AUTOSTART_ELEMENT, AUTOSTART_NAMESPACE, Protection};
+use crate::hypervisor::needs::{HostView, has_managed_state};
+
+/// Stops a guest at once, and reads back that it has stopped.
+pub(super) fn destroy(session: &Session, instance: InstanceId) -> Result<InstanceState, Failure> {
+    let Some(guest) = running(session.connect(), instance)? else { return Ok(InstanceState::Stopped) };
+    keep_state(session.still_wanted()?, &guest)?;
+    let destroyed = guest.destroy();
+    match running(session.connect(), instance)? {
+        Some(_) => Err(destroyed.map_or_else(Failure::Libvirt, |()| Failure::Ambiguous)),
+        None => Ok(InstanceState::Stopped),
+    }
+}
+
+/// Asks a guest's operating system to shut down.
+pub(super) fn shutdown(session: &Session, instance: InstanceId) -> Result<(), Failure> {
+    let Some(guest) = running(session.connect(), instance)? else { return Ok(()) };
+    keep_state(session.still_wanted()?, &guest)?;
+    Ok(guest.shutdown()?)
+}
+
+pub(super) fn tag(session: &Session, instance: InstanceId, change: &TagChange) -> Result<(), Failure> {
+    let guest = defined(session, instance)?;
+    if let Some(protection) = Protection::changed(&inventory::read(&guest, &HostView::default())?, change) {
+        set_metadata(&guest, TAG_NAMESPACE, Some(&protection.element()))?;
+    }
+    // If the guest is protected, the agent takes its autostart over afterwards.
+    change.autostart.map_or(Ok(()), |autostart| give_autostart(session, instance, autostart))
+}
+
+/// The note is written first, so that the autostart is not lost if the agent ends in between.
+pub(super) fn take_autostart(session: &Session, instance: InstanceId) -> Result<(), Failure> {
+    let guest = defined(session, instance)?;
+    set_metadata(&guest, AUTOSTART_NAMESPACE, Some(AUTOSTART_ELEMENT))?;
+    Ok(guest.set_autostart(false)?)
+}
+
+/// Sets libvirt's own autostart, and removes the cluster's note.
+pub(super) fn give_autostart(session: &Session, instance: InstanceId, autostart: bool) -> Result<(), Failure> {
+    let guest = defined(session, instance)?;
+    if autostart || guest.is_persistent()? {
+        guest.set_autostart(autostart)?;
+    }
+    set_metadata(&guest, AUTOSTART_NAMESPACE, None)
+}
+
+/// libvirt deletes the TPM state, snapshots and checkpoints of a transient domain when it stops, so such a domain is defined first.
+fn keep_state(connect: &Connect, guest: &Guest) -> Result<(), Failure> {
+    if !guest.is_persistent()? {
+        let definition = inventory::inactive_definition(guest)?;
+        let flags = sys::VIR_CONNECT_LIST_DOMAINS_HAS_CHECKPOINT;
+        let has_checkpoint = connect.list_all_domains(flags)?.iter().any(|other| other.uuid() == guest.uuid());
+        if has_managed_state(&definition) || has_checkpoint || !guest.list_all_snapshots(0)?.is_empty() {
+            connect.define_domain_xml(&definition)?;
+        }
+    }
+    Ok(())
+}
+
+fn set_metadata(guest: &Guest, namespace: &str, element: Option<&str>) -> Result<(), Failure> {
+    let live = if runs(guest)? { sys::VIR_DOMAIN_AFFECT_LIVE } else { 0 };
+    let persistent = if guest.is_persistent()? { sys::VIR_DOMAIN_AFFECT_CONFIG } else { 0 };
+    let kind = sys::VIR_DOMAIN_METADATA_ELEMENT.cast_signed();
+    Ok(guest.set_metadata(kind, element, element.map(|_| TAG_KEY), Some(namespace), live | persistent)?)
+}
+
+fn running(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
+    let Some(guest) = find(connect, instance)? else { return Ok(None) };
+    Ok(runs(&guest)?.then_some(guest))
+}
+
+fn defined(session: &Session, instance: InstanceId) -> Result<Guest, Failure> {
+    find(session.still_wanted()?, instance)?.ok_or_else(|| Failure::Refused("its host has no definition of it".into()))
+}

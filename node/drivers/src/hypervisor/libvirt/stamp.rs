@@ -1,0 +1,22 @@
+//! Notices changes for which libvirt has no event: snapshots, `--config` changes, autostart and deferred starts.
+//!
+//! libvirt replaces a domain's files by renaming, which changes the time of their directory. The agent may read that time, though
+//! not the files.
+
+use std::time::{Duration, SystemTime};
+
+/// How often the directories are looked at. A host that dies sooner after a snapshot leaves the definition from before it.
+pub(super) const POLL: Duration = Duration::from_millis(100);
+
+const DIRECTORIES: [&str; 4] =
+    ["/run/libvirt/qemu", "/etc/libvirt/qemu", "/etc/libvirt/qemu/autostart", "/run/quorumfence-guard"];
+
+/// When each of the directories was changed last.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(super) struct Stamp([Option<SystemTime>; 4]);
+
+impl Stamp {
+    pub(super) fn read() -> Self {
+        Self(DIRECTORIES.map(|path| std::fs::metadata(path).and_then(|directory| directory.modified()).ok()))
+    }
+}

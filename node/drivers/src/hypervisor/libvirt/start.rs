@@ -1,0 +1,151 @@
+//! Starts a libvirt domain without deleting any of its state (S11).
+//!
+//! A refusal says that the guest does not run here, so that another host may get it. It is given only after libvirt was asked for
+//! the guest and runs none.
+
+use quorumfence_machine::{InstanceId, InstanceState, StateKind};
+use virt::connect::Connect;
+use virt::domain::Domain as Guest;
+use virt::sys;
+
+use super::inventory::inactive_definition;
+use super::session::{Fault, Session};
+use super::state::{Presence, find, presence};
+use super::{Failure, host};
+use crate::hypervisor::describe::describe;
+use crate::hypervisor::guard::GuardFiles;
+use crate::hypervisor::{definition, needs};
+use crate::order::StartPlan;
+
+/// `VIR_DOMAIN_UNDEFINE_KEEP_TPM`, which libvirt has since 8.9.
+const KEEP_TPM: sys::virDomainUndefineFlagsValues = 1 << 6;
+
+/// One start.
+#[derive(Debug)]
+pub(super) struct Start {
+    pub(super) instance: InstanceId,
+    pub(super) definition: String,
+    pub(super) plan: StartPlan,
+    pub(super) files: Option<GuardFiles>,
+}
+
+/// How to take back the definition of a start that was refused.
+enum Undo {
+    Nothing,
+    Undefine,
+    Define(String),
+}
+
+impl Start {
+    /// Starts the guest, and reads back that it runs.
+    pub(super) fn run(&self, session: &Session) -> Result<InstanceState, Failure> {
+        let connect = session.connect();
+        if self.runs(connect)? {
+            return Ok(InstanceState::Running);
+        }
+        let mut undo = Undo::Nothing;
+        let started = self.send(session, &mut undo);
+        if self.runs(connect)? {
+            return Ok(InstanceState::Running);
+        }
+        let reason = match started {
+            Ok(()) => return Ok(InstanceState::Crashed),
+            // The connection has just answered, so a connection error is about one of libvirt's own: to virtlogd or virtlockd.
+            Err(Failure::Libvirt(error)) if matches!(Fault::of(&error), Fault::Answer | Fault::Connection) => {
+                error.message().into()
+            }
+            Err(Failure::Refused(reason)) => reason,
+            Err(failure) => return Err(failure),
+        };
+        tracing::warn!(instance = %self.instance, reason, "a start was refused");
+        if let Err(error) = self.undo(connect, undo) {
+            tracing::warn!(instance = %self.instance, ?error, "the definition of a refused start stays on this host");
+        }
+        Err(Failure::Refused(reason))
+    }
+
+    fn runs(&self, connect: &Connect) -> Result<bool, Failure> {
+        match find(connect, self.instance)?.as_ref().map(presence).transpose()? {
+            Some(Presence::Settled) => Ok(true),
+            Some(Presence::Unsettled) => Err(Failure::Ambiguous),
+            Some(Presence::Absent) | None => Ok(false),
+        }
+    }
+
+    /// Nothing is validated against libvirt's schema, which refuses definitions that libvirt itself wrote and runs.
+    fn send(&self, session: &Session, undo: &mut Undo) -> Result<(), Failure> {
+        let present = find(session.connect(), self.instance)?;
+        if let Some(guest) = present.as_ref().filter(|_| self.plan.keeps_definition) {
+            return self.boot(session, guest);
+        }
+        self.check(session.connect())?;
+        let before = match &present {
+            None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
+                return Ok(session.still_wanted()?.create_domain_xml(&self.definition, 0).map(drop)?);
+            }
+            None => Undo::Undefine,
+            Some(guest) => {
+                let old = inactive_definition(guest)?;
+                if old == self.definition {
+                    return self.boot(session, guest);
+                }
+                let kept = self.files.iter().try_for_each(|files| files.keep_definition(self.instance, &old));
+                kept.map_err(|error| {
+                    Failure::Refused(format!("the agent cannot keep the definition that is there: {error}"))
+                })?;
+                Undo::Define(old)
+            }
+        };
+        let guest = session.still_wanted()?.define_domain_xml(&self.definition)?;
+        *undo = before;
+        self.boot(session, &guest)
+    }
+
+    /// Refuses a definition that is not this guest's, or whose disks would be other files here than on its owner.
+    fn check(&self, connect: &Connect) -> Result<(), Failure> {
+        if self.definition.is_empty() {
+            return Err(Failure::Refused("neither the host nor the cluster has its definition".into()));
+        }
+        let refused = |error: definition::Error| Failure::Refused(error.to_string());
+        let named = definition::parse(&self.definition).map_err(refused)?.instance;
+        if named != self.instance {
+            return Err(Failure::Refused(format!("the definition is that of instance {named}")));
+        }
+        if self.plan.files.is_empty() {
+            return Ok(());
+        }
+        let here = describe(&self.definition, None, &host::storage(connect)).map_err(refused)?.details.files;
+        match here.iter().find(|file| file.kind == StateKind::Disk && !self.plan.files.contains(file)) {
+            Some(file) => Err(Failure::Refused(format!("its {file} is on other storage here than on its former host"))),
+            None => Ok(()),
+        }
+    }
+
+    fn boot(&self, session: &Session, guest: &Guest) -> Result<(), Failure> {
+        let has_stale_image = !self.plan.resumes && guest.has_managed_save(0)?;
+        session.still_wanted()?;
+        if has_stale_image {
+            // The agent may not move the image. The start guard does so when a start is tried, and fails that start. It is
+            // tried paused, so that the stale memory writes to no disk even if the guard lets it through.
+            if self.files.as_ref().is_some_and(GuardFiles::is_loaded)
+                && guest.create_with_flags(sys::VIR_DOMAIN_START_PAUSED).is_ok()
+            {
+                guest.destroy()?;
+            }
+            return Ok(guest.create_with_flags(sys::VIR_DOMAIN_START_FORCE_BOOT)?);
+        }
+        Ok(guest.create()?)
+    }
+
+    fn undo(&self, connect: &Connect, undo: Undo) -> Result<(), Failure> {
+        match (undo, find(connect, self.instance)?) {
+            (Undo::Nothing, _) | (_, None) => {}
+            (Undo::Define(old), Some(_)) => drop(connect.define_domain_xml(&old)?),
+            (Undo::Undefine, Some(guest)) if needs::has_managed_state(&self.definition) => {
+                guest.undefine_flags(KEEP_TPM | sys::VIR_DOMAIN_UNDEFINE_KEEP_NVRAM)?;
+            }
+            (Undo::Undefine, Some(guest)) => guest.undefine()?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,166 @@
+//! Reads the state of a libvirt domain.
+
+use quorumfence_machine::{InstanceId, InstanceState};
+use virt::connect::Connect;
+use virt::domain::{
+    Domain as Guest, DomainPausedReason, DomainRunningReason, DomainShutoffReason, DomainState, DomainStateReason,
+    DomainStateReasonEnum,
+};
+use virt::enumutil::Enum;
+use virt::error::ErrorNumber;
+
+use super::Failure;
+
+pub(super) fn find(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
+    match connect.lookup_domain_by_uuid_string(&instance.to_string()) {
+        Ok(guest) => Ok(Some(guest)),
+        Err(error) if error.code() == ErrorNumber::NoDomain.into() => Ok(None),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Tells whether the domain has a process. One that ended meanwhile and left nothing does not.
+pub(super) fn runs(guest: &Guest) -> Result<bool, Failure> {
+    match guest.is_active() {
+        Ok(active) => Ok(active),
+        Err(error) if error.code() == ErrorNumber::NoDomain.into() => Ok(false),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// How an instance is there, for an order to start it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// It has no process.
+    Absent,
+    /// It has a process that may end by itself before the instance ever runs: somebody has to look again.
+    Unsettled,
+    /// It runs, or is paused with its memory in place.
+    Settled,
+}
+
+pub(super) fn presence(guest: &Guest) -> Result<Presence, Failure> {
+    if !runs(guest)? {
+        return Ok(Presence::Absent);
+    }
+    match guest.state() {
+        Ok((_, reason)) => Ok(Presence::of_active(reason)),
+        Err(error) if error.code() == ErrorNumber::NoDomain.into() => Ok(Presence::Absent),
+        Err(error) => Err(error.into()),
+    }
+}
+
+impl Presence {
+    /// Sorts the state of a domain that has a process.
+    ///
+    /// A copy that a live migration brings is paused, or runs on memory that is still elsewhere, until its source lets
+    /// go; when the source was fenced first, it vanishes. libvirt does not say on which side of a migration a domain is,
+    /// and the outgoing side may vanish just as well. A reason that this driver does not know settles nothing.
+    fn of_active(reason: DomainStateReasonEnum) -> Self {
+        let Enum::Known(reason) = reason else { return Self::Unsettled };
+        match reason {
+            DomainStateReason::Paused(Enum::Known(reason)) => match reason {
+                DomainPausedReason::Migration
+                | DomainPausedReason::PostCopy
+                | DomainPausedReason::PostCopyFailed
+                | DomainPausedReason::StartingUp
+                | DomainPausedReason::ShuttingDown => Self::Unsettled,
+                DomainPausedReason::Unknown
+                | DomainPausedReason::User
+                | DomainPausedReason::Save
+                | DomainPausedReason::Dump
+                | DomainPausedReason::IOError
+                | DomainPausedReason::Watchdog
+                | DomainPausedReason::FromSnapshot
+                | DomainPausedReason::Snapshot
+                | DomainPausedReason::Crashed
+                | DomainPausedReason::APIError => Self::Settled,
+            },
+            DomainStateReason::Running(Enum::Known(
+                DomainRunningReason::PostCopy | DomainRunningReason::PostCopyFailed,
+            ))
+            | DomainStateReason::Paused(Enum::Unknown(_))
+            | DomainStateReason::Shutdown(_)
+            | DomainStateReason::Shutoff(_) => Self::Unsettled,
+            DomainStateReason::Running(_)
+            | DomainStateReason::NoState(_)
+            | DomainStateReason::Blocked(_)
+            | DomainStateReason::Crashed(_)
+            | DomainStateReason::PMSuspended(_) => Self::Settled,
+        }
+    }
+}
+
+/// Returns whether a domain was booted or restored on this host, as opposed to migrated here.
+pub(super) fn was_booted(guest: &Guest) -> Result<bool, Failure> {
+    let reason = guest.state()?.1;
+    let here = [DomainRunningReason::Booted, DomainRunningReason::Restored, DomainRunningReason::FromSnapshot];
+    Ok(here.into_iter().any(|here| reason == DomainStateReason::Running(here.into()).into()))
+}
+
+/// Returns the state for the inventory.
+///
+/// A copy that a migration brings is listed, and so is the one that it comes from: one that is not listed could be resumed
+/// while the instance is started on a third host.
+pub(super) fn state(guest: &Guest) -> Result<InstanceState, Failure> {
+    let (state, reason) = guest.state()?;
+    let Enum::Known(state) = state else { return Err(Failure::Ambiguous) };
+    let failed = [DomainShutoffReason::Crashed, DomainShutoffReason::Failed]
+        .map(|reason| DomainStateReason::Shutoff(reason.into()))
+        .into_iter()
+        .any(|failed| reason == failed.into());
+    let migrated = DomainStateReason::Shutoff(DomainShutoffReason::Migrated.into());
+    Ok(match state {
+        DomainState::Running
+        | DomainState::Blocked
+        | DomainState::Paused
+        | DomainState::Shutdown
+        | DomainState::PMSuspended => match presence(guest)? {
+            Presence::Unsettled => InstanceState::Moving,
+            Presence::Settled | Presence::Absent => InstanceState::Running,
+        },
+        DomainState::Shutoff if failed => InstanceState::Crashed,
+        DomainState::Shutoff if reason == migrated.into() => InstanceState::Migrated,
+        DomainState::Shutoff => InstanceState::Stopped,
+        DomainState::Crashed => InstanceState::Crashed,
+        DomainState::NoState if runs(guest)? => InstanceState::Running,
+        DomainState::NoState => InstanceState::Stopped,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use virt::domain::{
+        DomainPausedReason, DomainRunningReason, DomainShutdownReason, DomainShutoffReason, DomainStateReason,
+    };
+    use virt::enumutil::Enum;
+
+    use super::Presence;
+
+    #[test]
+    fn a_copy_that_a_migration_brings_is_not_there_yet() {
+        let paused = |reason: DomainPausedReason| DomainStateReason::Paused(reason.into());
+        let running = |reason: DomainRunningReason| DomainStateReason::Running(reason.into());
+        for (reason, presence) in [
+            (paused(DomainPausedReason::Migration), Presence::Unsettled),
+            (paused(DomainPausedReason::PostCopy), Presence::Unsettled),
+            (paused(DomainPausedReason::PostCopyFailed), Presence::Unsettled),
+            (paused(DomainPausedReason::StartingUp), Presence::Unsettled),
+            (paused(DomainPausedReason::ShuttingDown), Presence::Unsettled),
+            (paused(DomainPausedReason::User), Presence::Settled),
+            (paused(DomainPausedReason::IOError), Presence::Settled),
+            (paused(DomainPausedReason::Unknown), Presence::Settled),
+            (DomainStateReason::Paused(Enum::Unknown(99)), Presence::Unsettled),
+            (running(DomainRunningReason::PostCopy), Presence::Unsettled),
+            (running(DomainRunningReason::PostCopyFailed), Presence::Unsettled),
+            (running(DomainRunningReason::Booted), Presence::Settled),
+            (running(DomainRunningReason::Migrated), Presence::Settled),
+            (DomainStateReason::Running(Enum::Unknown(99)), Presence::Settled),
+            (DomainStateReason::Shutdown(DomainShutdownReason::User.into()), Presence::Unsettled),
+            (DomainStateReason::Shutoff(DomainShutoffReason::Destroyed.into()), Presence::Unsettled),
+        ] {
+            assert_eq!(Presence::of_active(reason.into()), presence, "{reason:?}");
+        }
+        assert_eq!(Presence::of_active(Enum::Unknown(99)), Presence::Unsettled);
+    }
+}

@@ -1,0 +1,113 @@
+//! Quorumfence's metadata in a domain definition: the operator's tag, and the note that the cluster has taken over autostart.
+//!
+//! The note has a namespace of its own, so that it survives when an operator replaces the tag with `virsh metadata`.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{StateKind, TagChange};
+use roxmltree::Node;
+
+use super::definition::{self, Error, PRIORITY_DEFAULT, TAG_NAMESPACE, child};
+
+/// The XML namespace of the note `<autostart/>`.
+pub const AUTOSTART_NAMESPACE: &str = "https://quorumfence.dev/xmlns/autostart/1";
+
+/// The note, without its namespace.
+pub const AUTOSTART_ELEMENT: &str = "<autostart/>";
+
+/// What a guest's tag asks for. A value that cannot be read has its default.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Protection {
+    /// Whether the guest is protected.
+    pub enabled: bool,
+    /// Its recovery priority.
+    pub priority: u16,
+    /// The host-local state that a recovery may leave behind.
+    pub may_lose: BTreeSet<StateKind>,
+}
+
+impl Default for Protection {
+    fn default() -> Self {
+        Self { enabled: false, priority: PRIORITY_DEFAULT, may_lose: BTreeSet::new() }
+    }
+}
+
+impl Protection {
+    /// Reads the tag, or Masakari's `HA_Enabled`; `None` if there is neither. Adds what is wrong with it to `problems`.
+    pub(super) fn read(domain: Node<'_, '_>, problems: &mut BTreeSet<String>) -> Option<Self> {
+        let Some(tag) = element(domain, TAG_NAMESPACE) else {
+            let enabled = child(domain, "metadata")?.descendants().any(definition::says_ha_enabled);
+            return enabled.then(|| Self { enabled, ..Self::default() });
+        };
+        if tag.tag_name().name() != "vm" || !tag.has_attribute("enabled") {
+            problems.insert("its tag is not of the form <vm enabled=\"true\"/>".into());
+            return Some(Self::default());
+        }
+        let enabled = definition::enabled(tag.attribute("enabled")).map_err(|error| problems.insert(error.to_string()));
+        let priority = definition::priority(tag.attribute("priority"));
+        let priority = priority.map_err(|error| problems.insert(error.to_string()));
+        let may_lose = StateKind::parse_list(tag.attribute("may-lose").unwrap_or_default());
+        let may_lose = may_lose.map_err(|error| problems.insert(format!("in the tag's may-lose, {error}")));
+        Some(Self {
+            enabled: enabled.unwrap_or(false),
+            priority: priority.unwrap_or(PRIORITY_DEFAULT),
+            may_lose: may_lose.unwrap_or_default(),
+        })
+    }
+
+    /// Combines the tags of the persistent and the live definition. libvirt does not say which is newer, so an opt-out in either
+    /// counts, and only a loss that both accept.
+    pub(super) fn combine(persistent: Option<Self>, live: Option<Self>) -> Self {
+        match (persistent, live) {
+            (Some(persistent), Some(live)) => Self {
+                enabled: persistent.enabled && live.enabled,
+                priority: persistent.priority,
+                may_lose: &persistent.may_lose & &live.may_lose,
+            },
+            (one, other) => one.or(other).unwrap_or_default(),
+        }
+    }
+
+    /// Returns the tag that a listed guest gets by a change; `None` if the change is only about autostart.
+    pub fn changed(guest: &crate::order::Domain, change: &TagChange) -> Option<Self> {
+        (change.enabled.is_some() || change.priority.is_some() || change.may_lose.is_some()).then(|| Self {
+            enabled: change.enabled.unwrap_or(guest.ha_enabled),
+            priority: change.priority.unwrap_or(guest.priority),
+            may_lose: change.may_lose.as_ref().unwrap_or(&guest.details.may_lose).clone(),
+        })
+    }
+
+    /// Returns the tag, without its namespace.
+    pub fn element(&self) -> String {
+        let Self { enabled, priority, may_lose } = self;
+        let may_lose =
+            if may_lose.is_empty() { String::new() } else { format!(" may-lose='{}'", StateKind::list(may_lose)) };
+        format!("<vm enabled='{enabled}' priority='{priority}'{may_lose}/>")
+    }
+}
+
+/// Returns the metadata element of a namespace. libvirt keeps one for each.
+pub(super) fn element<'a, 'input>(domain: Node<'a, 'input>, namespace: &str) -> Option<Node<'a, 'input>> {
+    child(domain, "metadata")?.children().find(|node| node.tag_name().namespace() == Some(namespace))
+}
+
+/// Returns a definition in which the metadata of a namespace is an empty element such as `<vm enabled='true'/>`, or absent.
+pub fn with_element(xml: &str, namespace: &str, new: Option<&str>) -> Result<String, Error> {
+    let document = definition::document_of_any_length(xml)?;
+    let domain = document.root_element();
+    let new = new.map(|new| new.replacen('<', "<qf:", 1).replacen("/>", &format!(" xmlns:qf='{namespace}'/>"), 1));
+    let new = new.unwrap_or_default();
+    let before = |node: Node<'_, '_>| node.range().start..node.range().start;
+    let metadata = child(domain, "metadata");
+    let (range, text) = match (element(domain, namespace), metadata.and_then(|node| node.first_child())) {
+        (Some(old), _) => (old.range(), new),
+        (None, Some(first)) => (before(first), new),
+        (None, None) => {
+            let range = metadata.map(|empty| empty.range()).or(child(domain, "name").map(before));
+            (range.ok_or(Error::Missing { element: "name" })?, format!("<metadata>{new}</metadata>"))
+        }
+    };
+    let mut changed = xml.to_string();
+    changed.replace_range(range, &text);
+    Ok(changed)
+}

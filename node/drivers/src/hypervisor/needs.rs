@@ -1,0 +1,211 @@
+//! What a domain definition needs of its host: files, devices, pools, networks, secrets and a CPU.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{GuestFile, HostDetails, Need, Resource, StateKind};
+use roxmltree::Node;
+
+use super::definition::{self, Definition, child, devices};
+use super::mounts::{Mounts, is_loopback};
+
+/// Where libvirt keeps the state of emulated TPMs, by UUID.
+const TPM_DIRECTORY: &str = "/var/lib/libvirt/swtpm";
+
+/// Where libvirt keeps UEFI variables if the definition names no file.
+const NVRAM_DIRECTORY: &str = "/var/lib/libvirt/qemu/nvram";
+
+/// What is known of the host on which definitions are read.
+#[derive(Debug, Clone, Default)]
+pub struct HostView {
+    /// Its mounts.
+    pub mounts: Mounts,
+    /// Its active storage pools, by name.
+    pub pools: BTreeMap<String, Pool>,
+    /// What it offers.
+    pub details: HostDetails,
+}
+
+/// A storage pool.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Pool {
+    /// Its name with its directory or its source.
+    pub identity: String,
+    /// The directory of its volumes; `None` if a server provides them.
+    pub directory: Option<String>,
+}
+
+impl Pool {
+    /// Reads a pool's definition, and returns it with its name.
+    pub fn parse(xml: &str) -> Option<(String, Self)> {
+        let document = roxmltree::Document::parse(xml).ok()?;
+        let pool = document.root_element();
+        let (name, kind) = (child(pool, "name")?.text()?, pool.attribute("type")?);
+        let source = child(pool, "source");
+        let served = source.filter(|_| ["rbd", "iscsi", "iscsi-direct", "gluster"].contains(&kind));
+        if let Some(source) = served.filter(|source| !is_served_locally(*source)) {
+            let parts = source.children().filter_map(|part| match part.tag_name().name() {
+                "name" => part.text(),
+                "host" => part.attribute("name"),
+                _ => part.attribute("path"),
+            });
+            let parts = Vec::from_iter(BTreeSet::from_iter(parts)).join(" ");
+            return Some((name.into(), Self { identity: format!("{name} ({kind} {parts})"), directory: None }));
+        }
+        let directory = child(child(pool, "target")?, "path")?.text()?;
+        Some((name.into(), Self { identity: format!("{name} at {directory}"), directory: Some(directory.into()) }))
+    }
+}
+
+fn is_served_locally(source: Node<'_, '_>) -> bool {
+    let mut servers = source.children().filter(|node| node.has_tag_name("host"));
+    servers.any(|server| server.has_attribute("socket") || server.attribute("name").is_some_and(is_loopback))
+}
+
+/// The needs of one guest, as they are collected.
+#[derive(Debug)]
+pub(super) struct Needs<'a> {
+    host: &'a HostView,
+    pub(super) files: BTreeSet<GuestFile>,
+    pub(super) resources: BTreeSet<Need>,
+}
+
+impl<'a> Needs<'a> {
+    /// Collects the needs of a definition.
+    pub(super) fn of(domain: Node<'_, '_>, guest: &Definition, host: &'a HostView) -> Self {
+        let mut needs = Self { host, files: BTreeSet::new(), resources: BTreeSet::new() };
+        devices(domain).for_each(|device| needs.device(device, guest));
+        child(domain, "os").into_iter().for_each(|os| needs.firmware(os, guest));
+        needs.cpu(domain);
+        needs.backing_files(domain);
+        needs
+    }
+
+    /// Adds the backing chains of the disks. Usually only a live definition shows them.
+    pub(super) fn backing_files(&mut self, domain: Node<'_, '_>) {
+        let chain =
+            devices(domain).flat_map(|disk| disk.descendants()).filter(|node| node.has_tag_name("backingStore"));
+        chain.filter_map(|store| child(store, "source")).for_each(|source| self.source(StateKind::Media, source));
+    }
+
+    fn device(&mut self, device: Node<'_, '_>, guest: &Definition) {
+        let source = child(device, "source");
+        let named = |attribute| source.and_then(|source| source.attribute(attribute));
+        match (device.tag_name().name(), device.attribute("type")) {
+            ("disk" | "filesystem", _) => {
+                let is_media = child(device, "readonly").is_some() || device.attribute("device") == Some("cdrom");
+                let kind = if is_media { StateKind::Media } else { StateKind::Disk };
+                source.into_iter().for_each(|source| self.source(kind, source));
+            }
+            ("memory", _) => {
+                let path = source.and_then(|source| child(source, "path")?.text());
+                path.into_iter().for_each(|path| self.file(StateKind::Disk, path));
+            }
+            ("tpm", _) => match child(device, "backend").filter(|node| node.attribute("type") == Some("emulator")) {
+                Some(backend) => {
+                    let path = child(backend, "source").and_then(|source| source.attribute("path"));
+                    self.file(StateKind::Tpm, path.unwrap_or(&format!("{TPM_DIRECTORY}/{}", guest.instance)));
+                }
+                None => self.local(StateKind::Device, "(TPM)".into()),
+            },
+            ("hostdev", kind) => self.local(StateKind::Device, format!("({})", kind.unwrap_or("unknown"))),
+            ("interface", Some("hostdev" | "vdpa")) => self.local(StateKind::Device, "(network card)".into()),
+            ("interface", _) if named("network").is_some() => self.need(Resource::Network, named("network")),
+            ("interface", Some("bridge" | "direct")) => {
+                self.need(Resource::Interface, named("bridge").or(named("dev")))
+            }
+            _ => {}
+        }
+        for node in device.descendants() {
+            let secret = node.has_tag_name("secret").then(|| node.attribute("uuid").or(node.attribute("usage")));
+            self.need(Resource::Secret, secret.flatten().or(node.attribute("secret")));
+        }
+    }
+
+    fn source(&mut self, kind: StateKind, source: Node<'_, '_>) {
+        if let Some((name, volume)) = source.attribute("pool").zip(source.attribute("volume")) {
+            let Some(pool) = self.host.pools.get(name) else {
+                return self.local(kind, format!("{volume} in the inactive pool {name}"));
+            };
+            self.need(Resource::Pool, Some(&pool.identity));
+            pool.directory.iter().for_each(|directory| self.file(kind, &format!("{directory}/{volume}")));
+        } else if let Some(protocol) = source.attribute("protocol") {
+            if is_served_locally(source) {
+                self.local(kind, format!("served by its own host over {protocol}"));
+            }
+        } else if let Some(path) = ["file", "dev", "dir", "path", "socket"].iter().find_map(|at| source.attribute(*at))
+        {
+            self.file(kind, path);
+        } else if child(source, "address").is_some() {
+            self.local(kind, "(NVMe device)".into());
+        }
+    }
+
+    fn firmware(&mut self, os: Node<'_, '_>, guest: &Definition) {
+        for path in ["kernel", "initrd", "dtb"].iter().filter_map(|name| child(os, name)?.text()) {
+            self.file(StateKind::Media, path);
+        }
+        let nvram = child(os, "nvram");
+        if let Some(source) = nvram.and_then(|nvram| child(nvram, "source")) {
+            self.source(StateKind::Nvram, source);
+        } else if has_nvram(os) {
+            let path = nvram.and_then(|nvram| nvram.text());
+            self.file(StateKind::Nvram, path.unwrap_or(&format!("{NVRAM_DIRECTORY}/{}_VARS.fd", guest.name)));
+        }
+    }
+
+    /// A guest also runs on a model that libvirt calls unusable, with features missing. So it needs only what its own host has.
+    fn cpu(&mut self, domain: Node<'_, '_>) {
+        let kind = domain.attribute("type").unwrap_or_default();
+        let architecture = child(domain, "os").and_then(|os| child(os, "type")?.attribute("arch"));
+        let mut wanted = Vec::from_iter(architecture.map(|name| (Resource::Platform, format!("{kind} {name}"))));
+        let cpu = child(domain, "cpu");
+        let is_custom = cpu.is_some_and(|cpu| cpu.attribute("mode").is_none_or(|mode| mode == "custom"));
+        for node in cpu.iter().flat_map(Node::children) {
+            if node.has_tag_name("model") && is_custom {
+                wanted.extend(node.text().map(|model| (Resource::CpuModel, format!("{kind} {model}"))));
+            } else if node.has_tag_name("feature") && node.attribute("policy") == Some("require") && kind == "kvm" {
+                wanted.extend(node.attribute("name").map(|name| (Resource::CpuFeature, name.into())));
+            }
+        }
+        wanted.retain(|(resource, name)| self.host.details.has(*resource, name));
+        self.resources.extend(wanted.into_iter().map(|(resource, name)| Need { resource, name }));
+    }
+
+    fn file(&mut self, kind: StateKind, path: &str) {
+        self.files.insert(self.host.mounts.locate(kind, path));
+    }
+
+    fn local(&mut self, kind: StateKind, path: String) {
+        self.files.insert(GuestFile { kind, path, mount: String::new(), is_remote: false });
+    }
+
+    fn need(&mut self, resource: Resource, name: Option<&str>) {
+        self.resources.extend(name.map(|name| Need { resource, name: name.into() }));
+    }
+}
+
+fn has_nvram(os: Node<'_, '_>) -> bool {
+    let loader = |attribute| child(os, "loader").and_then(|loader| loader.attribute(attribute));
+    let is_uefi = os.attribute("firmware") == Some("efi") || loader("type") == Some("pflash");
+    child(os, "nvram").is_some() || (is_uefi && loader("stateless") != Some("yes"))
+}
+
+/// Returns whether a domain has a TPM or UEFI variables, which libvirt deletes with a transient domain.
+pub(super) fn has_managed_state(xml: &str) -> bool {
+    definition::document_of_any_length(xml).is_ok_and(|document| {
+        let domain = document.root_element();
+        devices(domain).any(|device| device.has_tag_name("tpm")) || child(domain, "os").is_some_and(has_nvram)
+    })
+}
+
+/// Returns the lock that keeps a second copy of a domain from writing its disks, as far as its definition shows one.
+pub fn disk_lock(xml: &str) -> Option<&'static str> {
+    let document = definition::document(xml).ok()?;
+    let all = || devices(document.root_element());
+    if all().any(|device| device.has_tag_name("lease")) {
+        return Some("lease");
+    }
+    let mut written = all().filter(|device| device.has_tag_name("disk") && child(*device, "readonly").is_none());
+    let is_locked = |disk: Node<'_, '_>| disk.attribute("type") == Some("file") && child(disk, "shareable").is_none();
+    written.any(is_locked).then_some("QEMU image lock")
+}

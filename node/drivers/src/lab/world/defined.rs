@@ -1,0 +1,220 @@
+//! Simulated persistent guests: definitions, autostart, saved images, libvirt-guests and the start guard.
+//!
+//! The guard here decides by the agent's table alone, as the real one does while the agent or the quorum is away.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorumfence_machine::{
+    GuardTable, GuestDetails, HostId, InstanceId, InstanceState, StartVerdict, TagChange, Token,
+};
+
+use super::{Machine, World};
+use crate::hypervisor::definition::TAG_NAMESPACE;
+use crate::hypervisor::describe::describe;
+use crate::hypervisor::metadata::{self, AUTOSTART_ELEMENT, AUTOSTART_NAMESPACE, Protection};
+use crate::hypervisor::needs::HostView;
+use crate::lab::{GuestChange, Happening};
+use crate::order::{Domain, StartPlan};
+
+/// What a host keeps on its own disk.
+#[derive(Debug, Default)]
+pub(super) struct Disk {
+    definitions: BTreeMap<InstanceId, Domain>,
+    /// The guests that have a saved image.
+    images: BTreeSet<InstanceId>,
+    /// The guests that libvirt-guests starts at the next boot.
+    to_resume: BTreeSet<InstanceId>,
+    has_guard: bool,
+    table: GuardTable,
+}
+
+impl Machine {
+    /// Adds the defined guests that a list lacks.
+    pub(super) fn add_stopped(&self, listed: &mut Vec<Domain>) {
+        for defined in self.disk.definitions.values() {
+            if listed.iter().all(|row| row.instance != defined.instance) {
+                let mut row = Domain { state: InstanceState::Stopped, ..defined.clone() };
+                row.details.start_deferred = self.deferred.contains(&row.instance);
+                listed.push(row);
+            }
+        }
+    }
+}
+
+impl World {
+    pub(in crate::lab) fn define(&mut self, host: &HostId, mut domain: Domain) {
+        let Some(machine) = self.hosts.get_mut(host) else { return };
+        let instance = domain.instance;
+        let change = if domain.ha_enabled { GuestChange::OptedIn } else { GuestChange::OptedOut };
+        domain.details.transient = false;
+        machine.disk.definitions.insert(instance, domain);
+        self.changed(host, instance, change);
+    }
+
+    pub(in crate::lab) fn install_guard(&mut self, host: &HostId) {
+        self.hosts.get_mut(host).into_iter().for_each(|machine| machine.disk.has_guard = true);
+    }
+
+    pub(in crate::lab) fn lacks_guard(&self, host: &HostId) -> bool {
+        self.hosts.get(host).is_some_and(|machine| !machine.disk.has_guard && !machine.disk.definitions.is_empty())
+    }
+
+    pub(in crate::lab) fn guard_table(&self, host: &HostId) -> GuardTable {
+        self.hosts.get(host).map(|machine| machine.disk.table.clone()).unwrap_or_default()
+    }
+
+    pub(in crate::lab) fn store_guard_table(&mut self, host: &HostId, table: GuardTable) {
+        if let Some(machine) = self.hosts.get_mut(host) {
+            machine.disk.table = table;
+        }
+    }
+
+    /// Starts what autostart and libvirt-guests start at boot.
+    pub(super) fn start_at_boot(&mut self, host: &HostId) {
+        let Some(disk) = self.hosts.get_mut(host).map(|machine| &mut machine.disk) else { return };
+        let listed = std::mem::take(&mut disk.to_resume);
+        let due = disk.definitions.values().filter(|domain| domain.autostart || listed.contains(&domain.instance));
+        due.cloned().collect::<Vec<_>>().into_iter().for_each(|domain| self.start_by_hand(host, domain));
+    }
+
+    pub(in crate::lab) fn start_by_hand(&mut self, host: &HostId, domain: Domain) {
+        let Some(machine) = self.hosts.get_mut(host) else { return };
+        let instance = domain.instance;
+        let Some(boot) = machine.boot.filter(|_| !machine.running.contains_key(&instance)) else { return };
+        let domain = machine.disk.definitions.get(&instance).cloned().unwrap_or(Domain {
+            autostart: false,
+            details: GuestDetails { transient: true, ..domain.details },
+            ..domain
+        });
+        let ownership = machine.disk.table.ownership(&instance, boot);
+        let is_protected = domain.ha_enabled || ownership.as_ref().is_some_and(|known| known.protected);
+        if machine.disk.has_guard && machine.disk.table.enforced && is_protected {
+            let verdict = StartVerdict::of(domain.ha_enabled, ownership.as_ref());
+            let had_stale_image = ownership.is_some_and(|known| known.stale) && machine.disk.images.remove(&instance);
+            machine.deferred.extend((verdict == StartVerdict::Defer).then_some(instance));
+            if verdict != StartVerdict::Allow || had_stale_image || machine.departed.contains_key(&instance) {
+                return self.changed(host, instance, GuestChange::StartRefused);
+            }
+        }
+        self.boot_guest(host, domain, None);
+    }
+
+    /// Starts a guest for the agent.
+    pub(in crate::lab) fn start_planned(
+        &mut self,
+        host: &HostId,
+        mut domain: Domain,
+        plan: &StartPlan,
+        token: Option<Token>,
+    ) {
+        let instance = domain.instance;
+        let Some(machine) = self.hosts.get_mut(host).filter(|machine| machine.boot.is_some()) else { return };
+        if machine.running.contains_key(&instance) || machine.incoming.contains_key(&instance) {
+            return;
+        }
+        let disk = &mut machine.disk;
+        disk.images.retain(|saved| *saved != instance || plan.resumes);
+        let present = disk.definitions.get(&instance).cloned();
+        if let Some(kept) = present.as_ref().filter(|_| plan.keeps_definition) {
+            domain = kept.clone();
+        } else if plan.persistent || present.is_some() {
+            domain.details.transient = false;
+            domain.autostart = present.as_ref().is_some_and(|old| old.autostart);
+            disk.definitions.insert(instance, domain.clone());
+        }
+        if present.is_some_and(|old| old.definition != domain.definition) {
+            self.changed(host, instance, GuestChange::Redefined);
+        }
+        if !domain.details.files.is_empty() {
+            self.changed(host, instance, GuestChange::StartedOnLocalDisk);
+        }
+        self.boot_guest(host, domain, token);
+    }
+
+    fn boot_guest(&mut self, host: &HostId, mut domain: Domain, token: Option<Token>) {
+        if self.hosts.get_mut(host).is_some_and(|machine| machine.disk.images.remove(&domain.instance)) {
+            self.changed(host, domain.instance, GuestChange::Resumed);
+        }
+        (domain.state, domain.details.booted) = (InstanceState::Running, true);
+        self.start(host, domain, token);
+    }
+
+    /// Runs a guest that a live migration has brought. A persistent one is defined there, as with `--persistent`.
+    pub(super) fn arrive(&mut self, host: &HostId, mut domain: Domain) {
+        let Some(disk) = self.hosts.get_mut(host).map(|machine| &mut machine.disk) else { return };
+        let instance = domain.instance;
+        domain.autostart = disk.definitions.get(&instance).is_some_and(|old| old.autostart);
+        if !domain.details.transient {
+            disk.definitions.insert(instance, domain.clone());
+        }
+        disk.images.retain(|saved| *saved != instance || !disk.has_guard);
+        self.start(host, domain, None);
+    }
+
+    pub(in crate::lab) fn save(&mut self, instance: InstanceId) {
+        for host in self.runs_on(instance) {
+            let disk = self.hosts.get_mut(&host).map(|machine| &mut machine.disk);
+            let Some(disk) = disk.filter(|disk| disk.definitions.contains_key(&instance)) else { continue };
+            disk.images.insert(instance);
+            disk.to_resume.insert(instance);
+            self.changed(&host, instance, GuestChange::Saved);
+            self.stop(&host, instance);
+        }
+    }
+
+    /// Stops a copy on the cluster's order.
+    pub(in crate::lab) fn stop_copy(&mut self, host: &HostId, instance: InstanceId) {
+        let is_defined = self.hosts.values().any(|machine| machine.disk.definitions.contains_key(&instance));
+        if is_defined && self.runs_on(instance).contains(host) {
+            self.changed(host, instance, GuestChange::CopyStopped);
+        }
+        self.stop(host, instance);
+    }
+
+    pub(in crate::lab) fn tag(&mut self, host: &HostId, instance: InstanceId, change: &TagChange) {
+        self.edit(host, instance, |domain| {
+            if let Some(protection) = Protection::changed(domain, change) {
+                set_metadata(domain, TAG_NAMESPACE, Some(&protection.element()));
+            }
+            if let Some(autostart) = change.autostart {
+                domain.autostart = autostart;
+                set_metadata(domain, AUTOSTART_NAMESPACE, None);
+            }
+        });
+        if let Some(enabled) = change.enabled {
+            self.changed(host, instance, if enabled { GuestChange::OptedIn } else { GuestChange::OptedOut });
+        }
+    }
+
+    /// Moves a guest's autostart from the hypervisor to the cluster, or back.
+    pub(in crate::lab) fn move_autostart(&mut self, host: &HostId, instance: InstanceId, is_taken: bool) {
+        self.edit(host, instance, |domain| {
+            domain.autostart = !is_taken;
+            set_metadata(domain, AUTOSTART_NAMESPACE, is_taken.then_some(AUTOSTART_ELEMENT));
+        });
+        self.changed(
+            host,
+            instance,
+            if is_taken { GuestChange::AutostartTaken } else { GuestChange::AutostartReturned },
+        );
+    }
+
+    fn edit(&mut self, host: &HostId, instance: InstanceId, edit: impl Fn(&mut Domain)) {
+        let Some(machine) = self.hosts.get_mut(host) else { return };
+        let places = [&mut machine.running, &mut machine.departed, &mut machine.disk.definitions];
+        places.into_iter().filter_map(|place| place.get_mut(&instance)).for_each(edit);
+        machine.changes.send_modify(|changes| *changes += 1);
+    }
+
+    fn changed(&mut self, host: &HostId, instance: InstanceId, change: GuestChange) {
+        self.hosts.get(host).into_iter().for_each(|machine| machine.changes.send_modify(|changes| *changes += 1));
+        self.note(Happening::Changed { instance, host: host.clone(), change });
+    }
+}
+
+fn set_metadata(domain: &mut Domain, namespace: &str, element: Option<&str>) {
+    let text = metadata::with_element(&domain.definition, namespace, element);
+    let Ok(read) = text.and_then(|text| describe(&text, None, &HostView::default())) else { return };
+    let details = GuestDetails { transient: domain.details.transient, booted: domain.details.booted, ..read.details };
+    *domain = Domain { state: domain.state, autostart: domain.autostart, details, ..read };
+}

@@ -1,0 +1,81 @@
+//! What an agent asks of its hypervisor besides recovery: operators' requests, autostart and the start guard's table.
+
+use std::time::Duration;
+
+use quorumfence_machine::{GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Outcome, TagChange};
+use serde::{Deserialize, Serialize};
+
+/// Management of the guests on this host.
+pub trait GuestControl: Send + Sync + 'static {
+    /// Returns what the host offered at the last inventory.
+    fn host_details(&self) -> HostDetails;
+
+    /// Carries out one operation. Idempotent. MUST return within the deadline.
+    fn operate(
+        &self,
+        instance: InstanceId,
+        operation: Operation,
+        deadline: Duration,
+    ) -> impl Future<Output = Outcome<()>> + Send;
+
+    /// Returns the hypervisor's own reason if the last start of an instance, or the last operation on it, failed.
+    fn failure(&self, instance: InstanceId) -> Option<String>;
+
+    /// Returns the table that the start guard reads.
+    fn guard_table(&self) -> GuardTable;
+
+    /// Replaces that table durably, and returns whether it did.
+    fn store_guard_table(&self, table: GuardTable) -> impl Future<Output = bool> + Send;
+}
+
+/// An operation on one guest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Operation {
+    /// Only asks about it, to see whether the hypervisor answers.
+    Ping,
+    /// Starts it on the host that owns it.
+    Start {
+        /// The definition to use if the host has none.
+        definition: String,
+        /// How.
+        plan: StartPlan,
+    },
+    /// Asks its operating system to shut down.
+    Shutdown,
+    /// Stops it at once.
+    Destroy,
+    /// Changes its metadata, live and persistent.
+    Tag(TagChange),
+    /// Notes its autostart in its metadata, and switches the hypervisor's own off.
+    TakeAutostart,
+    /// Undoes [`Self::TakeAutostart`].
+    ReturnAutostart,
+}
+
+/// How a guest is started. The default boots it as a transient guest, or replaces the definition that is there.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StartPlan {
+    /// Define it, if the host has no definition of it.
+    pub persistent: bool,
+    /// A definition on this host is the newest, and is started as it is.
+    pub keeps_definition: bool,
+    /// A saved image on this host matches its disks, and is resumed.
+    pub resumes: bool,
+    /// Its files as its owner resolved them, if the owner reported any. Each disk must resolve to one of them here.
+    pub files: Vec<GuestFile>,
+}
+
+impl StartPlan {
+    /// Returns the plan for what the log says about a guest.
+    pub fn of(record: &GuestRecord) -> Self {
+        let details = record.details.as_deref();
+        let checked = details.filter(|details| !details.may_lose.contains(&quorumfence_machine::StateKind::Disk));
+        Self {
+            // Without details there is no start guard either, and a definition that stayed behind could be started.
+            persistent: details.is_some_and(|details| !details.transient),
+            keeps_definition: record.is_owner,
+            resumes: !record.ownership.stale,
+            files: checked.map(|details| details.files.clone()).unwrap_or_default(),
+        }
+    }
+}

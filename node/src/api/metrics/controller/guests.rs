@@ -1,0 +1,62 @@
+//! Metrics of the promises about libvirt guests: S1, S10, S11 and L4.
+
+use quorumfence_machine::{Cluster, ProblemKind, State};
+
+use super::{Kind, Metric, Reading};
+
+/// What a scrape takes out of the state about guests.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct GuestCounts {
+    /// In the order of [`ProblemKind::ALL`].
+    problems: [usize; 4],
+    hosts_without_guard: usize,
+}
+
+impl GuestCounts {
+    pub(super) fn of(state: &State) -> Self {
+        let problems = state.guest_problems();
+        let was_armed = state.cluster().is_some_and(Cluster::was_armed);
+        let hosts =
+            state.hosts().filter(|host| was_armed && host.up_boot().is_some() && !state.platform(&host.id).is_nova());
+        let details = hosts.filter_map(|host| host.agent.as_ref()?.details.as_ref());
+        Self {
+            problems: ProblemKind::ALL.map(|kind| problems.iter().filter(|problem| problem.kind == kind).count()),
+            hosts_without_guard: details.filter(|details| details.guard_missing).count(),
+        }
+    }
+}
+
+pub(super) const PROBLEMS: Metric<Reading> = Metric {
+    name: "quorumfence_guest_problems",
+    kind: Kind::Gauge,
+    help: "libvirt guests that run twice, are down, are misconfigured or cannot leave their host.",
+    read: |reading, samples| {
+        for (kind, count) in ProblemKind::ALL.into_iter().zip(reading.facts.guests.problems) {
+            samples.labelled([("problem", kind.name())], count);
+        }
+    },
+};
+
+pub(super) const COPIES_STOPPED: Metric<Reading> = Metric {
+    name: "quorumfence_guest_copies_stopped_total",
+    kind: Kind::Counter,
+    help: "Copies of guests that were stopped on returning hosts since this controller's start.",
+    read: |reading, samples| {
+        samples.labelled([("copy", "second")], reading.tally.second_copies_stopped);
+        samples.labelled([("copy", "only")], reading.tally.only_copies_stopped);
+    },
+};
+
+pub(super) const STATE_LEFT: Metric<Reading> = Metric {
+    name: "quorumfence_guest_state_left_behind_total",
+    kind: Kind::Counter,
+    help: "Recoveries since this controller's start that left state on a guest's former host.",
+    read: |reading, samples| samples.value(reading.tally.state_left_behind),
+};
+
+pub(super) const WITHOUT_GUARD: Metric<Reading> = Metric {
+    name: "quorumfence_hosts_without_start_guard",
+    kind: Kind::Gauge,
+    help: "Hosts that are up and whose libvirt has not loaded the start guard, once the cluster has been armed.",
+    read: |reading, samples| samples.value(reading.facts.guests.hosts_without_guard),
+};

@@ -1,0 +1,118 @@
+//! `quorumfence agent guard`: installs and overrides the start guard, and is what its hook script calls.
+
+use std::fs::{self, Permissions};
+use std::io::{self, Read};
+use std::os::unix::fs::PermissionsExt;
+use std::path::{Path, PathBuf};
+
+use quorumfence_drivers::hypervisor::guard::{GuardFiles, Hook, OVERRIDE_LIFE};
+use serde::Serialize;
+
+use crate::cli::output::{self, Printed};
+use crate::cli::{Exit, Failure, Globals, places};
+use crate::{config, wiring};
+
+const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
+const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
+
+/// libvirt's largest message. A definition that is cut here does not parse.
+const INPUT_BYTES_MAX: u64 = 32 << 20;
+
+/// What to do.
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Write the hook scripts. The package has them for an agent in the default directory.
+    Install {
+        /// The agent's directory.
+        #[arg(long, value_name = "DIRECTORY", default_value = places::AGENT_DIRECTORY)]
+        data_dir: PathBuf,
+        /// libvirt's directory of hooks.
+        #[arg(long, value_name = "DIRECTORY", default_value = "/etc/libvirt/hooks")]
+        hooks_dir: PathBuf,
+    },
+    /// Let the next start of a guest on this host through. Needs neither the agent nor a quorum.
+    Allow {
+        /// The guest's name or UUID. Make sure that it runs nowhere else: a second copy corrupts its disks.
+        guest: String,
+    },
+    /// Handle one call of libvirt's QEMU hook, with the definition on standard input.
+    #[command(hide = true)]
+    Hook {
+        /// The agent's directory.
+        data_dir: PathBuf,
+        /// libvirt's name of the phase.
+        phase: String,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct Done {
+    message: String,
+}
+
+impl Printed for Done {
+    const KIND: &'static str = "GuardChange";
+}
+
+impl Verb {
+    pub(super) fn run(self, globals: &Globals) -> Result<(), Failure> {
+        let message = match self {
+            Self::Hook { data_dir, phase } => return hook(&data_dir, &phase),
+            Self::Install { data_dir, hooks_dir } => {
+                if !data_dir.is_dir() {
+                    let why = format!(
+                        "{} is no directory; run 'quorumfence agent join' first, or give --data-dir",
+                        data_dir.display()
+                    );
+                    return Err(Failure::new(Exit::NotFound, why));
+                }
+                let hooks = hooks_dir.display();
+                install(&data_dir, &hooks_dir).map_err(|error| unwritten(&format!("the hooks in {hooks}"), &error))?;
+                format!("installed the start guard in {hooks}; 'systemctl reload libvirtd' loads it")
+            }
+            Self::Allow { guest } => {
+                let files = GuardFiles::new(Path::new(places::AGENT_DIRECTORY));
+                files.allow_once(&guest).map_err(|error| unwritten("the override", &error))?;
+                format!(
+                    "the start guard lets {guest} start once on this host, within {} minutes",
+                    OVERRIDE_LIFE.as_secs() / 60
+                )
+            }
+        };
+        let text = format!("{message}\n");
+        output::print(globals.output, &[Done { message }], |_| text)
+    }
+}
+
+fn unwritten(what: &str, error: &io::Error) -> Failure {
+    let advice = if error.kind() == io::ErrorKind::PermissionDenied { "; run this as root" } else { "" };
+    Failure::new(Exit::Failed, format!("cannot write {what}{advice}")).because(Some(error))
+}
+
+fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
+    let quoted = |path: PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
+    let qemu_hook = QEMU_HOOK.replacen(places::AGENT_DIRECTORY, &quoted(data_dir.canonicalize()?), 1).replacen(
+        "/usr/bin/quorumfence",
+        &quoted(std::env::current_exe()?),
+        1,
+    );
+    for (directory, script) in [("qemu.d", qemu_hook.as_str()), ("daemon.d", DAEMON_HOOK)] {
+        fs::create_dir_all(hooks_dir.join(directory))?;
+        // libvirt runs every executable file in those directories, so the script appears there whole.
+        let draft = hooks_dir.join(".quorumfence");
+        fs::write(&draft, script)?;
+        fs::set_permissions(&draft, Permissions::from_mode(0o755))?;
+        fs::rename(draft, hooks_dir.join(directory).join("quorumfence"))?;
+    }
+    Ok(())
+}
+
+/// The script tells a refusal from a failure by its exit code.
+fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
+    let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
+    let xml = io::read_to_string(io::stdin().take(INPUT_BYTES_MAX)).map_err(|error| failed(&error))?;
+    let boot = wiring::agent::boot(Path::new(config::BOOT_ID_FILE)).map_err(|error| failed(&error))?;
+    let files = GuardFiles::new(data_dir);
+    let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?;
+    hook.run(phase).map_err(|error| failed(&error))?.map_or(Ok(()), |refusal| Err(Failure::new(Exit::Held, refusal)))
+}

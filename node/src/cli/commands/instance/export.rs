@@ -1,0 +1,34 @@
+//! `quorumfence instance export`
+
+use serde::Serialize;
+
+use super::Guest;
+use crate::cli::output::{self, Printed};
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `instance export`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The guest's name or UUID.
+    instance: Guest,
+    /// Ask the controller that answers for what it has, also without a quorum.
+    #[arg(long)]
+    local: bool,
+}
+
+#[derive(Debug, Serialize)]
+struct Exported {
+    name: String,
+    definition: String,
+}
+
+impl Printed for Exported {
+    const KIND: &'static str = "InstanceDefinition";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let (mut client, request) = (globals.client()?, args.instance.request(args.local));
+    let row = client.read(request, |mut client, request| async move { client.instance_export(request).await }).await?;
+    let text = format!("{}\n", row.definition.trim_end());
+    output::print(globals.output, &[Exported { name: row.name, definition: row.definition }], |_| text)
+}

@@ -1,0 +1,41 @@
+//! `quorumfence instance forget`
+
+use quorumfence_machine::{Change, Instance};
+use quorumfence_proto::pb;
+
+use super::Guest;
+use crate::cli::confirm::typed_name;
+use crate::cli::foresight::{DryRun, foresee};
+use crate::cli::once::Once;
+use crate::cli::view::print_change;
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `instance forget`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// The guest's name or UUID.
+    instance: Guest,
+    /// Why, for the audit trail.
+    #[arg(long)]
+    reason: Option<String>,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let mut client = globals.client()?;
+    let Instance { id, name, .. } = args.instance.find(&mut client).await?;
+    let change = Change::InstanceForget { instance: id };
+    if args.dry_run.is_wanted {
+        return foresee(&mut client, globals, change).await;
+    }
+    let meaning = format!("The cluster deletes its copy of the definition of {name}, which 'instance export' prints.");
+    typed_name(globals, &name, &meaning)?;
+    let mutation = args.once.mutation(&mut client, &change, &args.reason.unwrap_or_default()).await?;
+    let request = pb::InstanceForgetRequest { mutation: Some(mutation), instance: id.0.into() };
+    let reply =
+        client.change(request, |mut client, request| async move { client.instance_forget(request).await }).await?;
+    print_change(globals.output, reply.at, format!("{name} is forgotten; nothing was changed on any host"))
+}

@@ -1,0 +1,54 @@
+//! A guest as a command names it: by its name or by its UUID.
+
+use std::str::FromStr;
+
+use quorumfence_machine::{Instance, InstanceId};
+use quorumfence_proto::pb;
+
+use crate::cli::Failure;
+use crate::cli::client::{Client, understood};
+
+/// A guest's name is part of a file's name.
+const NAME_BYTES_MAX: usize = 255;
+
+/// A guest's name or UUID.
+#[derive(Debug, Clone)]
+pub(in crate::cli) enum Guest {
+    Id(InstanceId),
+    Name(String),
+}
+
+impl FromStr for Guest {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        if text.is_empty() || text.len() > NAME_BYTES_MAX {
+            return Err(format!("a guest's name has 1 to {NAME_BYTES_MAX} bytes"));
+        }
+        Ok(text.to_ascii_lowercase().parse().map_or_else(|_| Self::Name(text.into()), Self::Id))
+    }
+}
+
+impl Guest {
+    pub(super) fn request(&self, local: bool) -> pb::InstanceRequest {
+        match self {
+            Self::Id(id) => pb::InstanceRequest { instance: id.0.into(), name: String::new(), local },
+            Self::Name(name) => pb::InstanceRequest { instance: Vec::new(), name: name.clone(), local },
+        }
+    }
+
+    pub(super) async fn row(&self, client: &mut Client, local: bool) -> Result<pb::Instance, Failure> {
+        client.read(self.request(local), |mut client, request| async move { client.instance_show(request).await }).await
+    }
+
+    pub(super) async fn find(&self, client: &mut Client) -> Result<Instance, Failure> {
+        understood(self.row(client, false).await?)
+    }
+
+    pub(in crate::cli) async fn id(&self, client: &mut Client) -> Result<InstanceId, Failure> {
+        match self {
+            Self::Id(id) => Ok(*id),
+            Self::Name(_) => Ok(self.find(client).await?.id),
+        }
+    }
+}

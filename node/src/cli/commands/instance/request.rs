@@ -1,0 +1,116 @@
+//! What `instance start`, `stop` and `set` share: committing a request, and waiting until the guest's host has carried it out.
+
+use std::time::Duration;
+
+use quorumfence_machine::{Change, GuestAction, Instance, InstanceState, RecoveryStage};
+use quorumfence_proto::pb;
+use tokio::time::{Instant, sleep};
+
+use super::Guest;
+use crate::cli::client::understood;
+use crate::cli::foresight::{DryRun, foresee};
+use crate::cli::once::Once;
+use crate::cli::progress::waiting;
+use crate::cli::view::{carried, print_change};
+use crate::cli::{Exit, Failure, Globals};
+
+const POLL: Duration = Duration::from_millis(100);
+
+/// Arguments of every request about a guest.
+#[derive(Debug, clap::Args)]
+pub(super) struct Request {
+    /// The guest's name or UUID.
+    instance: Guest,
+    /// Return once the request is committed, before the guest's host has carried it out.
+    #[arg(long)]
+    no_wait: bool,
+    /// Why, for the audit trail.
+    #[arg(long)]
+    reason: Option<String>,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+impl Request {
+    pub(super) async fn send(self, globals: &Globals, action: GuestAction) -> Result<(), Failure> {
+        let mut client = globals.client()?;
+        let Instance { id, name, owner, .. } = self.instance.find(&mut client).await?;
+        let change = Change::InstanceRequest { instance: id, action: action.clone() };
+        if self.dry_run.is_wanted {
+            return foresee(&mut client, globals, change).await;
+        }
+        let mutation = self.once.mutation(&mut client, &change, &self.reason.unwrap_or_default()).await?;
+        let request = pb::InstanceActRequest {
+            mutation: Some(mutation),
+            instance: id.0.into(),
+            action: Some(action.clone().into()),
+        };
+        let at =
+            client.change(request, |mut client, request| async move { client.instance_act(request).await }).await?.at;
+        if self.no_wait {
+            return print_change(globals.output, at, format!("requested {action} for {name}"));
+        }
+        let request = pb::HostRequest { host: owner.to_string(), local: false };
+        let shown = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
+        let host: quorumfence_machine::Host = understood(carried(carried(shown.host)?.host)?)?;
+        let (progress, deadline) = (waiting("waiting for the guest's host"), Instant::now() + globals.timeout);
+        loop {
+            let guest = Guest::Id(id).find(&mut client).await?;
+            let is_open = guest.tracking.requests.iter().any(|request| request.token.0.0 == at);
+            if let Some(result) = result(&guest, &action, is_open, host.fence().is_some()) {
+                drop(progress);
+                return print_change(globals.output, at, result.map_err(|why| Failure::new(Exit::Failed, why))?);
+            }
+            if Instant::now() >= deadline {
+                return Err(Failure::new(Exit::TimedOut, late(&guest, &action, is_open)));
+            }
+            sleep(POLL).await;
+        }
+    }
+}
+
+/// Returns how a request ended; `None` while it has not.
+fn result(guest: &Instance, action: &GuestAction, is_open: bool, is_fenced: bool) -> Option<Result<String, String>> {
+    let Instance { name, owner, tracking, .. } = guest;
+    match (action.power(), guest.recovery.as_ref().map(|recovery| &recovery.stage)) {
+        (None, stage) if is_open && (is_fenced || stage.is_some()) => {
+            Some(Ok(format!("{name} has {action} from now on; its metadata is written when it has a host again")))
+        }
+        (_, Some(RecoveryStage::Parked(why))) => {
+            Some(Err(format!("{name} is parked, and starts when that changes: {why}. {}", tracking.failure)
+                .trim_end()
+                .into()))
+        }
+        (_, stage) if is_open || stage.is_some() => None,
+        _ if !tracking.failure.is_empty() => {
+            Some(Err(format!("{action} of {name} failed on {owner}: {}", tracking.failure)))
+        }
+        (Some(true), _) => (guest.state == InstanceState::Running).then(|| Ok(format!("{name} is running on {owner}"))),
+        (Some(false), _) => (guest.state != InstanceState::Running).then(|| Ok(format!("{name} is stopped"))),
+        (None, _) => {
+            Some(match guest.details.as_ref().filter(|details| !details.problem.is_empty() && !guest.ha_enabled) {
+                Some(details) => {
+                    Err(format!("the metadata is written, but {name} is not protected: {}", details.problem))
+                }
+                None => Ok(format!("{name} has {action}")),
+            })
+        }
+    }
+}
+
+fn late(guest: &Instance, action: &GuestAction, is_open: bool) -> String {
+    let Instance { name, owner, .. } = guest;
+    if is_open {
+        format!(
+            "{owner} has not carried out the request for {name} yet, and it stays pending; check the agent and libvirt there"
+        )
+    } else if *action == GuestAction::Shutdown {
+        format!(
+            "{name} was asked to shut down and is still running; wait longer with --timeout, or stop it with --force"
+        )
+    } else {
+        format!("{name} is not in the requested state; see 'quorumfence explain instance {}'", guest.id)
+    }
+}

@@ -1,0 +1,35 @@
+//! `quorumfence instance set`
+
+use std::collections::BTreeSet;
+
+use clap::ArgGroup;
+use clap::builder::BoolishValueParser;
+use quorumfence_machine::{GuestAction, PRIORITY_MAX, StateKind, TagChange};
+
+use super::request::Request;
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `instance set`.
+#[derive(Debug, clap::Args)]
+#[command(group = ArgGroup::new("change").required(true).multiple(true))]
+pub struct Args {
+    /// Whether it is recovered on another host when its host dies: on or off.
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    protection: Option<bool>,
+    /// Its place in a recovery, from 0 to 1000; higher starts first.
+    #[arg(long, group = "change", value_parser = clap::value_parser!(u16).range(0..=i64::from(PRIORITY_MAX)))]
+    priority: Option<u16>,
+    /// The host-local state that a recovery may leave behind: a list of tpm, nvram, media, device and disk, or none.
+    #[arg(long, group = "change", value_name = "KINDS", value_parser = StateKind::parse_list)]
+    may_lose: Option<BTreeSet<StateKind>>,
+    /// Whether it starts when its host boots: on or off.
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    autostart: Option<bool>,
+    #[command(flatten)]
+    request: Request,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { protection, priority, may_lose, autostart, request } = args;
+    request.send(globals, GuestAction::Tag(TagChange { enabled: protection, priority, may_lose, autostart })).await
+}

@@ -1,0 +1,17 @@
+//! `quorumfence instance start`
+
+use quorumfence_machine::GuestAction;
+
+use super::request::Request;
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `instance start`.
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    #[command(flatten)]
+    request: Request,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    args.request.send(globals, GuestAction::Start).await
+}

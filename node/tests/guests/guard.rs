@@ -1,0 +1,137 @@
+//! A guest never runs twice: the start guard, and what happens without it.
+
+use crate::site::{LIBVIRT_GUESTS, PROGRAM, Site, guest, has, until};
+
+#[test]
+fn an_old_definition_and_its_saved_image_are_kept_and_do_not_start() {
+    let mut site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.wait_for_table(1, "web");
+    site.host(1).freeze_command().unwrap();
+    site.sh(1, "virsh managedsave web");
+    site.kill(1);
+    let second = site.runs_on("web", &[2, 3]);
+    site.boot(1);
+    site.wait_for_admission(1);
+
+    // It returns to the host that has its stale image, and boots.
+    site.run(&format!("host maintenance on host{} --reason test", 5 - second));
+    site.host(second).power_off().unwrap();
+    site.boot(second);
+    site.runs_on("web", &[1]);
+    has(&site.sh(1, "virsh domstate web --reason"), "booted");
+    has(&site.sh(1, "ls /var/lib/libvirt/qemu/save"), "web.stale-");
+    site.wait_for_admission(second);
+    site.refuses(second, "web", "it belongs to host1");
+
+    site.sh(second, &format!("{PROGRAM} agent guard allow web; virsh start web"));
+    for command in ["status", "doctor"] {
+        site.says(command, &format!("web is running on host1 and host{second}"));
+    }
+    assert_eq!(site.attempt("doctor").0, 4);
+    site.sh(second, "virsh destroy web");
+
+    site.wait_for_table(1, "web");
+    site.0.controllers().into_iter().for_each(|id| site.0.kill(id).unwrap());
+    site.refuses(second, "web", "it belongs to host1");
+    site.sh(1, "virsh destroy web; virsh start web");
+}
+
+#[test]
+fn a_live_migration_passes_and_its_source_stays_closed_also_without_an_agent() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    let migrate = |from, to| {
+        let (uri, address) = (site.host(to).libvirt_uri(), site.host(to).address());
+        site.sh(from, &format!("virsh migrate --live --persistent web '{uri}' tcp://{address}"));
+    };
+    migrate(1, 2);
+    site.refuses(1, "web", "Quorumfence refuses to start web");
+    site.runs_on("web", &[2]);
+    site.wait_for_table(2, "web");
+
+    site.host(2).freeze_command().unwrap();
+    site.sh(2, "virsh destroy web; virsh start web");
+    migrate(2, 1);
+    site.refuses(2, "web", "left this host by live migration");
+    site.host(2).thaw_command().unwrap();
+    site.runs_on("web", &[1]);
+    site.sh(1, "virsh destroy web; virsh start web");
+
+    site.sh(1, &format!("virsh migrate --offline --persistent web '{}'", site.host(3).libvirt_uri()));
+    site.refuses(3, "web", "it belongs to host1");
+}
+
+#[test]
+fn a_broken_guard_kills_no_guest_and_holds_back_only_tagged_ones() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.sh(1, "sed -i 's|^program=.*|program=/bin/false|' /etc/libvirt/hooks/qemu.d/quorumfence");
+    site.stop_libvirtd(1);
+    site.start_libvirtd(1);
+    site.sh(1, "virsh suspend web; virsh resume web; virsh destroy web");
+    site.refuses(1, "web", "chmod -x");
+    site.start(1, "plain", &guest("plain", "").replace("quorumfence.dev", "other.example"));
+}
+
+#[test]
+fn without_the_guard_a_copy_whose_start_hung_is_stopped_before_its_host_is_admitted() {
+    let site = Site::armed();
+    let file = "/var/lib/libvirt/firmware-file";
+    (1..=3).for_each(|host| drop(site.sh(host, &format!("echo data >{file}"))));
+    let reads_it = format!("<sysinfo type='fwcfg'><entry name='opt/test' file='{file}'/></sysinfo><os>");
+    site.start(1, "web", &guest("web", "").replace("<os>", &reads_it));
+    site.sh(1, &format!("rm -r /etc/libvirt/hooks {file}; mkfifo {file}"));
+    site.says("doctor", "has not loaded the start guard on host1");
+    site.kill(1);
+    let owner = site.runs_on("web", &[2, 3]);
+
+    site.host(1).isolate().unwrap();
+    site.boot(1);
+    site.sh(1, "virsh start web >/dev/null 2>&1 &");
+    until(|| site.sh(1, "virsh domstate web --reason"), |state| state.contains("starting up"));
+    site.host(1).heal().unwrap();
+    site.says("explain host host1", "1 of its instances");
+    site.sh(1, &format!("timeout 30 sh -c 'echo data >{file}'"));
+    site.wait_for_admission(1);
+    has(&site.sh(1, "virsh domstate web"), "shut off");
+    site.runs_on("web", &[owner]);
+    site.says("doctor", "host1 has no start guard, and has definitions of other hosts' guests: web");
+}
+
+#[test]
+fn guests_come_back_after_a_reboot_before_and_after_the_first_arm() {
+    let site = Site::observing();
+    let reboot = || {
+        site.host(1).power_off().unwrap();
+        site.boot(1);
+    };
+    site.start(1, "auto", &guest("auto", ""));
+    site.start(1, "saved", &guest("saved", ""));
+    site.sh(1, "virsh autostart auto");
+    site.run("disarm --reason test");
+    let configuration = || site.sh(1, "cat /etc/libvirt/qemu/*.xml; ls /etc/libvirt/qemu/autostart");
+    let before = configuration();
+    reboot();
+    site.wait_for_admission(1);
+    site.runs_on("auto", &[1]);
+    assert_eq!((site.show("saved")["state"].as_str(), configuration()), (Some("stopped"), before));
+
+    site.sh(1, "virsh start saved");
+    site.arm();
+    site.says("instance show auto", "by the cluster");
+    until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), String::is_empty);
+    site.sh(1, &format!("virsh destroy auto; {LIBVIRT_GUESTS} stop"));
+    until(|| site.show("saved"), |row| row["state"] == "stopped");
+    site.run("disarm --reason test");
+    site.host(1).isolate().unwrap();
+    reboot();
+    has(&site.sh(1, &format!("{LIBVIRT_GUESTS} start || true")), "once this host is admitted");
+    site.host(1).heal().unwrap();
+    site.runs_on("auto", &[1]);
+    site.runs_on("saved", &[1]);
+    has(&site.sh(1, "virsh domstate saved --reason"), "restored");
+
+    site.run("instance set auto --protection off");
+    until(|| site.sh(1, "ls /etc/libvirt/qemu/autostart"), |links| links == "auto.xml\n");
+}

@@ -1,0 +1,9 @@
+//! Defined guests on the demo's hosts: real libvirtd, QEMU, swtpm, OVMF, virt-install and libvirt-guests. Needs root.
+#![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop")]
+#![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
+
+mod commands;
+mod guard;
+mod site;
+mod state;
+mod targets;

@@ -1,0 +1,86 @@
+//! A guest goes to a host that can run it, and never onto another disk.
+
+use crate::site::{Site, disk, guest, has};
+
+#[test]
+fn targets_are_checked_beforehand_and_a_namesake_disk_is_never_used() {
+    let site = Site::armed();
+    for host in 1..=3 {
+        site.sh(host, "mkdir /var/lib/libvirt/pool; qemu-img create -f qcow2 /run/own.qcow2 8M");
+        site.sh(
+            host,
+            "virsh pool-create-as local dir --target /var/lib/libvirt/pool; virsh vol-create-as local data 1M",
+        );
+    }
+    site.start(
+        1,
+        "pooled",
+        &guest("pooled", "<disk type='volume'><source pool='local' volume='data'/><target dev='vda'/></disk>"),
+    );
+    site.start(1, "filed", &guest("filed", &disk("/run/own.qcow2")));
+    site.start(1, "twin", &guest("twin", ""));
+    let twin = site.show("twin")["id"].as_str().unwrap().to_string();
+    (2..=3).for_each(|host| site.define(host, &guest("twin", "")));
+    let network = "<network><name>lan</name><forward mode='bridge'/><bridge name='br7'/></network>";
+    for host in [1, 3] {
+        site.sh(host, &format!("echo \"{network}\" >/run/lan.xml; virsh net-create /run/lan.xml"));
+    }
+    site.define(1, &guest("wired", "<interface type='network'><source network='lan'/></interface>"));
+
+    site.says("doctor", "pooled stays on host1: not on shared storage: disk /var/lib/libvirt/pool/data");
+    site.says("doctor", "filed stays on host1: not on shared storage: disk /run/own.qcow2");
+    site.says("doctor", "no other host can start twin");
+    site.says(&format!("instance show {twin}"), "host3 has another guest of the same name");
+    site.says("instance show twin", "3 guests are named twin");
+    site.says("instance show wired", "host2 lacks the network 'lan'");
+    crate::site::until(|| site.show("wired"), |row| row["targets"]["hosts"] == serde_json::json!(["host3"]));
+    site.kill(1);
+    site.says("event list", "0 started, 3 parked");
+    site.sh(3, "virsh undefine twin");
+    crate::site::until(|| site.sh(3, "virsh list --uuid"), |running| running.trim() == twin);
+    assert_eq!(site.sh(2, "virsh list --name").trim(), "");
+}
+
+#[test]
+fn a_host_whose_libvirtd_is_down_is_shown_and_is_no_target() {
+    let site = Site::armed();
+    site.start(1, "web", &guest("web", ""));
+    site.start(3, "ballast", &guest("ballast", ""));
+    site.stop_libvirtd(2);
+    site.says("host list", "up (hypervisor down)");
+    site.says("status", "the hypervisor does not answer on host2");
+    site.kill(1);
+    site.runs_on("web", &[3]);
+}
+
+#[test]
+fn a_refusal_has_libvirt_s_reason_leaves_nothing_behind_and_the_next_host_is_tried() {
+    let site = Site::armed();
+    site.set("max_restart_attempts", "1");
+    site.run(&format!("segment set demo --shared-storage /run/san/ --shared-storage {}", site.shared("")));
+    for host in [1, 3] {
+        site.sh(
+            host,
+            &format!("mkdir /run/san; qemu-img create -f qcow2 /run/san/a 8M; ln -s {} /run/link", site.shared("")),
+        );
+    }
+    site.sh(2, "mkdir /run/link; echo 'stdio_handler = \"logd\"' >>/etc/libvirt/qemu.conf; sed -i '/\"file\"/d' /etc/libvirt/qemu.conf");
+    site.stop_libvirtd(2);
+    site.start_libvirtd(2);
+    (1..=2).for_each(|host| drop(site.sh(host, "qemu-img create -f qcow2 /run/link/b 8M")));
+    site.start(3, "ballast", &guest("ballast", "").replace(">24<", ">256<"));
+    for (name, devices) in [("missing", disk("/run/san/a")), ("linked", disk("/run/link/b")), ("logged", String::new())]
+    {
+        site.start(1, name, &guest(name, &devices));
+    }
+    site.says("instance show logged", "host2, host3");
+    site.kill(1);
+    for name in ["missing", "linked", "logged"] {
+        site.runs_on(name, &[3]);
+    }
+    let events = site.run("event list");
+    for reason in ["host2 refused to start missing", "disk /run/link/b is on other storage here", "virtlogd-sock"] {
+        has(&events, reason);
+    }
+    assert_eq!(site.sh(2, "virsh list --all --name").trim(), "");
+}

@@ -1,0 +1,116 @@
+//! Conversions of what controllers tell an agent about its guests.
+
+use quorumfence_machine::{BootId, Custody, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token};
+
+use super::guest::{ids, shared, unshared};
+use super::{Error, list, missing, name, number, plain_enum, required, uuid};
+use crate::pb;
+
+plain_enum!(CustodyMode { Observe, AutostartOff, Guard });
+
+impl From<Ownership> for pb::Ownership {
+    fn from(ownership: Ownership) -> Self {
+        use pb::ownership::Location as Wire;
+        let location = match ownership.location {
+            Location::Unregistered => Wire::Unregistered(pb::Unit {}),
+            Location::Here => Wire::Here(pb::Unit {}),
+            Location::Undecided => Wire::Undecided(pb::Unit {}),
+            Location::Migrated => Wire::Migrated(pb::Unit {}),
+            Location::Elsewhere(host) => Wire::Elsewhere(host.into()),
+        };
+        Self { protected: ownership.protected, stale: ownership.stale, location: Some(location) }
+    }
+}
+
+impl TryFrom<pb::Ownership> for Ownership {
+    type Error = Error;
+    fn try_from(message: pb::Ownership) -> Result<Self, Error> {
+        use pb::ownership::Location as Wire;
+        let location = match message.location.ok_or_else(|| missing("location"))? {
+            Wire::Unregistered(pb::Unit {}) => Location::Unregistered,
+            Wire::Here(pb::Unit {}) => Location::Here,
+            Wire::Undecided(pb::Unit {}) => Location::Undecided,
+            Wire::Migrated(pb::Unit {}) => Location::Migrated,
+            Wire::Elsewhere(host) => Location::Elsewhere(name(host, "elsewhere")?),
+        };
+        Ok(Self { protected: message.protected, stale: message.stale, location })
+    }
+}
+
+impl From<(InstanceId, Ownership)> for pb::custody::Guest {
+    fn from((instance, ownership): (InstanceId, Ownership)) -> Self {
+        Self { instance: instance.0.into(), ownership: Some(ownership.into()) }
+    }
+}
+
+impl TryFrom<pb::custody::Guest> for (InstanceId, Ownership) {
+    type Error = Error;
+    fn try_from(message: pb::custody::Guest) -> Result<Self, Error> {
+        Ok((InstanceId(uuid(message.instance, "instance")?), required(message.ownership, "ownership")?))
+    }
+}
+
+impl From<(InstanceId, Token)> for pb::custody::Request {
+    fn from((instance, token): (InstanceId, Token)) -> Self {
+        Self { instance: instance.0.into(), token: token.0.0 }
+    }
+}
+
+impl TryFrom<pb::custody::Request> for (InstanceId, Token) {
+    type Error = Error;
+    fn try_from(message: pb::custody::Request) -> Result<Self, Error> {
+        Ok((InstanceId(uuid(message.instance, "instance")?), Token(LogIndex(message.token))))
+    }
+}
+
+impl From<Custody> for pb::Custody {
+    fn from(custody: Custody) -> Self {
+        Self {
+            mode: pb::CustodyMode::from(custody.mode).into(),
+            takes_details: custody.takes_details,
+            guests: custody.guests.into_iter().map(Into::into).collect(),
+            requests: custody.requests.into_iter().map(Into::into).collect(),
+            definitions_wanted: custody.definitions_wanted.into_iter().map(|id| id.0.into()).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::Custody> for Custody {
+    type Error = Error;
+    fn try_from(message: pb::Custody) -> Result<Self, Error> {
+        Ok(Self {
+            mode: number::<pb::CustodyMode, _>(message.mode, "mode")?,
+            takes_details: message.takes_details,
+            guests: list(message.guests, "guests")?.into_iter().collect(),
+            requests: list(message.requests, "requests")?,
+            definitions_wanted: ids(message.definitions_wanted, "definitions_wanted")?,
+        })
+    }
+}
+
+impl From<GuestRecord> for pb::GuestRecord {
+    fn from(record: GuestRecord) -> Self {
+        Self {
+            boot: record.boot.0.into(),
+            ownership: Some(record.ownership.into()),
+            is_owner: record.is_owner,
+            details: unshared(record.details),
+            requests: record.requests.into_iter().map(Into::into).collect(),
+            definition: record.definition,
+        }
+    }
+}
+
+impl TryFrom<pb::GuestRecord> for GuestRecord {
+    type Error = Error;
+    fn try_from(message: pb::GuestRecord) -> Result<Self, Error> {
+        Ok(Self {
+            boot: BootId(uuid(message.boot, "boot")?),
+            ownership: required(message.ownership, "ownership")?,
+            is_owner: message.is_owner,
+            details: shared(message.details, "details")?,
+            requests: list(message.requests, "requests")?,
+            definition: message.definition,
+        })
+    }
+}

@@ -1,0 +1,344 @@
+//! Conversions of guests' details, requests and placement.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorumfence_machine::{
+    GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails, InstanceId, LogIndex,
+    Need, Placement, RequestResult, Resource, StateKind, TagChange, Token, Tracking,
+};
+
+use super::instance::priority;
+use super::{Error, each, list, missing, name, number, optional, plain_enum, required, sorted, uuid};
+use crate::pb;
+
+plain_enum!(StateKind { Disk, Media, Tpm, Nvram, Device });
+plain_enum!(Resource { Mount, Pool, Network, Interface, Secret, Platform, CpuModel, CpuFeature });
+plain_enum!(Presence { AsReported, Down, Unknown });
+plain_enum!(ProblemKind { RunsTwice, Down, Misconfigured, Pinned });
+
+pub(super) fn unshared<M: Clone, P: From<M>>(value: Option<Arc<M>>) -> Option<P> {
+    value.map(|value| Arc::unwrap_or_clone(value).into())
+}
+
+pub(super) fn shared<P, M: TryFrom<P, Error = Error>>(value: Option<P>, field: &str) -> Result<Option<Arc<M>>, Error> {
+    Ok(optional(value, field)?.map(Arc::new))
+}
+
+fn set<P, M: Ord>(values: Vec<P>, field: &str, convert: impl Fn(P) -> Result<M, Error>) -> Result<BTreeSet<M>, Error> {
+    Ok(sorted(each(values, field, convert)?, field)?.into_iter().collect())
+}
+
+pub(super) fn ids(values: Vec<Vec<u8>>, field: &str) -> Result<BTreeSet<InstanceId>, Error> {
+    set(values, field, |id| uuid(id, "").map(InstanceId))
+}
+
+impl From<BTreeSet<StateKind>> for pb::StateKinds {
+    fn from(kinds: BTreeSet<StateKind>) -> Self {
+        Self { kinds: kinds.into_iter().map(|kind| pb::StateKind::from(kind).into()).collect() }
+    }
+}
+
+impl TryFrom<pb::StateKinds> for BTreeSet<StateKind> {
+    type Error = Error;
+    fn try_from(message: pb::StateKinds) -> Result<Self, Error> {
+        set(message.kinds, "kinds", |kind| number::<pb::StateKind, _>(kind, ""))
+    }
+}
+
+impl From<BTreeSet<String>> for pb::Paths {
+    fn from(paths: BTreeSet<String>) -> Self {
+        Self { paths: paths.into_iter().collect() }
+    }
+}
+
+impl TryFrom<pb::Paths> for BTreeSet<String> {
+    type Error = Error;
+    fn try_from(message: pb::Paths) -> Result<Self, Error> {
+        set(message.paths, "paths", Ok)
+    }
+}
+
+impl From<GuestFile> for pb::guest_details::File {
+    fn from(file: GuestFile) -> Self {
+        Self {
+            kind: pb::StateKind::from(file.kind).into(),
+            path: file.path,
+            mount: file.mount,
+            is_remote: file.is_remote,
+        }
+    }
+}
+
+impl TryFrom<pb::guest_details::File> for GuestFile {
+    type Error = Error;
+    fn try_from(message: pb::guest_details::File) -> Result<Self, Error> {
+        Ok(Self {
+            kind: number::<pb::StateKind, _>(message.kind, "kind")?,
+            path: message.path,
+            mount: message.mount,
+            is_remote: message.is_remote,
+        })
+    }
+}
+
+impl From<Need> for pb::guest_details::Need {
+    fn from(need: Need) -> Self {
+        Self { resource: pb::Resource::from(need.resource).into(), name: need.name }
+    }
+}
+
+impl TryFrom<pb::guest_details::Need> for Need {
+    type Error = Error;
+    fn try_from(message: pb::guest_details::Need) -> Result<Self, Error> {
+        Ok(Self { resource: number::<pb::Resource, _>(message.resource, "resource")?, name: message.name })
+    }
+}
+
+impl From<GuestDetails> for pb::GuestDetails {
+    fn from(details: GuestDetails) -> Self {
+        Self {
+            transient: details.transient,
+            autostart: details.autostart,
+            booted: details.booted,
+            start_deferred: details.start_deferred,
+            may_lose: Some(details.may_lose.into()),
+            files: details.files.into_iter().map(Into::into).collect(),
+            needs: details.needs.into_iter().map(Into::into).collect(),
+            problem: details.problem,
+            digest: details.digest,
+        }
+    }
+}
+
+impl TryFrom<pb::GuestDetails> for GuestDetails {
+    type Error = Error;
+    fn try_from(message: pb::GuestDetails) -> Result<Self, Error> {
+        Ok(Self {
+            transient: message.transient,
+            autostart: message.autostart,
+            booted: message.booted,
+            start_deferred: message.start_deferred,
+            may_lose: required(message.may_lose, "may_lose")?,
+            files: list(message.files, "files")?,
+            needs: list(message.needs, "needs")?,
+            problem: message.problem,
+            digest: message.digest,
+        })
+    }
+}
+
+impl From<(Resource, String)> for pb::host_details::Offer {
+    fn from((resource, names): (Resource, String)) -> Self {
+        Self { resource: pb::Resource::from(resource).into(), names }
+    }
+}
+
+impl TryFrom<pb::host_details::Offer> for (Resource, String) {
+    type Error = Error;
+    fn try_from(message: pb::host_details::Offer) -> Result<Self, Error> {
+        Ok((number::<pb::Resource, _>(message.resource, "resource")?, message.names))
+    }
+}
+
+impl From<RequestResult> for pb::host_details::RequestResult {
+    fn from(result: RequestResult) -> Self {
+        Self { instance: result.instance.0.into(), token: result.token.0.0, failure: result.failure }
+    }
+}
+
+impl TryFrom<pb::host_details::RequestResult> for RequestResult {
+    type Error = Error;
+    fn try_from(message: pb::host_details::RequestResult) -> Result<Self, Error> {
+        Ok(Self {
+            instance: InstanceId(uuid(message.instance, "instance")?),
+            token: Token(LogIndex(message.token)),
+            failure: message.failure,
+        })
+    }
+}
+
+impl From<HostDetails> for pb::HostDetails {
+    fn from(details: HostDetails) -> Self {
+        Self {
+            offers: details.offers.into_iter().map(Into::into).collect(),
+            guard_missing: details.guard_missing,
+            unguarded: details.unguarded.into_iter().map(|id| id.0.into()).collect(),
+            results: details.results.into_iter().map(Into::into).collect(),
+        }
+    }
+}
+
+impl TryFrom<pb::HostDetails> for HostDetails {
+    type Error = Error;
+    fn try_from(message: pb::HostDetails) -> Result<Self, Error> {
+        Ok(Self {
+            offers: list(message.offers, "offers")?.into_iter().collect(),
+            guard_missing: message.guard_missing,
+            unguarded: ids(message.unguarded, "unguarded")?,
+            results: list(message.results, "results")?,
+        })
+    }
+}
+
+impl From<Placement> for pb::Placement {
+    fn from(placement: Placement) -> Self {
+        Self { overcommit_percent: placement.overcommit_percent, shared_storage: Some(placement.shared_storage.into()) }
+    }
+}
+
+impl TryFrom<pb::Placement> for Placement {
+    type Error = Error;
+    fn try_from(message: pb::Placement) -> Result<Self, Error> {
+        Ok(Self {
+            overcommit_percent: message.overcommit_percent,
+            shared_storage: required(message.shared_storage, "shared_storage")?,
+        })
+    }
+}
+
+impl From<TagChange> for pb::guest_action::Tag {
+    fn from(change: TagChange) -> Self {
+        Self {
+            enabled: change.enabled,
+            priority: change.priority.map(Into::into),
+            may_lose: change.may_lose.map(Into::into),
+            autostart: change.autostart,
+        }
+    }
+}
+
+impl TryFrom<pb::guest_action::Tag> for TagChange {
+    type Error = Error;
+    fn try_from(message: pb::guest_action::Tag) -> Result<Self, Error> {
+        Ok(Self {
+            enabled: message.enabled,
+            priority: message.priority.map(priority).transpose()?,
+            may_lose: optional(message.may_lose, "may_lose")?,
+            autostart: message.autostart,
+        })
+    }
+}
+
+impl From<GuestAction> for pb::GuestAction {
+    fn from(action: GuestAction) -> Self {
+        use pb::guest_action::Kind;
+        let kind = match action {
+            GuestAction::Start => Kind::Start(pb::Unit {}),
+            GuestAction::Autostart => Kind::Autostart(pb::Unit {}),
+            GuestAction::Restart => Kind::Restart(pb::Unit {}),
+            GuestAction::Shutdown => Kind::Shutdown(pb::Unit {}),
+            GuestAction::Destroy => Kind::Destroy(pb::Unit {}),
+            GuestAction::Tag(change) => Kind::Tag(change.into()),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::GuestAction> for GuestAction {
+    type Error = Error;
+    fn try_from(message: pb::GuestAction) -> Result<Self, Error> {
+        use pb::guest_action::Kind;
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::Start(pb::Unit {}) => Self::Start,
+            Kind::Autostart(pb::Unit {}) => Self::Autostart,
+            Kind::Restart(pb::Unit {}) => Self::Restart,
+            Kind::Shutdown(pb::Unit {}) => Self::Shutdown,
+            Kind::Destroy(pb::Unit {}) => Self::Destroy,
+            Kind::Tag(change) => Self::Tag(required(Some(change), "tag")?),
+        })
+    }
+}
+
+impl From<GuestRequest> for pb::GuestRequest {
+    fn from(request: GuestRequest) -> Self {
+        Self { token: request.token.0.0, action: Some(request.action.into()) }
+    }
+}
+
+impl TryFrom<pb::GuestRequest> for GuestRequest {
+    type Error = Error;
+    fn try_from(message: pb::GuestRequest) -> Result<Self, Error> {
+        Ok(Self { token: Token(LogIndex(message.token)), action: required(message.action, "action")? })
+    }
+}
+
+impl From<Tracking> for pb::Tracking {
+    fn from(tracking: Tracking) -> Self {
+        Self {
+            requests: tracking.requests.into_iter().map(Into::into).collect(),
+            refused_by: tracking.refused_by.into_iter().map(Into::into).collect(),
+            failure: tracking.failure,
+            ordered_elsewhere: tracking.ordered_elsewhere,
+            undefined: tracking.undefined,
+            definition_outdated: tracking.definition_outdated,
+        }
+    }
+}
+
+impl TryFrom<pb::Tracking> for Tracking {
+    type Error = Error;
+    fn try_from(message: pb::Tracking) -> Result<Self, Error> {
+        Ok(Self {
+            requests: list(message.requests, "requests")?,
+            refused_by: set(message.refused_by, "refused_by", |host| name(host, ""))?,
+            failure: message.failure,
+            ordered_elsewhere: message.ordered_elsewhere,
+            undefined: message.undefined,
+            definition_outdated: message.definition_outdated,
+        })
+    }
+}
+
+impl From<GuestEvent> for pb::GuestEvent {
+    fn from(event: GuestEvent) -> Self {
+        use pb::guest_event::Kind;
+        let kind = match event {
+            GuestEvent::Requested(action) => Kind::Requested(action.into()),
+            GuestEvent::Done(action) => Kind::Done(action.into()),
+            GuestEvent::Failed(reason) => Kind::Failed(reason),
+            GuestEvent::Forgotten(name) => Kind::Forgotten(name),
+            GuestEvent::CopyStopped { was_only } => Kind::CopyStopped(was_only),
+            GuestEvent::StateLeftBehind(kinds) => Kind::StateLeftBehind(kinds.into()),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::GuestEvent> for GuestEvent {
+    type Error = Error;
+    fn try_from(message: pb::GuestEvent) -> Result<Self, Error> {
+        use pb::guest_event::Kind;
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::Requested(action) => Self::Requested(required(Some(action), "requested")?),
+            Kind::Done(action) => Self::Done(required(Some(action), "done")?),
+            Kind::Failed(reason) => Self::Failed(reason),
+            Kind::Forgotten(name) => Self::Forgotten(name),
+            Kind::CopyStopped(was_only) => Self::CopyStopped { was_only },
+            Kind::StateLeftBehind(kinds) => Self::StateLeftBehind(required(Some(kinds), "state_left_behind")?),
+        })
+    }
+}
+
+impl From<GuestProblem> for pb::GuestProblem {
+    fn from(problem: GuestProblem) -> Self {
+        Self {
+            instance: problem.instance.0.into(),
+            name: problem.name,
+            kind: pb::ProblemKind::from(problem.kind).into(),
+            text: problem.text,
+        }
+    }
+}
+
+impl TryFrom<pb::GuestProblem> for GuestProblem {
+    type Error = Error;
+    fn try_from(message: pb::GuestProblem) -> Result<Self, Error> {
+        Ok(Self {
+            instance: InstanceId(uuid(message.instance, "instance")?),
+            name: message.name,
+            kind: number::<pb::ProblemKind, _>(message.kind, "kind")?,
+            text: message.text,
+        })
+    }
+}

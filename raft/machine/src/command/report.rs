@@ -1,0 +1,55 @@
+//! Agent reports: a host's boot, its memory and its inventory.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Added, BootId, GuestDetails, HostDetails, InstanceId, InstanceState, LogIndex, Millis, SystemUuid};
+
+/// What an agent says about its host.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct AgentReport {
+    /// The running boot.
+    pub boot: BootId,
+    /// The machine's SMBIOS UUID, where it could be read.
+    pub system_uuid: Option<SystemUuid>,
+    /// Memory for instances, in MiB.
+    pub memory_mib: u64,
+    /// The instances that its hypervisor knows.
+    pub instances: Vec<InstanceReport>,
+    /// Whether its disk does not keep what it refuses: it could not answer a start with no, so it is no target.
+    #[serde(default)]
+    pub cannot_refuse: bool,
+    /// When the list was made, on the host's own clock, which counts from its boot: of two lists the later one counts.
+    #[serde(default)]
+    pub listed: Millis,
+    /// The entry that the agent had been told of before it made this list; `None` where the agent does not say. What was
+    /// started by then and is not listed has ended since, and what is listed was there after it.
+    #[serde(default)]
+    pub as_of: Option<LogIndex>,
+    /// What the host offers; `None` from an agent of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub details: Added<Option<Arc<HostDetails>>>,
+}
+
+/// One instance as its agent reports it.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct InstanceReport {
+    /// The instance.
+    pub id: InstanceId,
+    /// Its name.
+    pub name: String,
+    /// Whether it runs.
+    pub state: InstanceState,
+    /// Opted in to high availability.
+    pub ha_enabled: bool,
+    /// Recovery order, higher first.
+    pub priority: u16,
+    /// Memory that it needs, in MiB.
+    pub memory_mib: u64,
+    /// Its inactive definition (libvirt XML).
+    pub definition: Arc<str>,
+    /// What it needs; `None` from an agent of release 0.1.0.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub details: Added<Option<Arc<GuestDetails>>>,
+}

@@ -1,0 +1,236 @@
+//! Details of libvirt guests and their hosts: what a guest needs in order to run, and what a host offers.
+
+mod guard;
+mod request;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::str::FromStr;
+
+use serde::{Deserialize, Serialize};
+
+pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
+pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
+use crate::{HostId, InstanceId};
+
+/// The highest recovery priority.
+pub const PRIORITY_MAX: u16 = 1000;
+
+/// What an agent reports about a guest, besides its state and its definition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestDetails {
+    /// It has no persistent definition.
+    pub transient: bool,
+    /// The cluster has taken over its autostart, and starts it when its host is admitted after a boot.
+    pub autostart: bool,
+    /// This copy was booted or restored on this host. It did not arrive by live migration.
+    pub booted: bool,
+    /// The start guard refused a start in this boot because the host was not admitted yet.
+    pub start_deferred: bool,
+    /// The host-local state that a recovery may leave behind.
+    pub may_lose: BTreeSet<StateKind>,
+    /// The files and devices that it uses.
+    pub files: Vec<GuestFile>,
+    /// What else a host must offer to run it.
+    pub needs: Vec<Need>,
+    /// What is wrong with its tag or its definition; empty if nothing is.
+    pub problem: String,
+    /// Fingerprint of its definition, which stands for the definition in a report that has no room for it.
+    pub digest: u64,
+}
+
+/// A kind of state that may exist on one host only.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum StateKind {
+    /// A writable disk or a shared folder.
+    Disk,
+    /// A read-only image: an ISO, a backing file, a kernel.
+    Media,
+    /// The state of an emulated TPM.
+    Tpm,
+    /// UEFI variables.
+    Nvram,
+    /// A device that is passed through.
+    Device,
+}
+
+/// A file or a device that a guest uses.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct GuestFile {
+    /// What it holds.
+    pub kind: StateKind,
+    /// Its path with symbolic links resolved, or a description if it has no path.
+    pub path: String,
+    /// The mount that holds it, named as in [`Resource::Mount`]; empty on the root file system and for devices.
+    pub mount: String,
+    /// Whether the mount names a file server, so that an equal mount on another host holds the same file.
+    pub is_remote: bool,
+}
+
+/// A kind of thing that hosts offer to guests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Resource {
+    /// A mounted file system: `nas:/vm on /srv/vm`, `gfs2 on /srv/vm`.
+    Mount,
+    /// An active storage pool, with its path or its source.
+    Pool,
+    /// An active libvirt network.
+    Network,
+    /// A bridge or another network interface.
+    Interface,
+    /// A libvirt secret, by UUID or by usage.
+    Secret,
+    /// A domain type with an architecture: `kvm x86_64`.
+    Platform,
+    /// A usable CPU model, for a domain type.
+    CpuModel,
+    /// A feature of the host's CPU.
+    CpuFeature,
+}
+
+/// Something that a guest needs of its host.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Need {
+    /// Its kind.
+    pub resource: Resource,
+    /// Its name.
+    pub name: String,
+}
+
+/// What an agent reports about its host, besides its boot and its memory.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HostDetails {
+    /// The names of what it offers, one on each line. A set of strings would take several times the memory.
+    pub offers: BTreeMap<Resource, String>,
+    /// libvirt has not loaded the start guard.
+    pub guard_missing: bool,
+    /// Protected guests of other hosts that are defined here while the start guard is missing.
+    pub unguarded: BTreeSet<InstanceId>,
+    /// The results of requests that the agent has carried out.
+    pub results: Vec<RequestResult>,
+}
+
+/// What the cluster tracks about a guest, besides its owner and its recovery.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Tracking {
+    /// Open requests, oldest first: at most one about its power and one about its tag.
+    pub requests: Vec<GuestRequest>,
+    /// The targets that refused it in this round of its recovery.
+    pub refused_by: BTreeSet<HostId>,
+    /// The hypervisor's reason for the last start or request that failed; empty after a success.
+    pub failure: String,
+    /// A start was ordered on another host since it last ran on its owner, so a saved image there may be stale.
+    pub ordered_elsewhere: bool,
+    /// Its owner no longer lists it.
+    pub undefined: bool,
+    /// Its owner has a definition that has not reached the log yet.
+    pub definition_outdated: bool,
+}
+
+/// How the libvirt guests of a segment are placed.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Placement {
+    /// How much memory guests may be given, in percent of what a host has for them.
+    pub overcommit_percent: u32,
+    /// Paths below which all hosts of the segment see the same storage, as an operator declared.
+    pub shared_storage: BTreeSet<String>,
+}
+
+impl Default for Placement {
+    fn default() -> Self {
+        Self { overcommit_percent: 100, shared_storage: BTreeSet::new() }
+    }
+}
+
+impl Placement {
+    /// Returns how much memory guests may be given on a host that has `memory_mib` for them.
+    pub fn usable_mib(&self, memory_mib: u64) -> u64 {
+        u64::try_from(u128::from(memory_mib) * u128::from(self.overcommit_percent) / 100).unwrap_or(u64::MAX)
+    }
+
+    /// Returns whether a file is on a file server or below a declared path.
+    pub fn is_shared(&self, file: &GuestFile) -> bool {
+        let holds =
+            |root: &String| file.path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+        file.is_remote || self.shared_storage.iter().any(holds)
+    }
+}
+
+impl HostDetails {
+    /// Returns whether the host offers something.
+    pub fn has(&self, resource: Resource, name: &str) -> bool {
+        self.offers.get(&resource).is_some_and(|names| names.lines().any(|offered| offered == name))
+    }
+
+    /// Sets what the host offers of one kind.
+    pub fn offer(&mut self, resource: Resource, names: impl IntoIterator<Item = String>) {
+        let sorted: BTreeSet<String> = names.into_iter().collect();
+        self.offers.insert(resource, Vec::from_iter(sorted).join("\n"));
+    }
+}
+
+impl StateKind {
+    /// All kinds.
+    pub const ALL: [Self; 5] = [Self::Disk, Self::Media, Self::Tpm, Self::Nvram, Self::Device];
+
+    /// Returns its name in tags and on the command line.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Disk => "disk",
+            Self::Media => "media",
+            Self::Tpm => "tpm",
+            Self::Nvram => "nvram",
+            Self::Device => "device",
+        }
+    }
+
+    /// Parses a list such as `tpm,nvram`, or `none`.
+    pub fn parse_list(text: &str) -> Result<BTreeSet<Self>, String> {
+        let words = text.split([',', ' ']).filter(|word| !word.is_empty() && !word.eq_ignore_ascii_case("none"));
+        words.map(str::parse).collect()
+    }
+
+    /// Formats a list as [`Self::parse_list`] reads it.
+    pub fn list(kinds: &BTreeSet<Self>) -> String {
+        if kinds.is_empty() { "none".into() } else { Vec::from_iter(kinds.iter().map(|kind| kind.name())).join(",") }
+    }
+}
+
+impl FromStr for StateKind {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let found = Self::ALL.into_iter().find(|kind| text.eq_ignore_ascii_case(kind.name()));
+        found.ok_or_else(|| format!("'{text}' is not one of disk, media, tpm, nvram, device and none"))
+    }
+}
+
+impl fmt::Display for GuestFile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.kind {
+            StateKind::Disk => "disk",
+            StateKind::Media => "image",
+            StateKind::Tpm => "TPM state",
+            StateKind::Nvram => "UEFI variables",
+            StateKind::Device => "host device",
+        };
+        write!(f, "{kind} {}", self.path)
+    }
+}
+
+impl fmt::Display for Need {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let kind = match self.resource {
+            Resource::Mount => "mount",
+            Resource::Pool => "storage pool",
+            Resource::Network => "network",
+            Resource::Interface => "network interface",
+            Resource::Secret => "secret",
+            Resource::Platform => "domain type",
+            Resource::CpuModel => "CPU model",
+            Resource::CpuFeature => "CPU feature",
+        };
+        write!(f, "{kind} '{}'", self.name)
+    }
+}

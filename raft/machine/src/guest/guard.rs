@@ -1,0 +1,166 @@
+//! Start guard policy: whether a guest may be started on a host by `virsh start`, libvirt-guests or autostart.
+//!
+//! Controllers send each agent a [`Custody`]. The agent keeps it on disk as a [`GuardTable`], so that the libvirt hook can decide
+//! while the agent or the quorum is away. Permission to start lasts for one boot: the cluster moves a guest only after its
+//! owner's boot is proven over.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BootId, GuestDetails, GuestRequest, HostId, InstanceId, LogIndex, Token};
+
+/// How much an agent may change on its host.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum CustodyMode {
+    /// Nothing: the cluster was never armed, the host was never admitted, or its guests belong to Nova.
+    #[default]
+    Observe,
+    /// It switches off the autostart of protected guests. The cluster version is too old for the start guard.
+    AutostartOff,
+    /// The start guard is in force as well.
+    Guard,
+}
+
+/// What the log says about the guests of one host, in one boot.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
+pub struct Custody {
+    /// How much the agent may change.
+    pub mode: CustodyMode,
+    /// Whether the cluster version stores the details of reports.
+    pub takes_details: bool,
+    /// The guests that the host lists.
+    pub guests: BTreeMap<InstanceId, Ownership>,
+    /// The requests that are due, highest priority first.
+    pub requests: Vec<(InstanceId, Token)>,
+    /// The guests whose present definition the log lacks.
+    pub definitions_wanted: BTreeSet<InstanceId>,
+}
+
+/// Where a guest belongs, seen from one host.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Ownership {
+    /// Whether the log has it as protected.
+    pub protected: bool,
+    /// Where it belongs.
+    pub location: Location,
+    /// It may have run on another host since it last ran here, so a saved image here may not match its disks.
+    pub stale: bool,
+}
+
+/// Where a guest belongs.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Location {
+    /// The log does not know it.
+    Unregistered,
+    /// On this host, in this boot.
+    Here,
+    /// It belonged here, and the host is not admitted yet or the guest is being recovered.
+    Undecided,
+    /// A live migration took it away, and its target has not reported it.
+    Migrated,
+    /// On another host.
+    Elsewhere(HostId),
+}
+
+/// What an agent reads through a quorum before it acts on a guest.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestRecord {
+    /// The boot of the asking host that `ownership` is about.
+    pub boot: BootId,
+    /// Where the guest belongs.
+    pub ownership: Ownership,
+    /// Whether the asking host owns it, so that the definition there is the newest.
+    pub is_owner: bool,
+    /// What its owner reported last.
+    pub details: Option<Arc<GuestDetails>>,
+    /// The requests that are due on the asking host.
+    pub requests: Vec<GuestRequest>,
+    /// Its definition if one of those is a start, and empty otherwise.
+    pub definition: String,
+}
+
+/// What an agent keeps on disk for the start guard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GuardTable {
+    /// The entry that the table reflects. A controller that has applied fewer is not believed.
+    pub as_of: LogIndex,
+    /// The boot in which it was written.
+    pub boot: Option<BootId>,
+    /// Whether the guard is in force.
+    pub enforced: bool,
+    /// The guests that are defined on the host.
+    pub guests: BTreeMap<InstanceId, Ownership>,
+}
+
+/// The start guard's decision.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum StartVerdict {
+    /// The guest may start.
+    Allow,
+    /// Refused; the cluster starts it here later if it still belongs here.
+    Defer,
+    /// Refused: it belongs to this other host.
+    Elsewhere(HostId),
+    /// Refused: a live migration took it away.
+    Migrated,
+    /// Refused: it is tagged, and the cluster could not be asked about it.
+    Unknown,
+}
+
+impl StartVerdict {
+    /// Decides about a start. `tagged` is whether the definition that is being started opts in.
+    pub fn of(tagged: bool, ownership: Option<&Ownership>) -> Self {
+        if !tagged && !ownership.is_some_and(|known| known.protected) {
+            return Self::Allow;
+        }
+        match ownership.map(|known| &known.location) {
+            Some(Location::Here | Location::Unregistered) => Self::Allow,
+            Some(Location::Undecided) => Self::Defer,
+            Some(Location::Migrated) => Self::Migrated,
+            Some(Location::Elsewhere(host)) => Self::Elsewhere(host.clone()),
+            None => Self::Unknown,
+        }
+    }
+}
+
+impl Ownership {
+    /// Returns what still holds in another boot of the host.
+    #[must_use]
+    pub fn after_reboot(self) -> Self {
+        match self.location {
+            Location::Here | Location::Unregistered => Self { location: Location::Undecided, ..self },
+            Location::Undecided | Location::Migrated | Location::Elsewhere(_) => self,
+        }
+    }
+}
+
+impl GuardTable {
+    /// Returns what the table says about a guest in a boot.
+    pub fn ownership(&self, instance: &InstanceId, boot: BootId) -> Option<Ownership> {
+        let known = self.guests.get(instance)?.clone();
+        Some(if self.boot == Some(boot) { known } else { known.after_reboot() })
+    }
+
+    /// Returns the table after a controller's message, or `None` if that changes nothing.
+    ///
+    /// A guest that the message does not mention keeps its entry while `is_defined`: the controller may not have the inventory yet.
+    pub fn updated(
+        &self,
+        as_of: LogIndex,
+        boot: BootId,
+        custody: &Custody,
+        is_defined: impl Fn(&InstanceId) -> bool,
+    ) -> Option<Self> {
+        let enforced = custody.mode == CustodyMode::Guard;
+        if as_of < self.as_of || !(enforced || self.enforced) {
+            return None;
+        }
+        let kept = self.guests.keys().filter(|id| is_defined(id));
+        let kept = kept.filter_map(|id| Some((*id, self.ownership(id, boot)?)));
+        let guests = kept.chain(custody.guests.clone()).collect();
+        let next = Self { as_of: self.as_of, boot: Some(boot), enforced, guests };
+        (next != *self).then_some(Self { as_of, ..next })
+    }
+}

@@ -1,0 +1,145 @@
+//! Requests to start, stop or tag a guest on the host that owns it, and the events that they cause.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{InstanceId, StateKind, Token};
+
+/// A request that the agent of a guest's owner has yet to carry out.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct GuestRequest {
+    /// The entry that made it.
+    pub token: Token,
+    /// What to do.
+    pub action: GuestAction,
+}
+
+/// What to do with a guest.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum GuestAction {
+    /// Start it, as an operator asked. Tried once.
+    Start,
+    /// Start it in place of libvirt's autostart or of libvirt-guests. Retried until it runs.
+    Autostart,
+    /// Start it once the cluster is armed: its host rebooted while the cluster was disarmed. Retried until it runs.
+    Restart,
+    /// Ask its operating system to shut down.
+    Shutdown,
+    /// Stop it at once.
+    Destroy,
+    /// Change its metadata, live and persistent.
+    Tag(TagChange),
+}
+
+/// A change of a guest's metadata; `None` leaves a value as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TagChange {
+    /// Whether it is protected.
+    pub enabled: Option<bool>,
+    /// Its recovery priority.
+    pub priority: Option<u16>,
+    /// The host-local state that a recovery may leave behind.
+    pub may_lose: Option<BTreeSet<StateKind>>,
+    /// Whether it starts when its host boots.
+    pub autostart: Option<bool>,
+}
+
+/// The result of a request.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct RequestResult {
+    /// The guest.
+    pub instance: InstanceId,
+    /// The request.
+    pub token: Token,
+    /// Why it failed; empty if it succeeded.
+    pub failure: String,
+}
+
+/// What happened to a guest, other than a step of its recovery.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum GuestEvent {
+    /// A request was made.
+    Requested(GuestAction),
+    /// A request was carried out.
+    Done(GuestAction),
+    /// A request failed, for the hypervisor's reason.
+    Failed(String),
+    /// It was removed from the registry, where it had this name.
+    Forgotten(String),
+    /// A copy that the cluster ordered to stop is gone.
+    CopyStopped {
+        /// Whether no other copy runs or is being started.
+        was_only: bool,
+    },
+    /// It was recovered without state that only its former host has.
+    StateLeftBehind(BTreeSet<StateKind>),
+}
+
+impl GuestAction {
+    /// Returns whether the guest is to run afterwards; `None` if the action is not about its power.
+    pub fn power(&self) -> Option<bool> {
+        match self {
+            Self::Start | Self::Autostart | Self::Restart => Some(true),
+            Self::Shutdown | Self::Destroy => Some(false),
+            Self::Tag(_) => None,
+        }
+    }
+
+    /// Returns whether the cluster asks for it by itself, and retries it after a failure.
+    pub fn is_automatic(&self) -> bool {
+        matches!(self, Self::Autostart | Self::Restart)
+    }
+}
+
+impl TagChange {
+    /// Returns the combined effect of an earlier change and this one.
+    #[must_use]
+    pub fn after(self, earlier: Self) -> Self {
+        Self {
+            enabled: self.enabled.or(earlier.enabled),
+            priority: self.priority.or(earlier.priority),
+            may_lose: self.may_lose.or(earlier.may_lose),
+            autostart: self.autostart.or(earlier.autostart),
+        }
+    }
+}
+
+impl fmt::Display for GuestAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Start => f.write_str("start"),
+            Self::Autostart => f.write_str("autostart"),
+            Self::Restart => f.write_str("restart when armed"),
+            Self::Shutdown => f.write_str("shutdown"),
+            Self::Destroy => f.write_str("forced stop"),
+            Self::Tag(change) => {
+                let switch = |on| if on { "on" } else { "off" };
+                let parts = [
+                    change.enabled.map(|on| format!("protection {}", switch(on))),
+                    change.priority.map(|priority| format!("priority {priority}")),
+                    change.may_lose.as_ref().map(|kinds| format!("may-lose {}", StateKind::list(kinds))),
+                    change.autostart.map(|on| format!("autostart {}", switch(on))),
+                ];
+                f.write_str(&Vec::from_iter(parts.into_iter().flatten()).join(", "))
+            }
+        }
+    }
+}
+
+impl fmt::Display for GuestEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Requested(action) => write!(f, "requested {action}"),
+            Self::Done(action) => write!(f, "carried out {action}"),
+            Self::Failed(reason) => write!(f, "the request failed: {reason}"),
+            Self::Forgotten(name) => write!(f, "{name} was removed from the registry"),
+            Self::CopyStopped { was_only: false } => f.write_str("a second copy was stopped"),
+            Self::CopyStopped { was_only: true } => f.write_str("a copy was stopped, and no other copy is running"),
+            Self::StateLeftBehind(kinds) => {
+                write!(f, "recovered without the state of its former host ({})", StateKind::list(kinds))
+            }
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these checks.
+
+use std::fmt;
+
+use crate::{GuestFile, Host, Instance, Need, Placement, Reserve, Resource, Segment, State};
+
+/// Why a guest cannot be recovered on a host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Obstacle {
+    /// These files are not on shared storage, and the guest's tag does not give them up.
+    LocalState(Vec<GuestFile>),
+    /// The log lacks the guest's present definition.
+    DefinitionOutdated,
+    /// The host does not offer this.
+    Lacks(Need),
+    /// The host has another guest of the same name.
+    Namesake,
+    /// The host takes no guests, for this reason.
+    Unavailable(&'static str),
+    /// The host has too little memory left.
+    NoRoom,
+}
+
+/// Returns what keeps a guest on its owner, whatever other hosts offer.
+pub fn pinned(guest: &Instance, placement: &Placement) -> Option<Obstacle> {
+    let local: Vec<GuestFile> = needed_files(guest).filter(|file| !placement.is_shared(file)).cloned().collect();
+    if local.is_empty() {
+        return guest.tracking.definition_outdated.then_some(Obstacle::DefinitionOutdated);
+    }
+    Some(Obstacle::LocalState(local))
+}
+
+fn needed_files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
+    guest.details.iter().flat_map(|details| details.files.iter().filter(|file| !details.may_lose.contains(&file.kind)))
+}
+
+/// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
+pub(super) fn mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    let details = guest.details.as_ref()?;
+    let offered = host.agent.as_ref()?.details.as_ref()?;
+    let mounts = needed_files(guest).filter(|file| !file.mount.is_empty()).map(|file| (Resource::Mount, &file.mount));
+    let mut needs = mounts.chain(details.needs.iter().map(|need| (need.resource, &need.name)));
+    if let Some((resource, name)) = needs.find(|(resource, name)| !offered.has(*resource, name)) {
+        return Some(Obstacle::Lacks(Need { resource, name: name.clone() }));
+    }
+    let is_namesake = |other: &Instance| other.name == guest.name && other.id != guest.id && !other.tracking.undefined;
+    state.instances_of(&host.id).any(is_namesake).then_some(Obstacle::Namesake)
+}
+
+/// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
+pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    let Some(agent) = host.agent.as_ref().filter(|agent| host.up_boot() == Some(agent.boot)) else {
+        return Some(Obstacle::Unavailable("is not up"));
+    };
+    let reserve = &host.service.reserve;
+    let is_in_pool = segment.method.pools().iter().any(|pool| pool.rank(reserve, &guest.owner).is_some());
+    let reasons = [
+        (host.maintenance.is_some(), "is in maintenance"),
+        (agent.cannot_refuse, "has an agent that cannot write to its disk"),
+        (!is_in_pool, if *reserve == Reserve::No { "is not a reserved host" } else { "is reserved" }),
+    ];
+    if let Some((_, why)) = reasons.into_iter().find(|(holds, _)| *holds) {
+        return Some(Obstacle::Unavailable(why));
+    }
+    mismatch(state, guest, host).or_else(|| {
+        let running =
+            state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
+        let needed = running.map(|row| row.memory_mib).fold(guest.memory_mib, u64::saturating_add);
+        (needed > segment.placement.usable_mib(agent.memory_mib)).then_some(Obstacle::NoRoom)
+    })
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LocalState(files) => {
+                write!(f, "not on shared storage: {}", Vec::from_iter(files.iter().map(ToString::to_string)).join(", "))
+            }
+            Self::DefinitionOutdated => f.write_str("its present definition has not reached the cluster"),
+            Self::Lacks(need) => write!(f, "lacks the {need}"),
+            Self::Namesake => f.write_str("has another guest of the same name"),
+            Self::Unavailable(why) => f.write_str(why),
+            Self::NoRoom => f.write_str("has too little free memory"),
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! State of libvirt guests from cluster version 4 on: their details, requests, second copies and restarts after a boot.
+
+mod boot;
+mod copies;
+mod custody;
+mod request;
+mod status;
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+pub(crate) use self::boot::is_readmitted_in_place;
+pub(super) use self::boot::{admitted, owner_died};
+pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
+pub(super) use self::request::{forget, request};
+pub use self::status::{GuestProblem, Presence, ProblemKind};
+use super::{Host, HostState, Instance, State};
+use crate::{
+    Added, AgentReport, Event, GuestAction, GuestEvent, HostId, InstanceId, InstanceReport, InstanceState, LogIndex,
+    Version,
+};
+
+impl State {
+    /// Returns whether the cluster version in force has the start guard, guests' details and requests.
+    pub fn guards_guests(&self) -> bool {
+        self.version() >= Version::GUARDS_GUESTS
+    }
+
+    /// Returns the part of a report that the cluster version in force stores.
+    ///
+    /// Controllers keep reports whole and reduce them only here: one that lags may not know the version in force yet.
+    pub fn storable<'a>(&self, report: &'a AgentReport) -> Cow<'a, AgentReport> {
+        let mut report = Cow::Borrowed(report);
+        if !self.guards_guests() && report.has_details() {
+            report.to_mut().strip_details();
+        }
+        report
+    }
+}
+
+impl AgentReport {
+    /// Returns whether the report needs [`Version::GUARDS_GUESTS`].
+    pub fn has_details(&self) -> bool {
+        self.details.is_some() || self.instances.iter().any(|row| row.details.is_some())
+    }
+
+    /// Reduces the report to what older cluster versions store. They cannot protect a guest whose definition was left out.
+    pub(crate) fn strip_details(&mut self) {
+        self.details = Added(None);
+        for row in &mut self.instances {
+            row.ha_enabled &= !row.omits_definition();
+            row.details = Added(None);
+        }
+    }
+}
+
+impl InstanceReport {
+    /// Returns whether the digest in the details stands for the definition.
+    pub fn omits_definition(&self) -> bool {
+        self.details.is_some() && self.definition.is_empty()
+    }
+}
+
+impl Instance {
+    /// Returns whether a row was listed before the cluster started the instance there: it shows a definition that was replaced.
+    pub(crate) fn is_newer_than(&self, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
+        row.details.is_some() && !row.state.is_here() && as_of < self.started_at
+    }
+
+    /// Returns whether the definition and the details of a row are stored already.
+    pub(crate) fn has_definition_of(&self, row: &InstanceReport) -> bool {
+        let is_current = !self.tracking.definition_outdated && *self.definition == *row.definition;
+        self.details == row.details && (row.omits_definition() || is_current)
+    }
+
+    /// Stores the definition and the details of its owner's row.
+    pub(super) fn take_definition(&mut self, row: &InstanceReport) {
+        if row.omits_definition() {
+            let [known, listed] = [&self.details, &row.details].map(|details| details.as_ref().map(|all| all.digest));
+            self.tracking.definition_outdated |= known != listed;
+        } else {
+            self.tracking.definition_outdated = false;
+            if *self.definition != *row.definition {
+                self.definition = Arc::clone(&row.definition);
+            }
+        }
+        if self.details != row.details {
+            self.details = row.details.clone();
+        }
+    }
+
+    /// Returns whether an open request wants it running or stopped.
+    pub fn requested_power(&self) -> Option<bool> {
+        self.tracking.requests.iter().find_map(|request| request.action.power())
+    }
+
+    pub(super) fn drop_power_request(&mut self) {
+        self.tracking.requests.retain(|request| request.action.power().is_none());
+    }
+
+    /// Forgets what only mattered until the guest ran again.
+    pub(super) fn runs_again(&mut self) {
+        self.tracking.requests.retain(|request| request.action.power() != Some(true));
+        self.tracking.refused_by.clear();
+        self.tracking.failure.clear();
+        self.tracking.ordered_elsewhere = false;
+        self.tracking.undefined = false;
+    }
+
+    fn event(&self, what: GuestEvent) -> Event {
+        Event::InstanceChanged { instance: self.id, host: self.owner.clone(), what }
+    }
+}
+
+/// Returns the guests of a host whose `undefined` flag a report changes.
+pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentReport) -> Vec<InstanceId> {
+    if report.details.is_none() {
+        return Vec::new();
+    }
+    let listed: BTreeSet<InstanceId> = report.instances.iter().map(|row| row.id).collect();
+    let settled = state.instances_of(host).filter(|row| row.recovery.is_none());
+    let is_gone = |row: &Instance| !listed.contains(&row.id) && row.state != InstanceState::Running;
+    settled.filter(|row| row.tracking.undefined != is_gone(row)).map(|row| row.id).collect()
+}
+
+/// Compares its owner's row with the stored one, before that is replaced: the guest may run again, or wait for a deferred start.
+pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newly_running: bool) -> Option<Event> {
+    let details = row.details.as_ref()?;
+    let known = state.instances.get_mut(&row.id)?;
+    if newly_running || (row.state == InstanceState::Running && known.state != InstanceState::Running) {
+        known.runs_again();
+    }
+    let was_deferred = known.details.as_ref().is_some_and(|known| known.start_deferred);
+    let is_down = matches!(row.state, InstanceState::Stopped | InstanceState::Crashed);
+    let is_wanted = details.start_deferred && !was_deferred && is_down;
+    let is_open = known.tracking.requests.iter().any(|open| open.action == GuestAction::Autostart);
+    (is_wanted && !is_open).then(|| known.open_request(at, GuestAction::Autostart))
+}
+
+/// Takes what an owner's report says besides its rows.
+pub(super) fn reported(state: &mut State, host: &HostId, report: &AgentReport) -> Vec<Event> {
+    for id in definedness_changes(state, host, report) {
+        let Some(row) = state.instances.get_mut(&id) else { continue };
+        row.tracking.undefined = !row.tracking.undefined;
+        // The cluster does not bring back a guest that its owner deleted.
+        if row.tracking.undefined && row.details.as_ref().is_some_and(|details| !details.transient) {
+            row.tracking.requests.retain(|request| !request.action.is_automatic());
+        }
+    }
+    let results = report.details.iter().flat_map(|details| &details.results);
+    results.filter_map(|result| request::finish(state, host, result)).collect()
+}
+
+/// Returns the event that says what a recovery on `target` leaves on the guest's former host.
+pub(super) fn state_left_behind(state: &State, id: InstanceId, target: &HostId) -> Option<Event> {
+    let row = state.instance(&id).filter(|row| row.owner != *target)?;
+    let segment = state.segment(state.host(target)?.segment()?)?;
+    let local = row.details.as_ref()?.files.iter().filter(|file| !segment.placement.is_shared(file));
+    let kinds: BTreeSet<_> = local.map(|file| file.kind).collect();
+    let what = (!kinds.is_empty()).then_some(GuestEvent::StateLeftBehind(kinds))?;
+    Some(Event::InstanceChanged { instance: id, host: target.clone(), what })
+}
+
+/// Returns whether the log takes a host's reports as those of an owner.
+fn is_in_service(host: &Host) -> bool {
+    matches!(host.state, HostState::New | HostState::Up { .. })
+}

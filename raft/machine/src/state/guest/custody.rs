@@ -1,0 +1,113 @@
+//! Views of the state for one host's agent: which guests it may start, and which requests are due.
+
+use std::cmp::Reverse;
+
+use super::is_in_service;
+use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, recovery};
+use crate::{
+    BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState, Location,
+    Ownership,
+};
+
+impl State {
+    /// Returns what a controller sends to an agent that lists these guests. It looks at no other host.
+    pub fn custody(&self, name: &HostId, boot: BootId, listed: &[InstanceId]) -> Custody {
+        let Some(host) = self.host(name) else { return Custody::default() };
+        if self.platform(name).is_nova() {
+            return Custody { takes_details: self.guards_guests(), ..Custody::default() };
+        }
+        let is_managed = host.state != HostState::New && self.cluster().is_some_and(Cluster::was_armed);
+        let mode = match (is_managed, self.guards_guests()) {
+            (false, _) => CustodyMode::Observe,
+            (true, false) => CustodyMode::AutostartOff,
+            (true, true) => CustodyMode::Guard,
+        };
+        if !self.guards_guests() {
+            return Custody { mode, ..Custody::default() };
+        }
+        let mut due: Vec<(&Instance, &GuestRequest)> = self
+            .instances_of(name)
+            .flat_map(|row| self.due_requests(host, boot, row).map(move |request| (row, request)))
+            .collect();
+        due.sort_by_key(|(row, _)| Reverse(row.priority));
+        let outdated = self.instances_of(name).filter(|row| row.tracking.definition_outdated);
+        Custody {
+            mode,
+            takes_details: true,
+            guests: listed.iter().map(|id| (*id, ownership(host, boot, self.instance(id)))).collect(),
+            requests: due.into_iter().map(|(row, request)| (row.id, request.token)).collect(),
+            definitions_wanted: outdated.map(|row| row.id).collect(),
+        }
+    }
+
+    /// Returns what the agent of a host reads about one guest. Unlike [`Self::custody`] it considers what other hosts list.
+    pub fn guest_record(&self, name: &HostId, id: InstanceId) -> Option<GuestRecord> {
+        let host = self.host(name)?;
+        let (boot, row) = (host.agent.as_ref()?.boot, self.instance(&id));
+        let mut ownership = ownership(host, boot, row);
+        // Older cluster versions do not record where starts were ordered.
+        ownership.stale |= !self.guards_guests();
+        if let Some(other) = may_run_on(self, id).find(|other| other.id != *name) {
+            ownership.location = Location::Elsewhere(other.id.clone());
+        } else if matches!(ownership.location, Location::Here | Location::Migrated) && self.may_be_recovered(id) {
+            ownership.location = Location::Undecided;
+        }
+        let requests: Vec<GuestRequest> =
+            row.into_iter().flat_map(|row| self.due_requests(host, boot, row)).cloned().collect();
+        let starts = requests.iter().any(|request| request.action.power() == Some(true));
+        let current = row.filter(|row| starts && !row.tracking.definition_outdated);
+        Some(GuestRecord {
+            boot,
+            ownership,
+            is_owner: row.is_some_and(|row| row.owner == *name),
+            details: row.and_then(|row| row.details.0.clone()),
+            requests,
+            definition: current.map(|row| row.definition.to_string()).unwrap_or_default(),
+        })
+    }
+
+    /// Returns whether a guest may have died on a host that it was migrated to, so that this host's fence would recover it.
+    fn may_be_recovered(&self, id: InstanceId) -> bool {
+        let lost = self.hosts_in_question().filter(|host| self.lost_at(host).is_some());
+        let mut facts = lost.filter_map(|host| host.agent.as_ref());
+        facts.any(|facts| facts.ran_before.contains(&id) || facts.came_before.contains(&id))
+            || recovery::may_have_died(self, id)
+    }
+
+    fn due_requests<'a>(
+        &self,
+        host: &Host,
+        boot: BootId,
+        row: &'a Instance,
+    ) -> impl Iterator<Item = &'a GuestRequest> + use<'a> {
+        let holds = row.owner == host.id && row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
+        let is_armed = self.cluster().is_some_and(|cluster| cluster.armed);
+        row.tracking
+            .requests
+            .iter()
+            .filter(move |request| holds && (is_armed || request.action != GuestAction::Restart))
+    }
+}
+
+/// A lost boot keeps its guests until it is fenced, and a host that was never admitted loses none.
+fn is_admitted(host: &Host, boot: BootId) -> bool {
+    host.state == HostState::New || host.admitted_boot() == Some(boot)
+}
+
+fn ownership(host: &Host, boot: BootId, row: Option<&Instance>) -> Ownership {
+    let Some(row) = row else {
+        let location = if is_admitted(host, boot) { Location::Unregistered } else { Location::Undecided };
+        return Ownership { protected: false, location, stale: false };
+    };
+    let holder = row.assignment().map_or(&row.owner, |order| &order.host);
+    let location = if *holder != host.id {
+        Location::Elsewhere(holder.clone())
+    } else if row.recovery.is_some() || !is_admitted(host, boot) {
+        Location::Undecided
+    } else if row.state == InstanceState::Migrated {
+        Location::Migrated
+    } else {
+        Location::Here
+    };
+    Ownership { protected: row.ha_enabled, location, stale: row.owner != host.id || row.tracking.ordered_elsewhere }
+}

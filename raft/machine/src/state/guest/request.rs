@@ -1,0 +1,158 @@
+//! Operators' requests about a guest: start, stop, set and forget.
+
+use std::sync::Arc;
+
+use super::is_in_service;
+use crate::state::apply::Effect;
+use crate::state::{HostState, Instance, State, may_run_on, recovery};
+use crate::{
+    Event, GuestAction, GuestEvent, GuestRequest, HostId, InstanceId, InstanceState, LogIndex, PRIORITY_MAX, Rejected,
+    Reply, RequestResult, TagChange, Token,
+};
+
+impl Instance {
+    /// Opens a request. It replaces an open one about power, and includes an open one about the tag.
+    pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
+        let event = self.event(GuestEvent::Requested(action.clone()));
+        let requests = &mut self.tracking.requests;
+        let earlier = requests.iter().position(|open| open.action.power().is_some() == action.power().is_some());
+        if let (Some(GuestAction::Tag(earlier)), GuestAction::Tag(change)) =
+            (earlier.map(|place| requests.remove(place).action), &mut action)
+        {
+            *change = change.clone().after(earlier);
+        }
+        requests.push(GuestRequest { token: Token(at), action });
+        self.tracking.failure.clear();
+        event
+    }
+}
+
+pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction) -> Effect {
+    check(action)?;
+    let row = unassigned(state, id)?;
+    let owner = state.host(&row.owner).ok_or_else(|| Rejected::UnknownHost(row.owner.clone()))?;
+    let (name, host) = (&row.name, &row.owner);
+    let other = may_run_on(state, id).find(|other| other.id != *host || row.recovery.is_some());
+    if let Some(other) = other.filter(|_| action.power().is_some()) {
+        return Err(Rejected::Conflict(format!(
+            "{name} belongs to {host}, and {} reports a copy of it; wait until its migration or recovery has ended, or stop \
+             that copy with virsh",
+            other.id
+        )));
+    }
+    let fence = if let HostState::Fenced { token } = owner.state { Some(token) } else { None };
+    if let Some(fence) = row.recovery.as_ref().map(|recovery| recovery.fence).or(fence) {
+        return request_without_host(state, at, id, action, fence);
+    }
+    if !is_in_service(owner) {
+        return Err(Rejected::Conflict(format!(
+            "{name} belongs to {host}, which is lost; try again when 'quorumfence host show {host}' says up or fenced"
+        )));
+    }
+    if owner.agent.as_ref().is_none_or(|agent| agent.details.is_none()) {
+        return Err(Rejected::Conflict(format!("the agent of {host} is too old for this; upgrade and restart it")));
+    }
+    let event = state.instances.get_mut(&id).map(|row| row.open_request(at, action.clone()));
+    Ok((Reply::Done, event.into_iter().collect()))
+}
+
+fn check(action: &GuestAction) -> Result<(), Rejected> {
+    if action.is_automatic() {
+        return Err(Rejected::Invalid(format!("only the cluster itself requests {action}; ask for a start")));
+    }
+    let GuestAction::Tag(change) = action else { return Ok(()) };
+    if *change == TagChange::default() {
+        return Err(Rejected::Invalid("the request changes nothing; name a value to set".into()));
+    }
+    if change.priority > Some(PRIORITY_MAX) {
+        return Err(Rejected::Invalid(format!("a priority is a number from 0 to {PRIORITY_MAX}")));
+    }
+    Ok(())
+}
+
+/// Returns a guest for which no start order is in flight.
+fn unassigned(state: &State, id: InstanceId) -> Result<&Instance, Rejected> {
+    let unknown = || Rejected::Invalid(format!("instance {id} is not known; 'quorumfence instance list' shows all"));
+    let row = state.instance(&id).ok_or_else(unknown)?;
+    match row.assignment() {
+        None => Ok(row),
+        Some(to) => Err(Rejected::Conflict(format!(
+            "{} is being started on {}; try again when that has ended",
+            row.name, to.host
+        ))),
+    }
+}
+
+/// Applies a request to a guest that is proven down. A change of its tag counts at once, and is written when it has a host again.
+fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
+    let row = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
+    let (name, host) = (&row.name, &row.owner);
+    if !row.ha_enabled {
+        // No guard would keep its host from starting it at boot.
+        return Err(Rejected::Conflict(format!(
+            "{name} is not protected and {host} is fenced; bring {host} back first"
+        )));
+    }
+    if row.state == InstanceState::Migrated && action.power().is_some() {
+        return Err(Rejected::Conflict(format!(
+            "{name} left {host} by live migration, and no host has reported it since; look for it with 'virsh list'"
+        )));
+    }
+    let mut events = Vec::new();
+    if let GuestAction::Tag(change) = action {
+        row.ha_enabled = change.enabled.unwrap_or(row.ha_enabled);
+        row.priority = change.priority.unwrap_or(row.priority);
+        if let Some(details) = row.details.as_mut().map(Arc::make_mut) {
+            details.may_lose = change.may_lose.as_ref().unwrap_or(&details.may_lose).clone();
+            details.autostart = change.autostart.unwrap_or(details.autostart);
+        }
+        events.push(row.open_request(at, action.clone()));
+    } else {
+        row.tracking.failure.clear();
+        events.push(row.event(GuestEvent::Requested(action.clone())));
+    }
+    if action.power() == Some(true) {
+        (row.state, row.recovery) = (InstanceState::Crashed, None);
+        row.tracking.refused_by.clear();
+        recovery::wait(state, id, fence);
+    } else if (action.power() == Some(false) || !row.ha_enabled) && row.recovery.take().is_some() {
+        (row.state, row.token) = (InstanceState::Stopped, Token(at));
+        events.extend(recovery::finished(state, fence));
+    }
+    Ok((Reply::Done, events))
+}
+
+/// Closes the request that a result is about. An automatic one that failed stays open.
+pub(super) fn finish(state: &mut State, host: &HostId, result: &RequestResult) -> Option<Event> {
+    let row = state.instance(&result.instance).filter(|row| row.owner == *host)?;
+    let place = row.tracking.requests.iter().position(|open| open.token == result.token)?;
+    let row = state.instances.get_mut(&result.instance)?;
+    let action = row.tracking.requests[place].action.clone();
+    if result.failure.is_empty() || !action.is_automatic() {
+        row.tracking.requests.remove(place);
+    }
+    let earlier = std::mem::replace(&mut row.tracking.failure, result.failure.clone());
+    if result.failure.is_empty() {
+        return Some(row.event(GuestEvent::Done(action)));
+    }
+    // QEMU's messages contain the time, so each retry would otherwise be an event.
+    (earlier.is_empty() || !action.is_automatic()).then(|| row.event(GuestEvent::Failed(result.failure.clone())))
+}
+
+pub(in crate::state) fn forget(state: &mut State, id: InstanceId) -> Effect {
+    let row = unassigned(state, id)?;
+    let (name, host) = (&row.name, &row.owner);
+    if let Some(runs) = may_run_on(state, id).next() {
+        return Err(Rejected::Conflict(format!("{name} may be running on {}; stop and undefine it first", runs.id)));
+    }
+    let is_fenced = state.host(host).is_some_and(|owner| matches!(owner.state, HostState::Fenced { .. }));
+    if !(is_fenced || row.tracking.undefined || row.recovery.is_some() || row.state == InstanceState::Migrated) {
+        return Err(Rejected::Conflict(format!(
+            "{name} is still defined on {host}, whose agent would register it again; undefine it there first"
+        )));
+    }
+    let mut events = vec![row.event(GuestEvent::Forgotten(name.clone()))];
+    let recovery = state.instances.remove(&id).and_then(|row| row.recovery);
+    events.extend(recovery.and_then(|recovery| recovery::finished(state, recovery.fence)));
+    Ok((Reply::Done, events))
+}

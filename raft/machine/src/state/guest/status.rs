@@ -1,0 +1,142 @@
+//! Guest status for operators: whether a guest really runs, and which guests need attention (L4).
+
+use std::collections::BTreeMap;
+
+use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
+use crate::{HostId, InstanceId, InstanceState, Verdict, pinned};
+
+/// How far the stored state of a guest, which is its owner's last report, still holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Presence {
+    /// It holds.
+    AsReported,
+    /// The guest ran, and ended with its host.
+    Down,
+    /// The guest ran, and its host is lost.
+    Unknown,
+}
+
+/// A guest that needs attention.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GuestProblem {
+    /// The guest.
+    pub instance: InstanceId,
+    /// Its name.
+    pub name: String,
+    /// The kind of problem.
+    pub kind: ProblemKind,
+    /// The rest of a sentence that begins with the guest's name.
+    pub text: String,
+}
+
+/// A kind of problem, worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ProblemKind {
+    /// Two hosts report it as running. At the end of a live migration that lasts until the source's next report.
+    RunsTwice,
+    /// It is protected and should run, and does not.
+    Down,
+    /// Its tag cannot be read or contradicts itself, or it is past a limit.
+    Misconfigured,
+    /// It is protected, and has state that keeps it on its host.
+    Pinned,
+}
+
+impl ProblemKind {
+    /// All kinds.
+    pub const ALL: [Self; 4] = [Self::RunsTwice, Self::Down, Self::Misconfigured, Self::Pinned];
+
+    /// Returns its name in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::RunsTwice => "runs_twice",
+            Self::Down => "down",
+            Self::Misconfigured => "misconfigured",
+            Self::Pinned => "pinned",
+        }
+    }
+}
+
+impl State {
+    /// Returns how far the stored state of a guest still holds.
+    pub fn presence(&self, row: &Instance) -> Presence {
+        let Some(owner) = self.host(&row.owner) else { return Presence::Unknown };
+        if row.recovery.is_none() && row.state != InstanceState::Running {
+            return Presence::AsReported;
+        }
+        if self.is_silent(owner) && row.recovery.is_none() {
+            let off = owner.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).count();
+            let reads_off = self.cluster().is_some_and(|cluster| off >= cluster.majority());
+            return if reads_off { Presence::Down } else { Presence::Unknown };
+        }
+        let has_died = row.recovery.is_some() || !matches!(owner.state, HostState::New | HostState::Up { .. });
+        if has_died && !recovery::may_run(self, owner, row.id) { Presence::Down } else { Presence::AsReported }
+    }
+
+    /// Returns whether a host is lost, and has not reported another boot.
+    fn is_silent(&self, host: &Host) -> bool {
+        host.agent.as_ref().is_some_and(|agent| self.is_lost_in(host, agent.boot))
+    }
+
+    /// Returns the guests that need attention, worst first.
+    pub fn guest_problems(&self) -> Vec<GuestProblem> {
+        let mut copies: BTreeMap<InstanceId, Vec<&HostId>> = BTreeMap::new();
+        for host in self.hosts().filter(|host| !self.is_silent(host)) {
+            let running = host.agent.iter().flat_map(|agent| agent.running.difference(&agent.moving));
+            for id in running.filter(|id| recovery::may_run(self, host, **id)) {
+                copies.entry(*id).or_default().push(&host.id);
+            }
+        }
+        let mut problems = Vec::new();
+        for row in self.instances() {
+            let hosts = copies.get(&row.id).map_or(&[][..], Vec::as_slice);
+            let found = [
+                (ProblemKind::RunsTwice, runs_twice(row, hosts)),
+                (ProblemKind::Down, (row.ha_enabled && hosts.is_empty()).then(|| self.why_down(row)).flatten()),
+                (ProblemKind::Misconfigured, misconfigured(row)),
+                (ProblemKind::Pinned, self.why_pinned(row)),
+            ];
+            problems.extend(found.into_iter().filter_map(|(kind, text)| {
+                text.map(|text| GuestProblem { instance: row.id, name: row.name.clone(), kind, text })
+            }));
+        }
+        problems.sort_by(|a, b| (a.kind, &a.name).cmp(&(b.kind, &b.name)));
+        problems
+    }
+
+    fn why_down(&self, row: &Instance) -> Option<String> {
+        let host = &row.owner;
+        let start = row.tracking.requests.iter().find(|request| request.action.power() == Some(true));
+        let why = match (row.recovery.as_ref().map(|recovery| &recovery.stage), row.state) {
+            (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {why}"),
+            (Some(RecoveryStage::Assigned(order)), _) => format!("it is being started on {}", order.host),
+            (Some(RecoveryStage::Waiting | RecoveryStage::Refused { .. }), _) => "it is waiting for a target".into(),
+            (None, _) if self.presence(row) == Presence::Down => format!("{host} is off or has rebooted"),
+            (None, InstanceState::Crashed) => format!("it crashed or failed to start on {host}"),
+            (None, InstanceState::Migrated) => format!("it left {host} by live migration, and no host reports it"),
+            (None, InstanceState::Stopped) => format!("'{}' is pending on {host}", start?.action),
+            (None, InstanceState::Running | InstanceState::Moving) => return None,
+        };
+        Some(match row.tracking.failure.as_str() {
+            "" => format!("is down: {why}"),
+            failure => format!("is down: {why} ({failure})"),
+        })
+    }
+
+    fn why_pinned(&self, row: &Instance) -> Option<String> {
+        let owner = self.host(&row.owner).filter(|_| row.ha_enabled && !row.tracking.undefined)?;
+        let obstacle = pinned(row, &self.segment(owner.segment()?)?.placement)?;
+        Some(format!("stays on {}: {obstacle}", row.owner))
+    }
+}
+
+fn runs_twice(row: &Instance, hosts: &[&HostId]) -> Option<String> {
+    let names = || Vec::from_iter(hosts.iter().map(|host| host.as_str())).join(" and ");
+    (hosts.len() > 1).then(|| format!("is running on {}; it belongs to {}", names(), row.owner))
+}
+
+fn misconfigured(row: &Instance) -> Option<String> {
+    let details = row.details.as_ref().filter(|details| !details.problem.is_empty() && !row.tracking.undefined)?;
+    let effect = if row.ha_enabled { "is protected, but" } else { "is not protected:" };
+    Some(format!("on {} {effect} {}", row.owner, details.problem))
+}
