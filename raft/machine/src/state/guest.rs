@@ -11,7 +11,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use self::boot::is_readmitted_in_place;
-pub(super) use self::boot::{admitted, owner_died};
+pub(super) use self::boot::{admitted, ended_on_arrival, owner_died};
 pub(super) use self::copies::{is_adopted, is_second_copy, may_become_second_copy, second_copies, stopped_copies};
 pub(super) use self::request::{forget, request};
 pub use self::status::{GuestProblem, Presence, ProblemKind};
@@ -129,7 +129,11 @@ pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newl
     let details = row.details.as_ref()?;
     let known = state.instances.get_mut(&row.id)?;
     if newly_running || (row.state == InstanceState::Running && known.state != InstanceState::Running) {
+        // The list that shows it running may come before the result of the request.
+        let start = known.tracking.requests.iter().find(|open| open.action.power() == Some(true));
+        let done = start.map(|open| known.event(GuestEvent::Done(open.action.clone())));
         known.runs_again();
+        return done;
     }
     let was_deferred = known.details.as_ref().is_some_and(|known| known.start_deferred);
     let is_down = matches!(row.state, InstanceState::Stopped | InstanceState::Crashed);

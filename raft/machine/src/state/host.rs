@@ -378,8 +378,8 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
         return Err(Rejected::Held(reason.clone()));
     }
     let has_booted = host.state != HostState::New;
-    let unfenced = host.agent.as_ref().filter(|_| host.fence().is_none()).map(|facts| facts.ran_before.clone());
-    recovery::remember_deaths(state, name);
+    let is_unfenced = host.fence().is_none();
+    recovery::remember_deaths(state, at, name);
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     host.state = HostState::Up { boot };
     // What was said about an earlier boot says nothing about this one.
@@ -394,7 +394,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     events.extend(evacuation::close(state, name, Stay::HostIsBack));
     events.extend(instance::settle(state, at, name));
     if has_booted {
-        events.extend(guest::admitted(state, at, name, unfenced));
+        events.extend(guest::admitted(state, at, name, is_unfenced));
     }
     Ok((Reply::Done, events))
 }

@@ -60,7 +60,7 @@ pub struct Instance {
 pub struct Death {
     /// The host.
     pub host: HostId,
-    /// Its fence.
+    /// Its fence; 0 if the host rebooted and was admitted without one.
     pub fence: Token,
     /// The entry that proved it.
     pub proven_at: LogIndex,

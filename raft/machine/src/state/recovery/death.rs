@@ -10,8 +10,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{may_run_on, runs_since, wait};
 use crate::state::instance::{Group, give};
-use crate::state::{Death, Host, HostState, Instance, Stage, State, host};
+use crate::state::{Death, Host, HostState, Instance, Stage, State, guest, host};
 use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex, Token};
+
+/// Stands for the fence of a boot that ended without one: its host rebooted and was admitted again while disarmed.
+const UNFENCED: Token = Token(LogIndex(0));
 
 /// That an instance ran on a host which is proven dead, while the log still gives it to another one: it was moved there, or
 /// was never more than on its way. The other host's list tells, if it was made since.
@@ -45,8 +48,16 @@ fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
 
 /// Returns the claims of hosts that are fenced, all of each instance.
 fn of_fenced(state: &State) -> impl Iterator<Item = Claim<'_>> {
-    let of_fenced = state.hosts.group(&host::Group::Fenced).filter_map(|host| dead_boot(state, host));
-    of_fenced.flat_map(move |(host, fence, boot, proven_at)| {
+    let ended = state.hosts.group(&host::Group::Fenced).filter_map(|host| dead_boot(state, host));
+    of_boots(state, ended)
+}
+
+/// Returns the claims of boots that are over, each given with its host, its fence and the entry that proved its end.
+fn of_boots<'a>(
+    state: &'a State,
+    ended: impl Iterator<Item = (&'a Host, Token, BootId, LogIndex)>,
+) -> impl Iterator<Item = Claim<'a>> {
+    ended.flat_map(move |(host, fence, boot, proven_at)| {
         let facts = host.agent.as_ref();
         let ran = facts.into_iter().flat_map(move |facts| facts.ran(boot)).map(|id| (id, false));
         let came = facts.into_iter().flat_map(move |facts| facts.came(boot)).map(|id| (id, true));
@@ -192,8 +203,12 @@ impl<'a> Claim<'a> {
 }
 
 /// Keeps what may have died with a host beyond its admission, until the owner of each has told.
-pub(in crate::state) fn remember_deaths(state: &mut State, host: &HostId) {
-    let of_host = of_fenced(state).filter(|claim| claim.dead == host);
+pub(in crate::state) fn remember_deaths(state: &mut State, at: LogIndex, host: &HostId) {
+    let rebooted =
+        state.host(host).and_then(|row| Some((row, UNFENCED, row.admitted_boot()?, row.agent.as_ref()?.boot_at)));
+    // No lists were asked for before this entry, and only a new list settles a claim.
+    let unfenced = of_boots(state, rebooted.into_iter()).map(|claim| Claim { proven_at: at, ..claim });
+    let of_host = of_fenced(state).filter(|claim| claim.dead == host).chain(unfenced);
     let death = |claim: Claim<'_>| {
         let Claim { fence, proven_at, on_its_way, .. } = claim;
         Death { host: host.clone(), fence, proven_at, on_its_way }
@@ -240,8 +255,13 @@ fn end_claims(state: &mut State, at: LogIndex, endings: Vec<Ending>) -> Vec<Even
             Ending::Lives { id } | Ending::Ended { id } => forget_deaths(state, id),
             Ending::Moved { id, to } => events.extend(give(state, at, vec![(id, to)])),
             Ending::Died { id, dead, fence } => {
+                let fenced_since =
+                    state.host(&dead).and_then(|host| dead_boot(state, host)).map(|(_, fence, ..)| fence);
                 events.extend(give(state, at, vec![(id, dead)]));
-                wait(state, id, fence);
+                match Some(fence).filter(|fence| *fence != UNFENCED).or(fenced_since) {
+                    Some(fence) => wait(state, id, fence),
+                    None => events.extend(guest::ended_on_arrival(state, at, id)),
+                }
             }
         }
     }
