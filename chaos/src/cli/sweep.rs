@@ -76,6 +76,7 @@ struct Tally {
     broken: Vec<Report>,
     /// The arguments that make its runs what they are.
     making: String,
+    has_defined_guests: bool,
 }
 
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
@@ -109,7 +110,8 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     let (next, stop) = (AtomicU64::new(args.from), AtomicBool::new(false));
     let end = args.from.saturating_add(args.seeds);
     let making = args.making.words()?;
-    let tally = Mutex::new(Tally { making: making.clone(), ..Tally::default() });
+    let tally =
+        Mutex::new(Tally { making: making.clone(), has_defined_guests: args.making.defined, ..Tally::default() });
     let began = case::clock();
     let progress = Progress::new(args.until.is_none().then_some(args.seeds));
     let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
@@ -214,7 +216,18 @@ impl Tally {
     /// Returns the promises that a batch of this size should have put to the test, and did not.
     fn never_judged(&self) -> Vec<String> {
         let is_idle = |times: &u64| *times == 0 && self.seeds >= SEEDS_FOR_ALL;
-        self.judged.iter().filter(|(_, times)| is_idle(times)).map(|(promise, _)| promise.clone()).collect()
+        let idle = self.judged.iter().filter(|(promise, times)| is_idle(times) && self.exercises(promise));
+        idle.map(|(promise, _)| promise.clone()).collect()
+    }
+
+    /// Returns whether the generated faults give a promise's checker something to judge.
+    fn exercises(&self, promise: &str) -> bool {
+        match promise {
+            // The start guard leaves no second copy to stop. `scenarios/guests` covers it.
+            "S10" => false,
+            "S11" | "L4" => self.has_defined_guests,
+            _ => true,
+        }
     }
 
     /// Returns how the program ends: 1 when a promise broke, 2 when one was never put to the test.
