@@ -264,7 +264,8 @@ impl fmt::Display for Event {
             Self::PlacementChanged { segment, placement: Placement { overcommit_percent, shared_storage } } => {
                 write!(
                     f,
-                    "segment {segment} changed: overcommit {overcommit_percent} %, shared storage {shared_storage:?}"
+                    "segment {segment} changed: {}",
+                    Placement::describe(Some(*overcommit_percent), Some(shared_storage))
                 )
             }
             Self::StartRefused { instance, host, token, reason, .. } if !reason.is_empty() => {

@@ -155,6 +155,16 @@ impl Placement {
             |root: &String| file.path.strip_prefix(root).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         file.is_remote || self.shared_storage.iter().any(holds)
     }
+
+    /// Describes the given parts of a placement, with the ratio as operators type it.
+    pub fn describe(overcommit_percent: Option<u32>, shared_storage: Option<&BTreeSet<String>>) -> String {
+        let ratio = overcommit_percent.map(|percent| format!("overcommit {}.{:02}", percent / 100, percent % 100));
+        let paths = shared_storage.map(|paths| match Vec::from_iter(paths.iter().map(String::as_str))[..] {
+            [] => "no declared shared storage".into(),
+            ref paths => format!("shared storage {}", paths.join(" and ")),
+        });
+        Vec::from_iter(ratio.into_iter().chain(paths)).join(", ")
+    }
 }
 
 impl HostDetails {
@@ -187,8 +197,12 @@ impl StateKind {
 
     /// Parses a list such as `tpm,nvram`, or `none`.
     pub fn parse_list(text: &str) -> Result<BTreeSet<Self>, String> {
-        let words = text.split([',', ' ']).filter(|word| !word.is_empty() && !word.eq_ignore_ascii_case("none"));
-        words.map(str::parse).collect()
+        let words: Vec<&str> = text.split([',', ' ']).filter(|word| !word.is_empty()).collect();
+        match (words.len(), words.iter().any(|word| word.eq_ignore_ascii_case("none"))) {
+            (1, true) => Ok(BTreeSet::new()),
+            (0, _) | (_, true) => Err("give either none or a list such as tpm,nvram".into()),
+            (_, false) => words.into_iter().map(str::parse).collect(),
+        }
     }
 
     /// Formats a list as [`Self::parse_list`] reads it.

@@ -46,7 +46,7 @@ impl Protection {
         let enabled = definition::enabled(tag.attribute("enabled")).map_err(|error| problems.insert(error.to_string()));
         let priority = definition::priority(tag.attribute("priority"));
         let priority = priority.map_err(|error| problems.insert(error.to_string()));
-        let may_lose = StateKind::parse_list(tag.attribute("may-lose").unwrap_or_default());
+        let may_lose = StateKind::parse_list(tag.attribute("may-lose").unwrap_or("none"));
         let may_lose = may_lose.map_err(|error| problems.insert(format!("in the tag's may-lose, {error}")));
         Some(Self {
             enabled: enabled.unwrap_or(false),

@@ -20,7 +20,7 @@ pub(super) use list::listed;
 pub enum Verb {
     /// List the instances.
     List(list::Args),
-    /// Tell what would become of a server of Nova if its host died, and which tag decides.
+    /// Tell what would become of a server of Nova or a libvirt guest if its host died.
     Explain(explain::Args),
     /// Show one instance, and the hosts on which it could be recovered.
     Show(show::Args),

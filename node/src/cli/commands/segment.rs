@@ -18,7 +18,7 @@ pub enum Verb {
     Create(create::Args),
     /// List the segments.
     List(list::Args),
-    /// Change whether a segment's instances are moved after a fence.
+    /// Change whether a segment's instances are moved after a fence, its overcommit ratio or its shared storage.
     Set(set::Args),
     /// Show or change which instances of a segment are recovered, and where.
     Recovery(recovery::Args),

@@ -19,9 +19,11 @@ impl fmt::Display for Change {
             Self::InstanceRequest { instance, action } => write!(f, "request {action} for instance {instance}"),
             Self::InstanceForget { instance } => write!(f, "forget instance {instance}"),
             Self::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
-                write!(f, "change the placement of segment {segment}")?;
-                overcommit_percent.iter().try_for_each(|percent| write!(f, ", overcommit {percent} %"))?;
-                shared_storage.iter().try_for_each(|paths| write!(f, ", shared storage {paths:?}"))
+                write!(
+                    f,
+                    "change segment {segment}: {}",
+                    crate::Placement::describe(*overcommit_percent, shared_storage.as_ref())
+                )
             }
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),

@@ -61,7 +61,7 @@ impl Verb {
             Self::Install { data_dir, hooks_dir } => {
                 if !data_dir.is_dir() {
                     let why = format!(
-                        "{} is no directory; run 'quorumfence agent join' first, or give --data-dir",
+                        "{} is no directory; --data-dir must name the one that 'quorumfence agent join' made",
                         data_dir.display()
                     );
                     return Err(Failure::new(Exit::NotFound, why));

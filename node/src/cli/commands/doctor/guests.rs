@@ -198,7 +198,7 @@ pub(super) fn table(guests: &[TargetsView], format: Format) -> String {
     let all = format == Format::Wide || guests.len() <= GUESTS_SHOWN;
     let shown = guests.iter().filter(|guest| all || guest.hosts.is_empty());
     let rows = shown.map(|guest| vec![guest.name.clone(), guest.summary()]).collect();
-    let none = "Every protected guest could run on another host; '-o wide' lists them.";
+    let none = "Every protected guest could run on another host, each taken alone; '-o wide' lists them.";
     format!("\n{}", output::table(&["GUEST", "COULD RUN ON"], rows, none))
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use clap::ArgGroup;
-use clap::builder::BoolishValueParser;
+
 use quorumfence_machine::{GuestAction, PRIORITY_MAX, StateKind, TagChange};
 
 use super::request::Request;
@@ -14,7 +14,7 @@ use crate::cli::{Failure, Globals};
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
 pub struct Args {
     /// Whether it is recovered on another host when its host dies: on or off.
-    #[arg(long, group = "change", value_name = "SWITCH", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     protection: Option<bool>,
     /// Its place in a recovery, from 0 to 1000; higher starts first.
     #[arg(long, group = "change", value_parser = clap::value_parser!(u16).range(0..=i64::from(PRIORITY_MAX)))]
@@ -23,7 +23,7 @@ pub struct Args {
     #[arg(long, group = "change", value_name = "KINDS", value_parser = StateKind::parse_list)]
     may_lose: Option<BTreeSet<StateKind>>,
     /// Whether it starts when its host boots: on or off.
-    #[arg(long, group = "change", value_name = "SWITCH", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     autostart: Option<bool>,
     #[command(flatten)]
     request: Request,
@@ -32,4 +32,12 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let Args { protection, priority, may_lose, autostart, request } = args;
     request.send(globals, GuestAction::Tag(TagChange { enabled: protection, priority, may_lose, autostart })).await
+}
+
+fn switch(word: &str) -> Result<bool, &'static str> {
+    match word.to_ascii_lowercase().as_str() {
+        "on" | "true" | "yes" | "1" => Ok(true),
+        "off" | "false" | "no" | "0" => Ok(false),
+        _ => Err("give on or off"),
+    }
 }

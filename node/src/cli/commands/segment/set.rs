@@ -1,6 +1,6 @@
 //! `quorumfence segment set`
 
-use quorumfence_machine::{Change, SegmentId};
+use quorumfence_machine::{Change, Placement, SegmentId};
 use quorumfence_proto::pb;
 
 use super::super::super::confirm::typed_name;
@@ -10,19 +10,16 @@ use super::super::super::view::print_change;
 use super::super::super::{Failure, Globals};
 use super::placement::PlacementArgs;
 
+const CHANGES: [&str; 4] = ["evacuation", "overcommit", "shared_storage", "no_shared_storage"];
+
 /// Arguments of `segment set`.
 #[derive(Debug, clap::Args)]
+#[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(CHANGES))]
 pub struct Args {
     /// The segment.
     segment: SegmentId,
     /// Whether instances are moved after a fence.
-    #[arg(
-        long,
-        value_enum,
-        value_name = "SWITCH",
-        required_unless_present = "placement",
-        conflicts_with = "placement"
-    )]
+    #[arg(long, value_enum, value_name = "SWITCH", conflicts_with = "placement")]
     evacuation: Option<Switch>,
     #[command(flatten)]
     placement: PlacementArgs,
@@ -83,9 +80,10 @@ async fn place(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_place(request).await }).await?;
+    let now = Placement::describe(overcommit_percent, placement.paths().as_ref());
     print_change(
         globals.output,
         reply.at,
-        format!("segment {segment} changed; 'quorumfence doctor' shows where its guests could run"),
+        format!("segment {segment} has {now}; 'quorumfence doctor' shows where its guests could run"),
     )
 }

@@ -180,3 +180,12 @@ fn the_guard_comes_into_force_with_the_first_arm_and_no_lagging_controller_ends_
     let locations = Vec::from_iter(rebooted.guests.into_values().map(|known| known.location));
     assert_eq!(locations, [Location::Undecided, Location::Elsewhere(host(2))]);
 }
+
+#[test]
+fn a_list_of_kinds_is_none_or_names_some() {
+    assert_eq!(StateKind::parse_list(" None"), Ok([].into()));
+    assert_eq!(StateKind::parse_list("tpm, NVRAM"), Ok([StateKind::Tpm, StateKind::Nvram].into()));
+    for wrong in ["", ",", "none,tpm", "tmp"] {
+        assert!(StateKind::parse_list(wrong).is_err(), "{wrong}");
+    }
+}
