@@ -18,7 +18,7 @@ binaries() {
     printf 'binary_id(=quorumfence-%s) | ' "$@"
 }
 
-# Prints a filter for all tests of a binary but one, which is the gate's.
+# Prints a filter for all tests of a binary but one, which is the gate's or another lane's.
 all_but() {
     printf '(binary_id(=quorumfence-%s) - test(%s)) | ' "$1" "$2"
 }
@@ -44,7 +44,8 @@ lane_filter() {
         tests_of node::readme every_command_of_the_readme
         ;;
     hosts)
-        binaries drivers::libvirt node::rig node::guests chaos::hosts
+        binaries drivers::libvirt node::rig chaos::hosts
+        all_but node::guests upgrade::
         all_but node::demo_real with_the_default_timing
         ;;
     openstack)
@@ -62,6 +63,7 @@ lane_filter() {
         ;;
     upgrade)
         tests_of node::cli upgrading:: released::live::
+        tests_of node::guests upgrade::
         ;;
     install) ;;
     package)

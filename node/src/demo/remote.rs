@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorumfence_machine::{ControllerId, Event, EventRecord, LogIndex, WallMillis};
+use quorumfence_machine::{ControllerId, Event, EventRecord, LogIndex, Version, WallMillis};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::timing_client::TimingClient;
@@ -145,7 +145,7 @@ impl Remote {
 
     async fn own_events(&mut self, id: ControllerId, first: u64) -> Result<Vec<pb::EventRecord>, Status> {
         let channel = self.channel(id).await?;
-        let request = pb::EventListRequest { from: first, follow: false };
+        let request = pb::EventListRequest { from: first, follow: false, known_version: Version::NEWEST.0 };
         let mut rows = ClusterClient::new(channel).event_list(request).await?.into_inner();
         let mut events = Vec::new();
         while let Some(row) = rows.message().await? {

@@ -7,3 +7,4 @@ mod guard;
 mod site;
 mod state;
 mod targets;
+mod upgrade;

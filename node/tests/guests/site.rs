@@ -84,7 +84,7 @@ impl Site {
         self.0.rig().directory().join("shared").join(name).display().to_string()
     }
 
-    fn table(&self, host: u8) -> Value {
+    pub(crate) fn table(&self, host: u8) -> Value {
         let bytes = std::fs::read(self.host(host).directory().join("agent/guard.json")).unwrap_or_default();
         serde_json::from_slice(&bytes).unwrap_or_default()
     }
@@ -200,7 +200,7 @@ impl Drop for Site {
     }
 }
 
-fn printed(command: &mut std::process::Command) -> (i32, String) {
+pub(crate) fn printed(command: &mut std::process::Command) -> (i32, String) {
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into())
 }

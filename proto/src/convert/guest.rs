@@ -272,6 +272,7 @@ impl From<Tracking> for pb::Tracking {
             ordered_elsewhere: tracking.ordered_elsewhere,
             undefined: tracking.undefined,
             definition_outdated: tracking.definition_outdated,
+            left_down: tracking.left_down,
         }
     }
 }
@@ -286,6 +287,7 @@ impl TryFrom<pb::Tracking> for Tracking {
             ordered_elsewhere: message.ordered_elsewhere,
             undefined: message.undefined,
             definition_outdated: message.definition_outdated,
+            left_down: message.left_down,
         })
     }
 }

@@ -48,13 +48,12 @@ impl From<Parking> for pb::Parking {
     fn from(parking: Parking) -> Self {
         use pb::parking::Kind;
         let kind = match parking {
-            Parking::NoHost => Kind::NoHost(pb::Unit {}),
+            Parking::NoHost | Parking::NoEligibleHost => Kind::NoHost(pb::Unit {}),
             Parking::NoRoom => Kind::NoRoom(pb::Unit {}),
             Parking::Refused(refusal) => Kind::Refused(pb::Refusal::from(refusal).into()),
-            Parking::NoEligibleHost => Kind::NoEligibleHost(pb::Unit {}),
             Parking::EvacuationDisabled => Kind::EvacuationDisabled(pb::Unit {}),
         };
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), none_is_eligible: parking == Parking::NoEligibleHost }
     }
 }
 
@@ -63,10 +62,10 @@ impl TryFrom<pb::Parking> for Parking {
     fn try_from(message: pb::Parking) -> Result<Self, Error> {
         use pb::parking::Kind;
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::NoHost(pb::Unit {}) if message.none_is_eligible => Self::NoEligibleHost,
             Kind::NoHost(pb::Unit {}) => Self::NoHost,
             Kind::NoRoom(pb::Unit {}) => Self::NoRoom,
             Kind::Refused(refusal) => Self::Refused(number::<pb::Refusal, _>(refusal, "refused")?),
-            Kind::NoEligibleHost(pb::Unit {}) => Self::NoEligibleHost,
             Kind::EvacuationDisabled(pb::Unit {}) => Self::EvacuationDisabled,
         })
     }

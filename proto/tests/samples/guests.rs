@@ -141,6 +141,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
                 ordered_elsewhere: true,
                 undefined: true,
                 definition_outdated: true,
+                left_down: true,
             };
         } else {
             return None;

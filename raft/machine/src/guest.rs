@@ -125,6 +125,8 @@ pub struct Tracking {
     pub undefined: bool,
     /// Its owner has a definition that has not reached the log yet.
     pub definition_outdated: bool,
+    /// It died with its host while evacuation was off, and has been neither started nor stopped since.
+    pub left_down: bool,
 }
 
 /// How the libvirt guests of a segment are placed.

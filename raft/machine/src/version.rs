@@ -28,7 +28,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Uncertainty, Verdict, Vote,
+    Change, Destination, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -71,6 +71,14 @@ impl Hash for Version {
         if *self != Self::FIRST {
             self.0.hash(state);
         }
+    }
+}
+
+impl Event {
+    /// Returns whether a released client that knows this cluster version can read the event. All of them know version 3.
+    pub fn is_known_in(&self, version: Version) -> bool {
+        version >= Version::GUARDS_GUESTS
+            || !matches!(self, Self::InstanceChanged { .. } | Self::PlacementChanged { .. })
     }
 }
 

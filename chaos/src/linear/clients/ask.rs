@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{ControllerId, EventRecord, Rejected};
+use quorumfence_machine::{ControllerId, EventRecord, Rejected, Version};
 use quorumfence_node::cluster::authority::Fingerprint;
 use quorumfence_node::cluster::pin::fetch_authority;
 use quorumfence_node::wiring::dial::connect;
@@ -190,7 +190,10 @@ fn changed(reply: tonic::Response<pb::MutationReply>) -> Told {
 
 /// Returns the events as the log tells them; the answer's index is the number of the newest.
 async fn events(mut client: ClusterClient<Channel>, from: u64) -> Result<Told, Status> {
-    let mut stream = client.event_list(pb::EventListRequest { from, follow: false }).await?.into_inner();
+    let mut stream = client
+        .event_list(pb::EventListRequest { from, follow: false, known_version: Version::NEWEST.0 })
+        .await?
+        .into_inner();
     let mut told = Told::value(None, None);
     while let Some(event) = stream.message().await? {
         let event = EventRecord::try_from(event).map_err(|error| Status::data_loss(error.to_string()))?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
-use quorumfence_machine::{HostId, Millis, Reason, Settings};
+use quorumfence_machine::{HostId, Millis, Reason, Settings, Version};
 use quorumfence_node::wiring::testimony;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::explain_request::Subject;
@@ -127,7 +127,8 @@ impl Processes {
         let (host, asides, record, leader) = (host.clone(), self.asides.clone(), self.record.clone(), self.leader());
         let mut lines = self.lines()?;
         self.tasks.spawn(async move {
-            let request = pb::ExplainRequest { subject: Some(Subject::Host(host.to_string())) };
+            let request =
+                pb::ExplainRequest { subject: Some(Subject::Host(host.to_string())), known_version: Version::NEWEST.0 };
             let asked = async { lines.to(leader?).await.ok()?.explain(request).await.ok() };
             let reply = timeout(ANSWER, asked).await.ok().flatten();
             let report = reply.and_then(|reply| reply.into_inner().host);

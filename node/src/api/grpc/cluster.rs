@@ -421,13 +421,13 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         caller::person(&request)?;
         let request = request.into_inner();
         self.fresh(false).await?;
-        Ok(Response::new(events::list(Arc::clone(&self.node), request.from, request.follow)))
+        Ok(Response::new(events::list(Arc::clone(&self.node), request)))
     }
 
     async fn explain(&self, request: Request<pb::ExplainRequest>) -> Answer<pb::ExplainReply> {
         caller::person(&request)?;
         self.fresh_at_leader(false).await?;
-        explain::reply(&self.node, request.into_inner().subject).map(Response::new)
+        explain::reply(&self.node, request.into_inner()).map(Response::new)
     }
 
     async fn arm(&self, request: Request<pb::Mutation>) -> Answer<pb::MutationReply> {

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use futures_util::{Stream, stream};
-use quorumfence_machine::{EventRecord, State};
+use quorumfence_machine::{EventRecord, State, Version};
 use quorumfence_proto::pb;
 use tokio::sync::watch;
 use tonic::Status;
@@ -18,10 +18,11 @@ const PORTION: usize = 256;
 
 pub(super) type EventStream = Pin<Box<dyn Stream<Item = Result<pb::EventRecord, Status>> + Send>>;
 
-/// Returns the events from number `first` on; with `follow`, later ones as they happen until the caller goes.
-pub(super) fn list<E: Environment>(node: Arc<Node<E>>, first: u64, follow: bool) -> EventStream {
+/// Returns the events from number `from` on; with `follow`, later ones as they happen until the caller goes.
+pub(super) fn list<E: Environment>(node: Arc<Node<E>>, request: pb::EventListRequest) -> EventStream {
+    let pb::EventListRequest { from, follow, known_version } = request;
     let newest = node.controller.replica().events();
-    let reader = Reader { node, newest, follow, next: first, portion: VecDeque::new() };
+    let reader = Reader { node, newest, follow, known: Version(known_version), next: from, portion: VecDeque::new() };
     Box::pin(stream::unfold(reader, |mut reader| async move {
         let record = reader.next().await?;
         Some((Ok(record.into()), reader))
@@ -32,6 +33,7 @@ struct Reader<E: Environment> {
     node: Arc<Node<E>>,
     newest: watch::Receiver<u64>,
     follow: bool,
+    known: Version,
     next: u64,
     portion: VecDeque<EventRecord>,
 }
@@ -39,9 +41,11 @@ struct Reader<E: Environment> {
 impl<E: Environment> Reader<E> {
     async fn next(&mut self) -> Option<EventRecord> {
         loop {
-            if let Some(record) = self.portion.pop_front() {
+            while let Some(record) = self.portion.pop_front() {
                 self.next = record.sequence + 1;
-                return Some(record);
+                if record.event.is_known_in(self.known) {
+                    return Some(record);
+                }
             }
             // Seen before the read: an event after it wakes the wait below.
             self.newest.borrow_and_update();

@@ -1,6 +1,6 @@
 //! The explanation of a host or an instance: its state, its fences and its recent events.
 
-use quorumfence_machine::{EventRecord, InstanceId, State};
+use quorumfence_machine::{EventRecord, InstanceId, State, Version};
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::{convert, pb};
 use tonic::Status;
@@ -12,8 +12,8 @@ use crate::environment::Environment;
 /// Events that an explanation shows, the newest.
 const EVENTS_MAX: usize = 40;
 
-pub(super) fn reply<E: Environment>(node: &Node<E>, subject: Option<Subject>) -> Result<pb::ExplainReply, Status> {
-    let (host, instance) = match subject {
+pub(super) fn reply<E: Environment>(node: &Node<E>, request: pb::ExplainRequest) -> Result<pb::ExplainReply, Status> {
+    let (host, instance) = match request.subject {
         Some(Subject::Host(host)) => (convert::name(host, "host")?, None),
         Some(Subject::Instance(instance)) => {
             let row = instances::show(node, &pb::InstanceRequest { instance, ..Default::default() })?;
@@ -26,11 +26,13 @@ pub(super) fn reply<E: Environment>(node: &Node<E>, subject: Option<Subject>) ->
         Some(row) => InstanceId(convert::uuid(row.id.clone(), "instance")?).to_string(),
         None => host.to_string(),
     };
+    let mut events = node.controller.replica().read(|state| named(state, &needle));
+    events.retain(|record| record.event.is_known_in(Version(request.known_version)));
     Ok(pb::ExplainReply {
         host: Some(hosts::report(node, found)),
         instance,
         fences: fences::status(node, Some(&host))?.into_iter().map(Into::into).collect(),
-        events: node.controller.replica().read(|state| named(state, &needle)).into_iter().map(Into::into).collect(),
+        events: events.into_iter().map(Into::into).collect(),
     })
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use indicatif::ProgressBar;
-use quorumfence_machine::{Event, EventRecord, HostId};
+use quorumfence_machine::{Event, EventRecord, HostId, Version};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use tokio::task::JoinSet;
@@ -45,7 +45,8 @@ impl History {
     /// Goes on over another connection.
     pub(super) async fn follow_anew(&mut self, controller: Channel) -> Result<(), Failure> {
         self.follower.shutdown().await;
-        let request = pb::EventListRequest { from: lock(&self.told).next, follow: true };
+        let request =
+            pb::EventListRequest { from: lock(&self.told).next, follow: true, known_version: Version::NEWEST.0 };
         let rows = ClusterClient::new(controller).event_list(request).await?.into_inner();
         self.follower.spawn(listen(rows, Arc::clone(&self.told)));
         Ok(())

@@ -3,7 +3,7 @@
 mod host;
 mod instance;
 
-use quorumfence_machine::{EventRecord, Fence};
+use quorumfence_machine::{EventRecord, Fence, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
@@ -49,7 +49,7 @@ impl Printed for Explained {
 
 async fn explain(subject: pb::explain_request::Subject, look: &Look, globals: &Globals) -> Result<(), Failure> {
     let ask = async |client: &mut Client| {
-        let request = pb::ExplainRequest { subject: Some(subject.clone()) };
+        let request = pb::ExplainRequest { subject: Some(subject.clone()), known_version: Version::NEWEST.0 };
         let reply = client.read(request, |mut client, request| async move { client.explain(request).await }).await?;
         Ok(vec![explained(reply)?])
     };

@@ -106,6 +106,7 @@ impl Instance {
         self.tracking.failure.clear();
         self.tracking.ordered_elsewhere = false;
         self.tracking.undefined = false;
+        self.tracking.left_down = false;
     }
 
     fn event(&self, what: GuestEvent) -> Event {

@@ -142,6 +142,7 @@ pub(super) fn end_where_evacuation_is_off(state: &mut State, at: LogIndex, host:
         instance.recovery = None;
         instance.state = InstanceState::Stopped;
         instance.token = Token(at);
+        instance.tracking.left_down = instance.details.is_some();
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::EventRecord;
+use quorumfence_machine::{EventRecord, Version};
 use quorumfence_proto::pb;
 use tokio::time::sleep;
 
@@ -35,7 +35,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.follow {
         return follow(&mut client, args.from, globals).await;
     }
-    let request = pb::EventListRequest { from: args.from, follow: false };
+    let request = pb::EventListRequest { from: args.from, follow: false, known_version: Version::NEWEST.0 };
     let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
     let mut events: Vec<EventView> = Vec::new();
     while let Some(row) = rows.message().await? {
@@ -53,7 +53,7 @@ async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<()
     let _pause = Pause::begin();
     let mut next = first;
     loop {
-        let request = pb::EventListRequest { from: next, follow: true };
+        let request = pb::EventListRequest { from: next, follow: true, known_version: Version::NEWEST.0 };
         let mut rows =
             client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
         loop {

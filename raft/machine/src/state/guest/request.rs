@@ -14,6 +14,7 @@ impl Instance {
     /// Opens a request. It replaces an open one about power, and includes an open one about the tag.
     pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
         let event = self.event(GuestEvent::Requested(action.clone()));
+        self.tracking.left_down &= action.power() != Some(false);
         let requests = &mut self.tracking.requests;
         let earlier = requests.iter().position(|open| open.action.power().is_some() == action.power().is_some());
         if let (Some(GuestAction::Tag(earlier)), GuestAction::Tag(change)) =
@@ -108,6 +109,7 @@ fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action:
         }
         events.push(row.open_request(at, action.clone()));
     } else {
+        row.tracking.left_down = false;
         row.tracking.failure.clear();
         events.push(row.event(GuestEvent::Requested(action.clone())));
     }

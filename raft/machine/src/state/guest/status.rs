@@ -114,6 +114,9 @@ impl State {
             (None, _) if self.presence(row) == Presence::Down => format!("{host} is off or has rebooted"),
             (None, InstanceState::Crashed) => format!("it crashed or failed to start on {host}"),
             (None, InstanceState::Migrated) => format!("it left {host} by live migration, and no host reports it"),
+            (None, InstanceState::Stopped) if row.tracking.left_down && start.is_none() => format!(
+                "it died with {host} while evacuation was off; run 'quorumfence instance start', or 'stop' to leave it down"
+            ),
             (None, InstanceState::Stopped) => format!("'{}' is pending on {host}", start?.action),
             (None, InstanceState::Running | InstanceState::Moving) => return None,
         };
