@@ -18,7 +18,7 @@ const OWN_DISK: &str = "/var/lib/libvirt/";
 pub(super) fn check(patient: &Patient) -> Check {
     let protected: Vec<&Instance> = patient.instances.iter().filter(|row| row.ha_enabled).collect();
     let mut findings = self_starting(patient);
-    findings.extend(patient.guest_problems.iter().map(problem));
+    findings.extend(patient.guest_problems.iter().map(|found| problem(found, &protected)));
     findings.extend(unguarded(patient));
     findings.extend(without_target(patient));
     findings.extend(transient(&protected));
@@ -106,9 +106,14 @@ fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
     finding.collect()
 }
 
-fn problem(problem: &GuestProblem) -> Finding {
+fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
     let what = format!("{} {}", problem.name, problem.text);
     match problem.kind {
+        ProblemKind::RunsTwice if protected.iter().all(|row| row.id != problem.instance) => Finding::warning(
+            what,
+            "It is not protected, so the cluster leaves both alone. Two copies that write to one disk corrupt it.",
+            "Stop one copy with 'virsh destroy'. If they are separate guests, give one of them a new UUID.",
+        ),
         ProblemKind::RunsTwice => Finding::stop(
             what,
             "Two copies that write to one disk corrupt it. If a live migration has just ended, look again.",
@@ -251,5 +256,20 @@ mod tests {
         assert_eq!(kept, ["segment default moves no guest, and 2 of its guests take part"]);
         let nobody = found(|patient| patient.instances.iter_mut().for_each(|row| row.ha_enabled = false));
         assert_eq!(nobody, ["no guest takes part"]);
+    }
+
+    #[test]
+    fn a_guest_that_runs_twice_stands_against_arming_only_if_it_is_protected() {
+        let guest = patient().instances.remove(0);
+        let twice = GuestProblem {
+            instance: guest.id,
+            name: guest.name.clone(),
+            kind: ProblemKind::RunsTwice,
+            text: String::new(),
+        };
+        assert_eq!(
+            [problem(&twice, &[&guest]).grade, problem(&twice, &[]).grade],
+            [super::super::Grade::Stop, super::super::Grade::Warning]
+        );
     }
 }
