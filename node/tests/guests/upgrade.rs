@@ -51,7 +51,7 @@ fn a_guest_that_the_release_recovered_runs_on_through_the_upgrade_and_is_recover
     let old = |line: &str| printed(Command::new(&released).args(line.split(' ')).arg("--context").arg(&context));
     let old_says = |line, words: &str| until(|| old(line), |(code, said)| *code == 0 && said.contains(words));
     site.set("late_delivery", "'4s'");
-    old_says("arm --reason test", "armed");
+    old_says("arm --reason test", "the cluster may fence");
 
     let image = site.shared("db.qcow2");
     site.define(1, &guest("db", &disk(&image)));
