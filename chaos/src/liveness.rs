@@ -214,6 +214,8 @@ pub struct Recovered {
     /// Where hands that wait for the log are moving an instance.
     moves: BTreeMap<InstanceId, HostId>,
     evacuation_is_off: bool,
+    /// Hosts on their way through the segment of `operator regroup`, which has evacuation off. Events do not name it.
+    regrouped: BTreeSet<HostId>,
     room: Room,
     elsewhere: Elsewhere,
     reports: Reports,
@@ -240,7 +242,7 @@ struct Instance {
     /// Whether it was lost with that host.
     lost_on_its_way: bool,
     opted_out: bool,
-    /// An operator asked to stop it, and it has not started since.
+    /// An operator asked to stop it, or to leave it down by switching evacuation off, and it has not started since.
     stopped_by_request: bool,
 }
 
@@ -261,6 +263,7 @@ impl Promise for Recovered {
                 self.fleet.take(&entry, event);
                 self.elsewhere.take(event, entry.at);
                 self.reports.take(&entry, event);
+                self.follow_regrouping(event);
                 self.take(event);
                 if let Event::HostAdmitted { host, boot } = event {
                     if self.quarantined.get(host) == Some(&Some(*boot)) {
@@ -379,6 +382,23 @@ impl Recovered {
                     row.parked = None;
                 }
                 Destination::Parked(why) => row.parked = Some(*why),
+            }
+        }
+    }
+
+    /// A host that is admitted where evacuation is off gets its parked instances back, stopped.
+    fn follow_regrouping(&mut self, event: &Event) {
+        if let Event::HostReleased { host } = event {
+            self.regrouped.insert(host.clone());
+        } else if let Event::HostEnrolled { host, levels } = event
+            && !levels.is_empty()
+        {
+            self.regrouped.remove(host);
+        } else if let Event::HostAdmitted { host, .. } = event
+            && self.regrouped.contains(host)
+        {
+            for row in self.instances.values_mut().filter(|row| row.holder.as_ref() == Some(host)) {
+                row.stopped_by_request |= row.parked.take_if(|why| *why == Parking::EvacuationDisabled).is_some();
             }
         }
     }

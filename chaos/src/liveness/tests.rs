@@ -322,3 +322,13 @@ fn evacuation_is_an_excuse_only_where_it_is_off() {
     off.observations[0].seen = opened;
     acquits::<Recovered>(&parked(off));
 }
+
+#[test]
+fn a_regrouped_host_leaves_its_instances_down_only_if_it_is_admitted_meanwhile() {
+    let released = Event::HostReleased { host: host("a") };
+    let parked = fenced_a().entry(12, vec![released, enrolled("a", vec![]), parked_for(Parking::EvacuationDisabled)]);
+    let admitted = || Event::HostAdmitted { host: host("a"), boot: crate::invariants::sample::boot(2) };
+    let back = || enrolled("a", vec![vec![Driver::Ipmi]]);
+    acquits::<Recovered>(&the_end(parked.clone().entry(13, vec![admitted(), back()])));
+    convicts::<Recovered>(&the_end(parked.entry(13, vec![back(), admitted()])), "evacuation is off, and it is not");
+}
