@@ -66,9 +66,12 @@ nextest() {
 }
 
 # As README says it, so it installs the last commit and not what is uncommitted.
-install_program() {
+install_program() (
+    # Cargo never checks its own git checkouts for changes, so it would reuse our crates as another commit built them.
+    rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/quorumfence-*
+    trap 'rm -rf "$CARGO_TARGET_DIR"/release/.fingerprint/quorumfence-*' EXIT
     ./deploy/cargo.sh install --locked --git "file://$root" --root "$cache/installed" quorumfence-node
-}
+)
 
 installed_demo() (
     cd / && env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin "$QUORUMFENCE_TEST_INSTALLED" demo --embedded
