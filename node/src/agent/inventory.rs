@@ -82,7 +82,8 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let mut domains = match listed {
         Outcome::Observed(domains) => domains,
         Outcome::Refused(refusal) => {
-            tracing::warn!(host = %shared.host, %refusal, "the hypervisor did not list its instances; the last report stands");
+            let advice = "for libvirt, the agent's user must be a member of the group 'libvirt'";
+            tracing::warn!(host = %shared.host, ?refusal, "the hypervisor denies the agent access; {advice}");
             return;
         }
         Outcome::Unknown(doubt) => {

@@ -2,6 +2,8 @@
 //!
 //! The machine is this one's files under an overlay, with a systemd of its own as process 1.
 
+mod libvirt;
+
 use std::fs::{self, File};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
@@ -61,6 +63,20 @@ impl Machine {
             panic!("{line}\n{}{}\n{}{}", told(&ran.stdout), told(&ran.stderr), self.console(), told(&journal));
         }
         told(&ran.stdout)
+    }
+
+    /// Founds a cluster whose only controller and only host are this machine, and waits until the host is admitted.
+    fn enrol_itself(&self, hypervisor: &str) {
+        self.must("quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
+        self.must("systemctl start quorumfence-controller.service && quorumfence segment create default");
+        self.must(&format!(
+            "quorumfence agent join --token $(quorumfence token create --role agent) --controller 127.0.0.1:7420 --host host1 \
+             --hypervisor {hypervisor}"
+        ));
+        // The firmware's own file belongs to the machine that runs this test.
+        self.must("echo 'system_uuid_file = \"/nowhere\"' >/etc/quorumfence/agent.d/10-firmware.toml");
+        self.must("systemctl start quorumfence-agent.service");
+        self.must("quorumfence host enrol host1 --segment default --wait");
     }
 
     fn until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
@@ -185,16 +201,7 @@ fn an_agent_is_heard_and_admitted_from_within_its_unit() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let machine = Machine::boot(&package(built.path()));
     machine.must("dpkg --install /quorumfence.deb");
-    machine.must("quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
-    machine.must("systemctl start quorumfence-controller.service && quorumfence segment create default");
-    machine.must(
-        "quorumfence agent join --token $(quorumfence token create --role agent) --controller 127.0.0.1:7420 --host host1 \
-         --hypervisor test:///default",
-    );
-    // The firmware's own file belongs to the machine that runs this test.
-    machine.must("echo 'system_uuid_file = \"/nowhere\"' >/etc/quorumfence/agent.d/10-firmware.toml");
-    machine.must("systemctl start quorumfence-agent.service");
-    machine.must("quorumfence host enrol host1 --segment default --wait");
+    machine.enrol_itself("test:///default");
     let unit = machine.must("systemctl show --property NRestarts,User quorumfence-agent.service");
     assert_eq!(unit, "NRestarts=0\nUser=quorumfence-agent\n");
 }

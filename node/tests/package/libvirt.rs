@@ -1,0 +1,41 @@
+//! The packaged agent and start guard beside Debian's libvirt, with its own units, polkit rules and QEMU settings.
+
+use crate::{Machine, package};
+
+fn define(machine: &Machine, name: &str) {
+    let xml = format!(
+        "<domain type='qemu'><name>{name}</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
+         <metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>"
+    );
+    machine.must(&format!("echo \"{xml}\" >/tmp/{name}.xml && virsh define /tmp/{name}.xml"));
+}
+
+#[test]
+fn the_agent_manages_guests_and_the_guard_judges_their_starts() {
+    let built = tempfile::tempdir().expect("a temporary directory");
+    let mut machine = Machine::boot(&package(built.path()));
+    let succeeds = |line: &'static str| move |machine: &mut Machine| machine.run(line).status.success();
+    define(&machine, "web");
+    machine.must("virsh start web");
+    let qemu = machine.must("cat /run/libvirt/qemu/web.pid");
+
+    machine.must("dpkg --install /quorumfence.deb");
+    machine.until("the running libvirtd has loaded the guard", succeeds("test -e /run/quorumfence-guard/loaded"));
+    machine.enrol_itself("qemu:///system");
+    machine.must("quorumfence arm --reason tested");
+    machine.until("the guard knows the guest", succeeds("grep Here /var/lib/quorumfence-agent/guard.json"));
+
+    machine.must("systemctl restart libvirtd.service");
+    assert_eq!(machine.must("virsh domstate web").trim(), "running");
+    assert_eq!(machine.must("cat /run/libvirt/qemu/web.pid"), qemu);
+    machine.must("quorumfence instance stop web --force && quorumfence instance start web");
+    assert_ne!(machine.must("cat /run/libvirt/qemu/web.pid"), qemu);
+
+    machine.must("systemctl stop quorumfence-agent.service && virsh destroy web && virsh start web");
+    define(&machine, "db");
+    let refusal = machine.must("! virsh start db 2>&1");
+    assert!(refusal.contains("Quorumfence refuses to start db"), "{refusal}");
+    machine.must("quorumfence agent guard allow db && virsh start db");
+
+    machine.must("virsh destroy db && dpkg --remove quorumfence && virsh start db");
+}
