@@ -4,7 +4,8 @@
 # The gate runs every test that no lane names. A test belongs in a lane if it is slow, waits for a real timeout, assumes
 # that a real timeout does not fire (an election's, a BMC's), or draws fresh seeds. CONTRIBUTING.md says when to run which.
 
-lanes="consensus fencing cli hosts openstack processes security upgrade install package soak"
+unoptimised_lanes="consensus fencing cli hosts openstack processes security soak"
+lanes="$unoptimised_lanes upgrade install package"
 
 # Prints a filter for the tests of a binary whose names begin with one of the words.
 tests_of() {

@@ -8,6 +8,9 @@ root=$(CDPATH='' cd -- "$(dirname -- "$0")/.." && pwd)
 commit=39bf378
 place=$cache/released-$commit
 
+mkdir -p "$place"
+exec 9>"$place/lock"
+flock 9
 if [ ! -x "$place/quorumfence" ]; then
     if ! git -C "$root" cat-file -e "$commit^{commit}" 2>/dev/null; then
         echo "released: this clone lacks commit $commit, which is release 0.1.0; run 'git fetch --unshallow'" >&2

@@ -65,6 +65,25 @@ nextest() {
     ./deploy/cargo.sh nextest run --locked --workspace --profile gate --test-threads $(($(nproc) + 1)) --filterset "$1"
 }
 
+# Runs the tests of those of these lanes that were chosen, in one run, so that tests which mostly wait go on beside the others.
+run_lanes() {
+    filter=
+    names=
+    for lane in "$@"; do
+        runs "$lane" || continue
+        names="$names $lane"
+        case $lane in
+        gate) filter="$filter | ($(gate_filter))" ;;
+        *) filter="$filter | ($(lane_filter "$lane"))" ;;
+        esac
+    done
+    [ -z "$filter" ] || step "tests of$names" nextest "${filter# | }"
+}
+
+build_release() {
+    QUORUMFENCE_TEST_RELEASED=$(./deploy/released.sh) && export QUORUMFENCE_TEST_RELEASED
+}
+
 # As README says it, so it installs the last commit and not what is uncommitted.
 install_program() (
     # Cargo never checks its own git checkouts for changes, so it would reuse our crates as another commit built them.
@@ -97,18 +116,23 @@ fi
 if runs gate openstack; then
     prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py
 fi
-if runs package; then
-    ./deploy/packages.sh package
-fi
-if runs upgrade; then
-    QUORUMFENCE_TEST_RELEASED=$(./deploy/released.sh)
-    export QUORUMFENCE_TEST_RELEASED
-fi
 
 if runs gate; then
     step format cargo fmt --all --check
     step "script linters" ./deploy/lint.sh
     step clippy ./deploy/cargo.sh clippy --locked --workspace --all-targets -- -D warnings
+fi
+# shellcheck disable=SC2086
+run_lanes gate $unoptimised_lanes
+if runs soak; then
+    step "properties and disk faults with a fresh seed" with_a_fresh_seed
+    step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
+    step mutants ./deploy/cargo.sh run --quiet --locked --bin quorumfence-chaos -- mutants
+fi
+
+# These come last: with an empty cache their optimised builds take most of an hour, which no other result should wait for.
+if runs upgrade; then
+    step "release 0.1.0" build_release
 fi
 if runs install package; then
     export QUORUMFENCE_TEST_INSTALLED="$cache/installed/bin/quorumfence"
@@ -117,25 +141,10 @@ fi
 if runs install; then
     step "demo of the installed program" installed_demo
 fi
-
-# One run for all chosen lanes, so that tests which mostly wait go on beside the others.
-filter=
-for lane in $chosen; do
-    case $lane in
-    gate) filter="$filter | ($(gate_filter))" ;;
-    install) ;;
-    *) filter="$filter | ($(lane_filter "$lane"))" ;;
-    esac
-done
-if [ -n "$filter" ]; then
-    step tests nextest "${filter# | }"
+if runs package; then
+    step "packaging tools" ./deploy/packages.sh package
 fi
-
-if runs soak; then
-    step "properties and disk faults with a fresh seed" with_a_fresh_seed
-    step fuzzing ./deploy/fuzz.sh 15 "$cache/fuzz"
-    step mutants ./deploy/cargo.sh run --quiet --locked --bin quorumfence-chaos -- mutants
-fi
+run_lanes upgrade package
 
 if [ -n "$failed" ]; then
     echo "test: FAILED: ${failed#, }" >&2
