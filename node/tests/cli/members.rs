@@ -1,5 +1,6 @@
 //! Controllers that come and go.
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::lab::{Lab, Ran, failed, free_address, write};
@@ -95,6 +96,19 @@ fn a_leader_is_removed_by_one_command_and_hands_over_first() {
         assert!(told.starts_with("controller-1 is out of the cluster (log #"), "{again}: {told}");
     }
     assert_eq!(roles(&lab), ["controller-2 voter", "controller-3 voter"]);
+}
+
+#[test]
+fn a_new_leader_waits_for_a_voters_first_answer_before_it_calls_it_silent() {
+    let (mut lab, _, [_, third]) = three();
+    lab.signal(third, Signal::STOP);
+    lab.must(&["leader", "transfer", "2"]);
+    let demotion = lab.start(&["member", "demote", "1", "--yes"], "demotion");
+    let log = |name| std::fs::read_to_string(lab.path(name)).unwrap();
+    lab.eventually(&["--version"], |_| log("c2.log").contains("asked to take the vote of controller-1"));
+    lab.signal(third, Signal::CONT);
+    assert_eq!(lab.ended(demotion), Some(0), "{}", std::fs::read_to_string(lab.path("demotion.log")).unwrap());
+    assert_eq!(roles(&lab), ["controller-1 learner", "controller-2 voter", "controller-3 voter"]);
 }
 
 #[test]

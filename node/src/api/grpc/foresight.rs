@@ -29,7 +29,7 @@ pub(super) async fn reply<E: Environment>(
             None => return Ok(pb::ForeseeReply::default()),
         },
         Some(Wish::LeaderTransfer(pb::LeaderTransferRequest { wish: Some(wish), .. })) => {
-            return members::foresee_transfer(node, wish);
+            return members::foresee_transfer(node, wish).await;
         }
         Some(Wish::Member(pb::MemberWish { wish: None }) | Wish::LeaderTransfer(_)) | None => {
             return Err(Status::invalid_argument("field 'wish': it is missing"));

@@ -8,6 +8,7 @@ use quorumfence_proto::pb::leader_transfer_request::Wish;
 use quorumfence_proto::pb::member_wish;
 use quorumfence_proto::{pb, status};
 use quorumfence_raft::{MembershipError, Peer, Status as RaftStatus, VoteChange};
+use tokio::time::{Instant, sleep};
 use tonic::Status;
 
 use super::super::Node;
@@ -16,6 +17,11 @@ use super::foresight::told;
 use super::receipt::Receipt;
 use super::refusal;
 use crate::environment::Environment;
+
+/// How long a new leader waits for the first answers of the voters: time for a connection and a heartbeat.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+const FIRST_ANSWER_POLL: Duration = Duration::from_millis(10);
 
 /// Returns every controller that joined, with what it does in Raft.
 pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
@@ -129,6 +135,19 @@ fn retired(id: ControllerId) -> Status {
     ))
 }
 
+/// Waits until every voter has answered this leader once. One that was elected a moment ago would take them for silent.
+async fn await_first_answers<E: Environment>(node: &Node<E>) {
+    let replica = node.controller.replica();
+    let is_waiting = || {
+        let (status, answered) = (replica.status(), replica.answered());
+        status.leads && status.voters.iter().any(|voter| voter.id != status.id && !answered.contains_key(&voter.id))
+    };
+    let deadline = Instant::now() + FIRST_ANSWER_TIMEOUT;
+    while is_waiting() && Instant::now() < deadline {
+        sleep(FIRST_ANSWER_POLL).await;
+    }
+}
+
 /// Makes a learner a voter.
 pub(super) async fn promote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
     done(node.controller.replica().promote(id).await)
@@ -136,6 +155,7 @@ pub(super) async fn promote<E: Environment>(node: &Node<E>, id: ControllerId) ->
 
 /// Takes a voter's vote. A leader first hands over, and its successor is asked instead.
 pub(super) async fn demote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+    await_first_answers(node).await;
     match node.controller.replica().demote(id).await {
         Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
         changed => done(changed),
@@ -148,6 +168,7 @@ pub(super) async fn replace<E: Environment>(
     old: ControllerId,
     new: ControllerId,
 ) -> Result<pb::MutationReply, Status> {
+    await_first_answers(node).await;
     match node.controller.replica().replace(old, new).await {
         Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
         changed => done(changed),
@@ -183,7 +204,8 @@ pub(super) async fn transfer<E: Environment>(
 }
 
 /// Returns to whom this leader would hand over, or why it would not.
-pub(super) fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Status> {
+pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Status> {
+    await_first_answers(node).await;
     let replica = node.controller.replica();
     let me = replica.id();
     let next = match wish {
@@ -197,6 +219,7 @@ pub(super) fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Re
 
 /// Hands over and returns the answer that sends the caller to the successor, or why there is none.
 async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Status {
+    await_first_answers(node).await;
     let replica = node.controller.replica();
     match replica.hand_over(to).await {
         Ok(()) => status::not_leader(replica.status().leader.as_ref().map(refusal::peer)),
@@ -226,6 +249,7 @@ pub(super) async fn foresee<E: Environment>(
     wish: member_wish::Wish,
 ) -> Result<pb::ForeseeReply, Status> {
     use member_wish::Wish;
+    await_first_answers(node).await;
     let replica = node.controller.replica();
     let members = replica.status();
     if members.changing {
