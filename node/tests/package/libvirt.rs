@@ -15,7 +15,8 @@ fn the_agent_manages_guests_and_the_guard_judges_their_starts() {
     let built = tempfile::tempdir().expect("a temporary directory");
     let mut machine = Machine::boot(&package(built.path()));
     let succeeds = |line: &'static str| move |machine: &mut Machine| machine.run(line).status.success();
-    machine.must("systemctl start libvirtd.service");
+    // Container images forbid packages to touch services; a hypervisor has no such policy.
+    machine.must("rm --force /usr/sbin/policy-rc.d && systemctl start libvirtd.service");
     define(&machine, "web");
     machine.must("virsh start web");
     let qemu = machine.must("cat /run/libvirt/qemu/web.pid");
