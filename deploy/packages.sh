@@ -40,9 +40,20 @@ install_packages() {
     fi
     echo "packages: installing $missing"
     apt_update_once
+    case " $missing" in *" qemu-system-x86 "*) missing="$missing $(matching_qemu)" ;; esac
     # The list is split into words on purpose.
     # shellcheck disable=SC2086
     DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends $missing
+}
+
+# qemu-utils from backports conflicts with the release's emulator. Prints the arguments that make apt install a matching pair.
+matching_qemu() {
+    [ -z "$(missing_packages qemu-utils)" ] || return 0
+    utils=$(dpkg-query -W -f '${Version}' qemu-utils)
+    emulator=$(LC_ALL=C apt-cache policy qemu-system-x86 | sed -n 's/^ *Candidate: //p')
+    dpkg --compare-versions "$utils" gt "$emulator" || return 0
+    echo "packages: qemu-utils $utils conflicts with qemu-system-x86 $emulator, and is replaced by that version" >&2
+    echo "--allow-downgrades qemu-utils=$emulator"
 }
 
 apt_updated=no
