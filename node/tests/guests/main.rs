@@ -3,7 +3,9 @@
 #![expect(clippy::disallowed_methods, reason = "real processes run by the real clock")]
 
 mod commands;
+mod drain;
 mod guard;
+mod lifecycle;
 mod site;
 mod state;
 mod targets;

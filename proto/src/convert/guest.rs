@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails, InstanceId, LogIndex,
-    Need, Placement, RequestResult, Resource, StateKind, TagChange, Token, Tracking,
+    ClusterTime, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestProblem, GuestRequest, HostDetails, InstanceId,
+    LogIndex, Migration, Millis, Need, Placement, RequestResult, Resource, StateKind, TagChange, Token, Tracking,
 };
 
 use super::instance::priority;
@@ -220,6 +220,38 @@ impl TryFrom<pb::guest_action::Tag> for TagChange {
     }
 }
 
+impl From<Migration> for pb::Migration {
+    fn from(migration: Migration) -> Self {
+        let Migration { to, uri, copy_files, timeout, tls, allow_unsafe, requested_at, target_ready } = migration;
+        Self {
+            to: to.to_string(),
+            uri,
+            copy_files,
+            timeout_ms: timeout.0,
+            tls,
+            allow_unsafe,
+            requested_at_ms: requested_at.0,
+            target_ready,
+        }
+    }
+}
+
+impl TryFrom<pb::Migration> for Migration {
+    type Error = Error;
+    fn try_from(message: pb::Migration) -> Result<Self, Error> {
+        Ok(Self {
+            to: name(message.to, "to")?,
+            uri: message.uri,
+            copy_files: message.copy_files,
+            timeout: Millis(message.timeout_ms),
+            tls: message.tls,
+            allow_unsafe: message.allow_unsafe,
+            requested_at: ClusterTime(message.requested_at_ms),
+            target_ready: message.target_ready,
+        })
+    }
+}
+
 impl From<GuestAction> for pb::GuestAction {
     fn from(action: GuestAction) -> Self {
         use pb::guest_action::Kind;
@@ -230,6 +262,7 @@ impl From<GuestAction> for pb::GuestAction {
             GuestAction::Shutdown => Kind::Shutdown(pb::Unit {}),
             GuestAction::Destroy => Kind::Destroy(pb::Unit {}),
             GuestAction::Tag(change) => Kind::Tag(change.into()),
+            GuestAction::Migrate(migration) => Kind::Migrate((*migration).into()),
         };
         Self { kind: Some(kind) }
     }
@@ -246,6 +279,7 @@ impl TryFrom<pb::GuestAction> for GuestAction {
             Kind::Shutdown(pb::Unit {}) => Self::Shutdown,
             Kind::Destroy(pb::Unit {}) => Self::Destroy,
             Kind::Tag(change) => Self::Tag(required(Some(change), "tag")?),
+            Kind::Migrate(migration) => Self::Migrate(Box::new(required(Some(migration), "migrate")?)),
         })
     }
 }

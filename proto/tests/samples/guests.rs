@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Added, AgentReport, Change, Destination, Event, GuestAction, GuestDetails, GuestEvent, GuestFile, GuestRequest,
-    HostDetails, InstanceReport, InstanceState, Millis, Move, Need, Outcome, Parking, Placement, Record, Refusal,
-    RequestResult, Resource, StateKind, TagChange, Tracking,
+    Added, AgentReport, Change, ClusterTime, Destination, Event, GuestAction, GuestDetails, GuestEvent, GuestFile,
+    GuestRequest, HostDetails, InstanceReport, InstanceState, Migration, Millis, Move, Need, Outcome, Parking,
+    Placement, Record, Refusal, RequestResult, Resource, StateKind, TagChange, Tracking,
 };
 
 use super::{BOOT, INSTANCE, OTHER_INSTANCE, TOKEN, host, other_host, record_name, segment_id};
@@ -22,7 +22,7 @@ const RESOURCES: [Resource; 8] = [
     Resource::CpuFeature,
 ];
 
-fn actions() -> [GuestAction; 7] {
+fn actions() -> [GuestAction; 8] {
     let tag =
         TagChange { enabled: Some(false), priority: Some(7), may_lose: Some(BTreeSet::new()), autostart: Some(true) };
     [
@@ -33,6 +33,16 @@ fn actions() -> [GuestAction; 7] {
         GuestAction::Destroy,
         GuestAction::Tag(tag),
         GuestAction::Tag(TagChange::default()),
+        GuestAction::Migrate(Box::new(Migration {
+            to: other_host(),
+            uri: "qemu+tls://other/system".into(),
+            copy_files: vec!["/srv/a".into()],
+            timeout: Millis(60_000),
+            tls: true,
+            allow_unsafe: false,
+            requested_at: ClusterTime(7),
+            target_ready: true,
+        })),
     ]
 }
 

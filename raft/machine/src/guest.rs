@@ -1,6 +1,7 @@
 //! Details of libvirt guests and their hosts: what a guest needs in order to run, and what a host offers.
 
 mod guard;
+mod migration;
 mod request;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,6 +11,7 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 pub use self::guard::{Custody, CustodyMode, GuardTable, GuestRecord, Location, Ownership, StartVerdict};
+pub use self::migration::Migration;
 pub use self::request::{GuestAction, GuestEvent, GuestRequest, RequestResult, TagChange};
 use crate::{HostId, InstanceId};
 
@@ -113,7 +115,7 @@ pub struct HostDetails {
 /// What the cluster tracks about a guest, besides its owner and its recovery.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Tracking {
-    /// Open requests, oldest first: at most one about its power and one about its tag.
+    /// Open requests, oldest first: at most one about its power or its migration, and one about its tag.
     pub requests: Vec<GuestRequest>,
     /// The targets that refused it in this round of its recovery.
     pub refused_by: BTreeSet<HostId>,

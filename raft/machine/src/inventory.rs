@@ -101,8 +101,8 @@ fn agrees(known: &Instance, row: &InstanceReport, as_of: Option<LogIndex>) -> bo
 
 fn answers_a_request(state: &State, host: &HostId, report: &AgentReport) -> bool {
     report.details.iter().flat_map(|details| &details.results).any(|result| {
-        let Some(row) = state.instance(&result.instance).filter(|row| row.owner == *host) else { return false };
-        let open = row.tracking.requests.iter().find(|open| open.token == result.token);
+        let Some(row) = state.instance(&result.instance) else { return false };
+        let open = row.tracking.requests.iter().find(|open| open.token == result.token && row.addressee(open) == host);
         open.is_some_and(|open| result.failure.is_empty() || !open.action.is_automatic())
     })
 }

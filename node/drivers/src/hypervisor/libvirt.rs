@@ -29,8 +29,10 @@ use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, Star
 
 mod events;
 mod host;
+mod incoming;
 mod inventory;
 mod memory;
+mod migration;
 mod operations;
 mod session;
 mod stamp;
@@ -57,6 +59,8 @@ const REQUEST_LIFE: Duration = Duration::from_secs(5);
 pub struct Libvirt {
     link: Arc<Link>,
     seats: Arc<Semaphore>,
+    /// Held by the one outgoing migration, which has a thread and a connection of its own.
+    migrating: Arc<Semaphore>,
     starting: Starts,
     news: Arc<News>,
     memory: Memory,
@@ -99,6 +103,7 @@ impl Libvirt {
         Self {
             link: Arc::new(Link::new(uri, Arc::clone(&news))),
             seats: Arc::new(Semaphore::new(CALLS_MAX)),
+            migrating: Arc::new(Semaphore::new(1)),
             starting: Starts::default(),
             news,
             memory: Memory::default(),
@@ -126,16 +131,21 @@ impl Libvirt {
         send_within: Duration,
         order: impl FnOnce(&Session) -> Result<T, Failure> + Send + 'static,
     ) -> Outcome<T> {
+        let remember = self.failure_recorder(instance);
+        self.call(Call::Change, deadline, send_within, move |session| order(session).inspect_err(remember)).await
+    }
+
+    /// Forgets a guest's last failure, and returns a function that records the next.
+    fn failure_recorder(&self, instance: InstanceId) -> impl FnOnce(&Failure) + Send + use<> {
         lock(&self.seen).failures.remove(&instance);
         let seen = Arc::clone(&self.seen);
-        let remember = move |failure: &Failure| {
+        move |failure: &Failure| {
             let failures = &mut lock(&seen).failures;
             if failures.len() >= FAILURES_MAX {
                 failures.pop_first();
             }
             failures.insert(instance, one_line(&failure.to_string()));
-        };
-        self.call(Call::Change, deadline, send_within, move |session| order(session).inspect_err(remember)).await
+        }
     }
 
     async fn start_guest(
@@ -269,6 +279,11 @@ impl GuestControl for Libvirt {
                 let has_crashed = started == Outcome::Observed(InstanceState::Crashed);
                 return if has_crashed { Outcome::Refused(Refusal::Hypervisor) } else { started.map(drop) };
             }
+            Operation::Migrate(plan) => return self.migrate(instance, *plan, deadline).await,
+            Operation::PrepareMigration(plan) => {
+                let files = self.files.clone();
+                Box::new(move |session, instance| incoming::prepare(session.connect(), instance, &plan, files.as_ref()))
+            }
             Operation::Ping => Box::new(|session, instance| state::find(session.connect(), instance).map(drop)),
             Operation::Shutdown => Box::new(operations::shutdown),
             Operation::Destroy => Box::new(|session, instance| operations::destroy(session, instance).map(drop)),
@@ -345,4 +360,10 @@ enum Failure {
     /// The deadline passed before the order was sent.
     #[error("the deadline passed before the order was sent")]
     Late,
+}
+
+impl From<super::definition::Error> for Failure {
+    fn from(error: super::definition::Error) -> Self {
+        Self::Refused(error.to_string())
+    }
 }

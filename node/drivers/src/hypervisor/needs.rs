@@ -184,6 +184,28 @@ impl<'a> Needs<'a> {
     }
 }
 
+/// Returns the files of a definition as they resolve on a host, whether or not the guest is protected.
+pub(super) fn files(xml: &str, host: &HostView) -> Result<BTreeSet<GuestFile>, definition::Error> {
+    let document = definition::document_of_any_length(xml)?;
+    let domain = document.root_element();
+    Ok(Needs::of(domain, &definition::read(domain)?, host).files)
+}
+
+/// Returns the target devices, such as `vda`, of the disks that a live migration can copy, by their resolved paths.
+pub(super) fn copyable_disks(xml: &str, host: &HostView) -> Result<BTreeMap<String, String>, definition::Error> {
+    let document = definition::document_of_any_length(xml)?;
+    let is_copyable = |disk: &Node<'_, '_>| {
+        let is_image = disk.has_tag_name("disk") && matches!(disk.attribute("type"), Some("file" | "volume"));
+        is_image && child(*disk, "shareable").is_none()
+    };
+    let entry = |disk: Node<'_, '_>| {
+        let mut needs = Needs { host, files: BTreeSet::new(), resources: BTreeSet::new() };
+        needs.source(StateKind::Disk, child(disk, "source")?);
+        Some((needs.files.pop_first()?.path, child(disk, "target")?.attribute("dev")?.to_string()))
+    };
+    Ok(devices(document.root_element()).filter(is_copyable).filter_map(entry).collect())
+}
+
 fn has_nvram(os: Node<'_, '_>) -> bool {
     let loader = |attribute| child(os, "loader").and_then(|loader| loader.attribute(attribute));
     let is_uefi = os.attribute("firmware") == Some("efi") || loader("type") == Some("pflash");

@@ -182,6 +182,7 @@ impl GuestControl for LaboratoryHypervisor {
             Operation::Tag(change) => world.tag(host, instance, &change),
             Operation::TakeAutostart => world.move_autostart(host, instance, true),
             Operation::ReturnAutostart => world.move_autostart(host, instance, false),
+            Operation::PrepareMigration(_) | Operation::Migrate(_) => return Outcome::Refused(Refusal::Unsupported),
         }
         Outcome::Observed(())
     }

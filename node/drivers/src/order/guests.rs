@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Outcome, TagChange};
+use quorumfence_machine::{
+    GuardTable, GuestFile, GuestRecord, HostDetails, InstanceId, Location, Migration, Outcome, TagChange,
+};
 use serde::{Deserialize, Serialize};
 
 /// Management of the guests on this host.
@@ -50,6 +52,40 @@ pub enum Operation {
     TakeAutostart,
     /// Undoes [`Self::TakeAutostart`].
     ReturnAutostart,
+    /// Checks that a live migration to this host would overwrite no file, and keeps a definition that it would replace.
+    PrepareMigration(Box<MigrationPlan>),
+    /// Live-migrates it away. It is aborted at its own timeout, and when the caller stops waiting.
+    Migrate(Box<MigrationPlan>),
+}
+
+/// A live migration, with what the log says about its guest.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MigrationPlan {
+    /// The request, with the time that is left as its timeout.
+    pub migration: Migration,
+    /// The guest's definition.
+    pub definition: String,
+    /// Its files as its owner resolved them.
+    pub files: Vec<GuestFile>,
+    /// The target lists the guest already, so a job of the guest is this migration, begun before the agent restarted.
+    pub has_begun: bool,
+}
+
+impl MigrationPlan {
+    /// Returns the plan for a request in a guest's record.
+    pub fn of(migration: &Migration, record: &GuestRecord) -> Self {
+        Self {
+            migration: migration.clone(),
+            definition: record.definition.clone(),
+            files: record.details.as_ref().map(|details| details.files.clone()).unwrap_or_default(),
+            has_begun: record.ownership.location == Location::Elsewhere(migration.to.clone()),
+        }
+    }
+
+    /// Returns the files that are copied.
+    pub fn copied(&self) -> impl Iterator<Item = &GuestFile> {
+        self.files.iter().filter(|file| self.migration.copy_files.contains(&file.path))
+    }
 }
 
 /// How a guest is started. The default boots it as a transient guest, or replaces the definition that is there.

@@ -1,12 +1,15 @@
-//! Reads of libvirt guests: their rows, their names, and where they could be recovered.
+//! Reads of libvirt guests: their rows, their names, and where they could be recovered or migrated.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::secret::ClusterKey;
-use quorumfence_machine::{HostId, Instance, InstanceId, InstanceState, Parking, Presence, State, obstacle, pinned};
-use quorumfence_proto::{convert, pb};
+use quorumfence_machine::{
+    DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle, pinned,
+    plan_drain,
+};
+use quorumfence_proto::{convert, pb, status};
 use tonic::Status;
 
 use super::super::Node;
@@ -138,4 +141,49 @@ fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: us
         }
     }
     reply
+}
+
+/// Plans the drain of a host, among the targets that this controller hears.
+pub(super) fn drain_plan<E: Environment>(
+    node: &Node<E>,
+    request: pb::HostDrainPlanRequest,
+) -> Result<pb::HostDrainPlanReply, Status> {
+    let host: HostId = convert::name(request.host, "host")?;
+    let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
+    let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
+    let sights = node.controller.sights();
+    let trouble = |id: &HostId| match sights.get(id).filter(|sight| sight.attending) {
+        None => Some("has an agent that is not connected"),
+        Some(sight) => sight.hypervisor_down.then_some("has a hypervisor that does not answer"),
+    };
+    let excluded = |id: &HostId| {
+        if targets.is_empty() || targets.contains(id) { trouble(id) } else { Some("is not a chosen target") }
+    };
+    let planned = node.controller.replica().read(|state| {
+        if let Some(unknown) = targets.iter().find(|id| state.host(id).is_none()) {
+            return Err(Rejected::UnknownHost(unknown.clone()));
+        }
+        let plan = plan_drain(state, &host, excluded)?;
+        match trouble(&host) {
+            Some(why) => Err(Rejected::Conflict(format!("{host} {why}; see 'quorumfence host show {host}'"))),
+            None => Ok(plan.into_iter().map(|(guest, step)| planned_guest(guest, step)).collect()),
+        }
+    });
+    Ok(pb::HostDrainPlanReply { guests: planned.map_err(|why| status::rejected(&why))? })
+}
+
+fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
+    use pb::host_drain_plan_reply::guest::Step;
+    let (step, copy_files) = match step {
+        DrainStep::Move { to, copy_files } => (Step::MoveTo(to.to_string()), copy_files),
+        DrainStep::UnderWay(to) => (Step::UnderWayTo(to.to_string()), Vec::new()),
+        DrainStep::Blocked(why) => (Step::Blocked(why), Vec::new()),
+        DrainStep::Stays(why) => (Step::Stays(why.into()), Vec::new()),
+    };
+    pb::host_drain_plan_reply::Guest {
+        instance: guest.id.0.into(),
+        name: guest.name.clone(),
+        step: Some(step),
+        copy_files,
+    }
 }

@@ -30,7 +30,7 @@ note() {
 }
 
 # A real power cut sends no FIN: the cable goes first, then everything dies at once.
-power_off() {
+end_boot() {
     ip link set "$VETH" down 2>/dev/null
     if init_lives; then
         kill -KILL "$init"
@@ -47,7 +47,10 @@ power_off() {
     rm -f "$host_directory/init"
     # Before anybody can read that it is off.
     [ "$(cat "$host_directory/power")" = 0 ] || note off
-    echo 0 >"$host_directory/power"
+}
+
+power_off() {
+    end_boot && echo 0 >"$host_directory/power"
 }
 
 power_on() {
@@ -85,8 +88,9 @@ locked() {
     return "$answer"
 }
 
+# A chassis keeps its power during a reset.
 restart() {
-    power_off && power_on
+    end_boot && power_on
 }
 
 set_one() {

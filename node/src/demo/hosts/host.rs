@@ -140,12 +140,17 @@ impl Host {
 
     /// Switches it on under a new boot id. Returns at once; see [`Host::wait_for_libvirt`].
     pub fn power_on(&self) -> Result<(), Error> {
-        self.set_power("1")
+        self.set_chassis("power", "1")
     }
 
     /// Cuts its power as its BMC does. When it returns, every process of the host is gone.
     pub fn power_off(&self) -> Result<(), Error> {
-        self.set_power("0")
+        self.set_chassis("power", "0")
+    }
+
+    /// Reboots it under a new boot id. Its BMC reads On throughout.
+    pub fn reset(&self) -> Result<(), Error> {
+        self.set_chassis("reset", "1")
     }
 
     /// Tells whether its chassis is on.
@@ -237,9 +242,9 @@ impl Host {
         self.directory.join("run/libvirt/libvirt-sock")
     }
 
-    fn set_power(&self, value: &str) -> Result<(), Error> {
+    fn set_chassis(&self, name: &str, value: &str) -> Result<(), Error> {
         let chassis = self.chassis.as_os_str();
-        let words = ["set", "power", value].map(AsRef::as_ref);
+        let words = ["set", name, value].map(AsRef::as_ref);
         command("sh", [chassis, self.directory.as_os_str()].into_iter().chain(words)).map(drop)
     }
 

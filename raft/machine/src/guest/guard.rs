@@ -77,7 +77,7 @@ pub struct GuestRecord {
     pub details: Option<Arc<GuestDetails>>,
     /// The requests that are due on the asking host.
     pub requests: Vec<GuestRequest>,
-    /// Its definition if one of those is a start, and empty otherwise.
+    /// Its definition if one of those is a start or a migration, and empty otherwise.
     pub definition: String,
 }
 

@@ -1,11 +1,11 @@
-//! Requests to start, stop or tag a guest on the host that owns it, and the events that they cause.
+//! Requests to start, stop, tag or migrate a guest on the host that owns it, and the events that they cause.
 
 use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{InstanceId, StateKind, Token};
+use crate::{InstanceId, Migration, StateKind, Token};
 
 /// A request that the agent of a guest's owner has yet to carry out.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -31,6 +31,8 @@ pub enum GuestAction {
     Destroy,
     /// Change its metadata, live and persistent.
     Tag(TagChange),
+    /// Move it to another host while it runs. Tried once.
+    Migrate(Box<Migration>),
 }
 
 /// A change of a guest's metadata; `None` leaves a value as it is.
@@ -83,8 +85,18 @@ impl GuestAction {
         match self {
             Self::Start | Self::Autostart | Self::Restart => Some(true),
             Self::Shutdown | Self::Destroy => Some(false),
-            Self::Tag(_) => None,
+            Self::Tag(_) | Self::Migrate(_) => None,
         }
+    }
+
+    /// Returns whether it changes only metadata, and so still holds on another host or in another boot.
+    pub(crate) fn is_tag(&self) -> bool {
+        matches!(self, Self::Tag(_))
+    }
+
+    /// Returns the migration that it asks for.
+    pub fn migration(&self) -> Option<&Migration> {
+        if let Self::Migrate(migration) = self { Some(migration) } else { None }
     }
 
     /// Returns whether the cluster asks for it by itself, and retries it after a failure.
@@ -114,6 +126,7 @@ impl fmt::Display for GuestAction {
             Self::Restart => f.write_str("restart when armed"),
             Self::Shutdown => f.write_str("shutdown"),
             Self::Destroy => f.write_str("forced stop"),
+            Self::Migrate(migration) => write!(f, "live migration to {}", migration.to),
             Self::Tag(change) => {
                 let switch = |on| if on { "on" } else { "off" };
                 let parts = [

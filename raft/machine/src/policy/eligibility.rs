@@ -36,9 +36,18 @@ fn needed_files(guest: &Instance) -> impl Iterator<Item = &GuestFile> {
 
 /// Returns why a host cannot run a guest that is not pinned. Agents of release 0.1.0 report nothing to check.
 pub(super) fn mismatch(state: &State, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    mismatch_with(state, guest, host, needed_files(guest))
+}
+
+fn mismatch_with<'a>(
+    state: &State,
+    guest: &'a Instance,
+    host: &Host,
+    files: impl Iterator<Item = &'a GuestFile>,
+) -> Option<Obstacle> {
     let details = guest.details.as_ref()?;
     let offered = host.agent.as_ref()?.details.as_ref()?;
-    let mounts = needed_files(guest).filter(|file| !file.mount.is_empty()).map(|file| (Resource::Mount, &file.mount));
+    let mounts = files.filter(|file| !file.mount.is_empty()).map(|file| (Resource::Mount, &file.mount));
     let mut needs = mounts.chain(details.needs.iter().map(|need| (need.resource, &need.name)));
     if let Some((resource, name)) = needs.find(|(resource, name)| !offered.has(*resource, name)) {
         return Some(Obstacle::Lacks(Need { resource, name: name.clone() }));
@@ -49,6 +58,17 @@ pub(super) fn mismatch(state: &State, guest: &Instance, host: &Host) -> Option<O
 
 /// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
 pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host) -> Option<Obstacle> {
+    obstacle_with(state, segment, guest, host, needed_files(guest))
+}
+
+/// Like [`obstacle`], for a guest that needs the mounts of these files.
+pub(super) fn obstacle_with<'a>(
+    state: &State,
+    segment: &Segment,
+    guest: &'a Instance,
+    host: &Host,
+    files: impl Iterator<Item = &'a GuestFile>,
+) -> Option<Obstacle> {
     let Some(agent) = host.agent.as_ref().filter(|agent| host.up_boot() == Some(agent.boot)) else {
         return Some(Obstacle::Unavailable("is not up"));
     };
@@ -62,7 +82,7 @@ pub fn obstacle(state: &State, segment: &Segment, guest: &Instance, host: &Host)
     if let Some((_, why)) = reasons.into_iter().find(|(holds, _)| *holds) {
         return Some(Obstacle::Unavailable(why));
     }
-    mismatch(state, guest, host).or_else(|| {
+    mismatch_with(state, guest, host, files).or_else(|| {
         let running =
             state.instances_of(&host.id).filter(|row| row.recovery.is_none() && row.state.dies_with_its_owner());
         let needed = running.map(|row| row.memory_mib).fold(guest.memory_mib, u64::saturating_add);

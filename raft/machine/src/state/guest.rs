@@ -3,6 +3,7 @@
 mod boot;
 mod copies;
 mod custody;
+mod migration;
 mod request;
 mod status;
 
@@ -95,8 +96,9 @@ impl Instance {
         self.tracking.requests.iter().find_map(|request| request.action.power())
     }
 
+    /// Drops an open request about its power or its migration.
     pub(super) fn drop_power_request(&mut self) {
-        self.tracking.requests.retain(|request| request.action.power().is_none());
+        self.tracking.requests.retain(|request| request.action.is_tag());
     }
 
     /// Forgets what only mattered until the guest ran again.

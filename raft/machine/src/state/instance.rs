@@ -220,13 +220,15 @@ pub(super) enum Group {
     OwnedBy(HostId),
     MayHaveDied,
     InRecovery,
+    MigratingTo(HostId),
 }
 
 impl Grouped<Group> for Instance {
     fn groups(&self) -> impl Iterator<Item = Group> {
         let may_have_died = self.may_have_died.iter().map(|_| Group::MayHaveDied);
         let in_recovery = self.recovery.iter().map(|_| Group::InRecovery);
-        may_have_died.chain(in_recovery).chain([Group::OwnedBy(self.owner.clone())])
+        let migrating = self.migration().map(|migration| Group::MigratingTo(migration.to.clone()));
+        may_have_died.chain(in_recovery).chain(migrating).chain([Group::OwnedBy(self.owner.clone())])
     }
 }
 

@@ -1,7 +1,7 @@
 //! libvirt's events, of which this driver wants two facts: that something changed, so that the inventory is read again, and
 //! which domains a live migration took away, which nothing says later of one that left no definition behind.
 //!
-//! The only unsafe code of the driver: `virt` does not wrap event registration. A callback runs on the event loop's
+//! It needs unsafe code: `virt` does not wrap event registration. A callback runs on the event loop's
 //! thread, touches nothing but [`News`], whose lock is only ever held for a moment, and so can neither block nor panic.
 
 use std::collections::{BTreeSet, VecDeque};

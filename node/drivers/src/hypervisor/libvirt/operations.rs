@@ -48,15 +48,19 @@ pub(super) fn take_autostart(session: &Session, instance: InstanceId) -> Result<
 
 /// Sets libvirt's own autostart, and removes the cluster's note.
 pub(super) fn give_autostart(session: &Session, instance: InstanceId, autostart: bool) -> Result<(), Failure> {
-    let guest = defined(session, instance)?;
+    set_autostart(&defined(session, instance)?, autostart)
+}
+
+/// Like [`give_autostart`], without the session's deadline.
+pub(super) fn set_autostart(guest: &Guest, autostart: bool) -> Result<(), Failure> {
     if autostart || guest.is_persistent()? {
         guest.set_autostart(autostart)?;
     }
-    set_metadata(&guest, AUTOSTART_NAMESPACE, None)
+    set_metadata(guest, AUTOSTART_NAMESPACE, None)
 }
 
 /// libvirt deletes the TPM state, snapshots and checkpoints of a transient domain when it stops, so such a domain is defined first.
-fn keep_state(connect: &Connect, guest: &Guest) -> Result<(), Failure> {
+pub(super) fn keep_state(connect: &Connect, guest: &Guest) -> Result<(), Failure> {
     if !guest.is_persistent()? {
         let definition = inventory::inactive_definition(guest)?;
         let flags = sys::VIR_CONNECT_LIST_DOMAINS_HAS_CHECKPOINT;

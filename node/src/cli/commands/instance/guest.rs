@@ -41,7 +41,7 @@ impl Guest {
         client.read(self.request(local), |mut client, request| async move { client.instance_show(request).await }).await
     }
 
-    pub(super) async fn find(&self, client: &mut Client) -> Result<Instance, Failure> {
+    pub(in crate::cli) async fn find(&self, client: &mut Client) -> Result<Instance, Failure> {
         understood(self.row(client, false).await?)
     }
 

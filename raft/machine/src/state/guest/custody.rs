@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use super::is_in_service;
+use super::{is_in_service, migration};
 use crate::state::{Cluster, Host, HostState, Instance, State, may_run_on, recovery};
 use crate::{
     BootId, Custody, CustodyMode, GuestAction, GuestRecord, GuestRequest, HostId, InstanceId, InstanceState, Location,
@@ -27,6 +27,7 @@ impl State {
         }
         let mut due: Vec<(&Instance, &GuestRequest)> = self
             .instances_of(name)
+            .chain(self.instances_migrating_to(name))
             .flat_map(|row| self.due_requests(host, boot, row).map(move |request| (row, request)))
             .collect();
         due.sort_by_key(|(row, _)| Reverse(row.priority));
@@ -52,9 +53,14 @@ impl State {
         } else if matches!(ownership.location, Location::Here | Location::Migrated) && self.may_be_recovered(id) {
             ownership.location = Location::Undecided;
         }
-        let requests: Vec<GuestRequest> =
+        let mut requests: Vec<GuestRequest> =
             row.into_iter().flat_map(|row| self.due_requests(host, boot, row)).cloned().collect();
-        let starts = requests.iter().any(|request| request.action.power() == Some(true));
+        for request in &mut requests {
+            if let GuestAction::Migrate(open) = &mut request.action {
+                open.timeout = open.time_left(migration::clock(self));
+            }
+        }
+        let starts = requests.iter().any(|open| open.action.power() == Some(true) || open.action.migration().is_some());
         let current = row.filter(|row| starts && !row.tracking.definition_outdated);
         Some(GuestRecord {
             boot,
@@ -76,15 +82,16 @@ impl State {
 
     fn due_requests<'a>(
         &self,
-        host: &Host,
+        host: &'a Host,
         boot: BootId,
         row: &'a Instance,
     ) -> impl Iterator<Item = &'a GuestRequest> + use<'a> {
-        let holds = row.owner == host.id && row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
-        let is_armed = self.cluster().is_some_and(|cluster| cluster.armed);
+        let holds = row.recovery.is_none() && is_in_service(host) && is_admitted(host, boot);
+        let is_armed = self.is_armed_for(&host.id);
         row.tracking
             .requests
             .iter()
+            .filter(move |request| *row.addressee(request) == host.id)
             .filter(move |request| holds && (is_armed || request.action != GuestAction::Restart))
     }
 }

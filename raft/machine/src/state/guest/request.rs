@@ -1,8 +1,8 @@
-//! Operators' requests about a guest: start, stop, set and forget.
+//! Operators' requests about a guest: start, stop, set, migrate and forget.
 
 use std::sync::Arc;
 
-use super::is_in_service;
+use super::{is_in_service, migration};
 use crate::state::apply::Effect;
 use crate::state::{HostState, Instance, State, may_run_on, recovery};
 use crate::{
@@ -11,12 +11,12 @@ use crate::{
 };
 
 impl Instance {
-    /// Opens a request. It replaces an open one about power, and includes an open one about the tag.
+    /// Opens a request. It replaces an open one about power or a migration, and includes an open one about the tag.
     pub(super) fn open_request(&mut self, at: LogIndex, mut action: GuestAction) -> Event {
         let event = self.event(GuestEvent::Requested(action.clone()));
         self.tracking.left_down &= action.power() != Some(false);
         let requests = &mut self.tracking.requests;
-        let earlier = requests.iter().position(|open| open.action.power().is_some() == action.power().is_some());
+        let earlier = requests.iter().position(|open| open.action.is_tag() == action.is_tag());
         if let (Some(GuestAction::Tag(earlier)), GuestAction::Tag(change)) =
             (earlier.map(|place| requests.remove(place).action), &mut action)
         {
@@ -34,13 +34,15 @@ pub(in crate::state) fn request(state: &mut State, at: LogIndex, id: InstanceId,
     let owner = state.host(&row.owner).ok_or_else(|| Rejected::UnknownHost(row.owner.clone()))?;
     let (name, host) = (&row.name, &row.owner);
     let other = may_run_on(state, id).find(|other| other.id != *host || row.recovery.is_some());
-    if let Some(other) = other.filter(|_| action.power().is_some()) {
+    if let Some(other) = other.filter(|_| !action.is_tag()) {
         return Err(Rejected::Conflict(format!(
             "{name} belongs to {host}, and {} reports a copy of it; wait until its migration or recovery has ended, or stop \
              that copy with virsh",
             other.id
         )));
     }
+    let accepted = action.migration().map(|asked| migration::accept(state, row, asked)).transpose()?;
+    let action = &accepted.map_or_else(|| action.clone(), |migration| GuestAction::Migrate(Box::new(migration)));
     let fence = if let HostState::Fenced { token } = owner.state { Some(token) } else { None };
     if let Some(fence) = row.recovery.as_ref().map(|recovery| recovery.fence).or(fence) {
         return request_without_host(state, at, id, action, fence);
@@ -124,11 +126,20 @@ fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action:
     Ok((Reply::Done, events))
 }
 
-/// Closes the request that a result is about. An automatic one that failed stays open.
+/// Closes the request that a result is about. An automatic one that failed stays open, and so does a migration that its
+/// target has agreed to.
 pub(super) fn finish(state: &mut State, host: &HostId, result: &RequestResult) -> Option<Event> {
-    let row = state.instance(&result.instance).filter(|row| row.owner == *host)?;
-    let place = row.tracking.requests.iter().position(|open| open.token == result.token)?;
+    let row = state.instance(&result.instance)?;
+    let place =
+        row.tracking.requests.iter().position(|open| open.token == result.token && row.addressee(open) == host)?;
     let row = state.instances.get_mut(&result.instance)?;
+    if let GuestAction::Migrate(migration) = &mut row.tracking.requests[place].action
+        && !migration.target_ready
+        && result.failure.is_empty()
+    {
+        migration.target_ready = true;
+        return None;
+    }
     let action = row.tracking.requests[place].action.clone();
     if result.failure.is_empty() || !action.is_automatic() {
         row.tracking.requests.remove(place);

@@ -1,5 +1,7 @@
 //! Guests with details: their definitions, targets, requests and copies.
 
+mod drain;
+
 use std::sync::Arc;
 
 use super::rig::{Rig, boot, host, instance};

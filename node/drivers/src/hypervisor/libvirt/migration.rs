@@ -1,0 +1,172 @@
+//! Outgoing live migration. It is peer-to-peer, so libvirt finishes it or rolls it back even if the agent ends, and pre-copy, so
+//! the guest is whole on this host until it runs on the target. The definition and the files here are kept (S11).
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use quorumfence_machine::{Doubt, InstanceId, InstanceState, Migration, Outcome, StateKind};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout};
+use virt::connect::Connect;
+use virt::domain::{Domain as Guest, MigrateParameters};
+use virt::sys;
+
+use super::session::{Call, Link, Session};
+use super::state::{find, state};
+use super::{Failure, Libvirt, host, operations};
+use crate::hypervisor::needs;
+use crate::order::MigrationPlan;
+
+/// Pause between two checks of a migration that is under way.
+const POLL: Duration = Duration::from_millis(200);
+
+const TIMED_OUT: &str = "it did not finish in time and was aborted; allow more with --migration-timeout";
+
+impl Libvirt {
+    /// Migrates on a thread and a connection of its own, so that no other call waits for it.
+    pub(super) async fn migrate(&self, instance: InstanceId, plan: MigrationPlan, deadline: Duration) -> Outcome<()> {
+        let Ok(permit) = Arc::clone(&self.migrating).try_acquire_owned() else { return Outcome::Unknown(Doubt::Busy) };
+        let (link, remember) = (Link::new(self.link.uri(), Arc::default()), self.failure_recorder(instance));
+        let until = Instant::now() + deadline.min(plan.migration.timeout.into());
+        let (sender, receiver) = oneshot::channel();
+        let started = thread::Builder::new().name("libvirt-migrate".into()).spawn(move || {
+            let is_over = || sender.is_closed() || Instant::now() >= until;
+            let outcome = link.carry_out(Call::Change, until, |session| {
+                run(session, instance, &plan, &is_over).inspect_err(remember)
+            });
+            drop(permit);
+            if let Err(outcome) = sender.send(outcome) {
+                tracing::info!(%instance, ?outcome, "a migration ended after its request was closed");
+            }
+        });
+        if let Err(error) = started {
+            tracing::error!(%error, "no thread for a migration");
+        }
+        match timeout(deadline, receiver).await {
+            Ok(outcome) => outcome.unwrap_or(Outcome::Unknown(Doubt::Internal)),
+            Err(_) => Outcome::Unknown(Doubt::Timeout),
+        }
+    }
+}
+
+fn run(
+    session: &Session,
+    instance: InstanceId,
+    plan: &MigrationPlan,
+    is_over: &impl Fn() -> bool,
+) -> Result<(), Failure> {
+    let Some(guest) = still_here(session.connect(), instance)? else { return Ok(()) };
+    let reason = match (plan.has_begun, has_job(&guest)) {
+        (true, true) => {
+            supervise(&guest, is_over, || !has_job(&guest));
+            "it failed after the agent had restarted; libvirt's log has the reason".into()
+        }
+        (false, true) => "libvirt is running another job for it; see 'virsh domjobinfo'".into(),
+        _ if is_over() => TIMED_OUT.into(),
+        // The target's list is about an attempt that has just ended.
+        (true, false) => return Err(Failure::Ambiguous),
+        (false, false) => match send(session, instance, &guest, plan, is_over) {
+            Ok(()) => return Ok(()),
+            Err(failure) => failure.to_string(),
+        },
+    };
+    let Some(guest) = still_here(session.connect(), instance)? else { return Ok(()) };
+    Err(Failure::Refused(if state(&guest)? == InstanceState::Moving {
+        format!("{reason}. libvirt has left it paused: if it does not run on {}, use 'virsh resume'", plan.migration.to)
+    } else if is_over() {
+        TIMED_OUT.into()
+    } else {
+        reason
+    }))
+}
+
+/// Returns the guest, or `None` if it has left.
+fn still_here(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Failure> {
+    let Some(guest) = find(connect, instance)? else { return Ok(None) };
+    match state(&guest)? {
+        InstanceState::Running | InstanceState::Moving => Ok(Some(guest)),
+        InstanceState::Migrated => Ok(None),
+        InstanceState::Stopped | InstanceState::Crashed => Err(Failure::Refused("it is no longer running".into())),
+    }
+}
+
+fn send(
+    session: &Session,
+    instance: InstanceId,
+    guest: &Guest,
+    plan: &MigrationPlan,
+    is_over: &impl Fn() -> bool,
+) -> Result<(), Failure> {
+    let Migration { uri, tls, allow_unsafe, .. } = &plan.migration;
+    Migration::check_uri(uri).map_err(Failure::Refused)?;
+    let migrate_disks = disks_to_copy(session.connect(), guest, plan)?;
+    operations::keep_state(session.still_wanted()?, guest)?;
+    let options = [
+        (guest.is_persistent()?, sys::VIR_MIGRATE_PERSIST_DEST),
+        // With an empty list this flag would copy every disk, the shared ones onto themselves.
+        (!migrate_disks.is_empty(), sys::VIR_MIGRATE_NON_SHARED_DISK),
+        (*tls, sys::VIR_MIGRATE_TLS),
+        (*allow_unsafe, sys::VIR_MIGRATE_UNSAFE),
+    ];
+    let always = sys::VIR_MIGRATE_LIVE
+        | sys::VIR_MIGRATE_PEER2PEER
+        | sys::VIR_MIGRATE_AUTO_CONVERGE
+        | sys::VIR_MIGRATE_ABORT_ON_ERROR;
+    let flags = options.iter().filter(|(is_on, _)| *is_on).fold(always, |flags, (_, flag)| flags | flag);
+    // Before the first arm no guard would keep this host from starting the definition that stays here when it boots.
+    let autostarts = guest.autostart()?;
+    if autostarts {
+        operations::take_autostart(session, instance)?;
+    }
+    let parameters = MigrateParameters { migrate_disks, ..MigrateParameters::default() };
+    let sent = thread::scope(|scope| {
+        let call = thread::Builder::new().spawn_scoped(scope, || guest.migrate_to_uri3(Some(uri), parameters, flags));
+        let call = call.map_err(|error| Failure::Refused(format!("the agent cannot start a thread: {error}")))?;
+        supervise(guest, is_over, || call.is_finished());
+        Ok(call.join().map_err(|_| Failure::Ambiguous)??)
+    });
+    if autostarts && sent.is_err() && state(guest)? == InstanceState::Running {
+        operations::set_autostart(guest, true)?;
+    }
+    sent
+}
+
+/// Returns the devices to copy. The plan and the target's check cover only the persistent definition, so the live one must agree.
+fn disks_to_copy(connect: &Connect, guest: &Guest, plan: &MigrationPlan) -> Result<Vec<String>, Failure> {
+    let (live, host) = (guest.xml_desc(0)?, host::storage(connect));
+    if let Some(file) = needs::files(&live, &host)?.iter().find(|file| !plan.files.contains(file)) {
+        return Err(Failure::Refused(format!(
+            "its {file} is not in its persistent definition; detach it, or attach it with --config"
+        )));
+    }
+    let mut devices = needs::copyable_disks(&live, &host)?;
+    let disks = plan.copied().filter(|file| file.kind == StateKind::Disk);
+    let refusal = |file| {
+        Failure::Refused(format!("its local {file} cannot be copied: it is shareable, detached or no image file"))
+    };
+    disks.map(|file| devices.remove(&file.path).ok_or_else(|| refusal(file))).collect()
+}
+
+/// Waits for the end of a migration, and aborts it once its time is over. libvirt's keepalive ends the wait if a daemon hangs.
+fn supervise(guest: &Guest, is_over: &impl Fn() -> bool, has_ended: impl Fn() -> bool) {
+    while !has_ended() {
+        if is_over() {
+            abort(guest);
+        }
+        thread::sleep(POLL);
+    }
+}
+
+/// `job_stats` would name the kind of job, but virt 0.5 frees its result with the wrong allocator.
+fn has_job(guest: &Guest) -> bool {
+    guest.job_info().is_ok_and(|job| job.r#type != sys::VIR_DOMAIN_JOB_NONE.cast_signed())
+}
+
+#[expect(unsafe_code, reason = "virt 0.5 does not wrap virDomainAbortJob")]
+fn abort(guest: &Guest) {
+    // SAFETY: `guest` holds a reference to the domain during the call, and libvirt's handles may be used from any thread.
+    if unsafe { sys::virDomainAbortJob(guest.as_ptr()) } < 0 {
+        tracing::debug!(error = %virt::error::Error::last_error(), "a migration cannot be aborted at this moment");
+    }
+}

@@ -1,0 +1,174 @@
+//! `host drain`: live migrations between real libvirt daemons.
+
+use std::process::{Command, Stdio};
+
+use crate::site::{PROGRAM, Site, TPM, disk, guest, has, until};
+
+const POOL: &str = "/var/lib/libvirt/images";
+const IMAGE: &str = "/var/lib/libvirt/images/db.qcow2";
+
+fn drain(arguments: &str) -> String {
+    format!("host drain {arguments} --uri qemu+tcp://{{host}}/system")
+}
+
+/// Sets hosts 1 and 2 up for migrations: names, a listener on the rig's bridge and a pool. Host 3 does not listen.
+fn connected(site: Site) -> Site {
+    let names = site.shared("hosts");
+    let lines = (1..=3).map(|host| format!("{} host{host}\n", site.host(host).address()));
+    std::fs::write(&names, lines.collect::<String>()).unwrap();
+    for host in 1..=2 {
+        let address = site.host(host).address();
+        site.stop_libvirtd(host);
+        site.sh(host, &format!(
+            r#"mount --bind {names} /etc/hosts
+            printf 'listen_tls = 0\nlisten_tcp = 1\nauth_tcp = "none"\nlisten_addr = "{address}"\n' >>/etc/libvirt/libvirtd.conf
+            echo 'migration_host = "{address}"' >>/etc/libvirt/qemu.conf
+            libvirtd --daemon --listen >/dev/null 2>&1
+            mkdir -p {POOL}; virsh pool-create-as images dir --target {POOL}"#
+        ));
+    }
+    confine_agent(&site, 2);
+    site
+}
+
+/// Keeps an agent from looking into libvirt's directories, as the package's agent cannot.
+fn confine_agent(site: &Site, number: u8) {
+    let (host, directories) = (site.host(number), format!("{POOL} /var/lib/libvirt/qemu/nvram"));
+    let confined = "setpriv --inh-caps=-all --bounding-set=-all";
+    site.sh(number, &format!("chown nobody {directories}; chmod 700 {directories}; ! {confined} ls {POOL}"));
+    let command = std::fs::read_to_string(host.directory().join("command")).unwrap();
+    host.set_command(&command.replacen("exec", &format!("exec {confined}"), 1)).unwrap();
+    host.kill_command().unwrap();
+}
+
+#[track_caller]
+fn fails(site: &Site, arguments: &str, words: &str) {
+    let (code, said) = site.attempt(&drain(arguments));
+    has(&said, words);
+    assert_eq!(code, 1, "{said}");
+}
+
+fn is_in_maintenance(site: &Site) -> bool {
+    !site.items("host list")[0]["maintenance"].is_null()
+}
+
+/// Starts `db` on host 1 with 64 MiB of data on a local disk.
+fn start_local(site: &Site, devices: &str) {
+    site.sh(1, &format!("qemu-img create -f qcow2 {IMAGE} 64M; qemu-io -c 'write -P 7 0 64M' {IMAGE}"));
+    site.start(1, "db", &guest("db", &(disk(IMAGE) + devices)));
+    site.says(&drain("host1 --dry-run"), &format!("db would move to host2, copying {IMAGE}"));
+}
+
+#[track_caller]
+fn has_the_data(site: &Site, host: u8) {
+    site.sh(host, &format!("qemu-io -r -U -c 'read -P 7 0 64M' {IMAGE}"));
+}
+
+#[test]
+fn a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variables() {
+    let site = connected(Site::armed());
+    let (image, variables) = (site.shared("web.qcow2"), "/var/lib/libvirt/qemu/nvram/web_VARS.fd");
+    site.sh(1, &format!("qemu-img create -f qcow2 {image} 8M"));
+    let uefi = guest("web", &(disk(&image) + TPM)).replace("<os>", "<os firmware='efi'>").replace(">24<", ">128<");
+    site.start(1, "web", &uefi);
+    site.define(1, &guest("cold", ""));
+    site.start(1, "plain", &guest("plain", "").replace("'true'", "'false'"));
+    site.says(&drain("host1 --dry-run"), "web would move to host2, copying /var/lib/libvirt/swtpm/");
+
+    site.sh(2, &format!("echo foreign >{variables}"));
+    fails(&site, "host1", &format!("{variables} exists on host2"));
+    assert_eq!(site.sh(2, &format!("cat {variables}; rm {variables}")), "foreign\n");
+    // libvirt sees that the rig's shared directory is on a local file system.
+    fails(&site, "host1", "Unsafe migration");
+    assert!(!is_in_maintenance(&site));
+
+    let said = site.run(&drain("host1 --unsafe"));
+    for line in ["web is running on host2", "cold stays: it is not running", "plain stays: it is running"] {
+        has(&said, line);
+    }
+    assert!(is_in_maintenance(&site));
+    has(&site.sh(2, "virsh domstate web --reason"), "running (migrated)");
+    has(&site.sh(2, "virsh list --persistent --name"), "web");
+    assert_eq!(site.sh(2, "virsh pool-list --all --name").trim(), "images");
+    (1..=2).for_each(|host| drop(site.sh(host, &format!("ls {variables} /var/lib/libvirt/swtpm/*/tpm2/*.permall"))));
+    site.refuses(1, "web", "it belongs to host2");
+    has(&site.run(&drain("host1")), "host1 is drained");
+
+    fails(&site, "host2 --to host1", "web cannot move: host1 is in maintenance");
+    site.run("host maintenance off host1 --reason test");
+    site.sh(2, "virsh desc web --config changed");
+    site.says("instance export web", "changed");
+    has(&site.run(&drain("host2 --to host1 --unsafe")), "web is running on host1");
+    site.sh(1, &format!("ls {}/agent/replaced/*.xml", site.host(1).directory().display()));
+}
+
+#[test]
+fn a_local_disk_is_copied_but_never_over_a_file_and_the_old_definition_does_not_autostart() {
+    let site = connected(Site::observing());
+    let shared = site.shared("data.qcow2");
+    site.sh(1, &format!("qemu-img create -f qcow2 {shared} 8M; truncate -s 1M /run/extra"));
+    start_local(&site, &disk(&shared).replace("vda", "vdb"));
+    site.sh(2, &format!("echo foreign >{IMAGE}"));
+    fails(&site, "host1", &format!("{IMAGE} exists on host2"));
+    assert_eq!(site.sh(2, &format!("cat {IMAGE}; rm {IMAGE}")), "foreign\n");
+    site.sh(1, "virsh autostart db");
+    fails(&site, "host1", "Unsafe migration");
+    assert_eq!(site.sh(1, "virsh list --all --autostart --name").trim(), "db");
+
+    site.start(1, "plugged", &guest("plugged", ""));
+    site.sh(1, "virsh attach-disk plugged /run/extra vdc");
+    fails(&site, "host1 --to host2 --unsafe", "its disk /run/extra is not in its persistent definition");
+    site.runs_on("db", &[2]);
+    assert!(!is_in_maintenance(&site));
+    assert_eq!(site.sh(1, "virsh list --all --autostart --name").trim(), "");
+    site.sh(2, "virsh destroy db");
+    (1..=2).for_each(|host| has_the_data(&site, host));
+}
+
+#[test]
+fn a_guest_runs_on_at_its_source_after_a_failure_and_after_a_timeout() {
+    let site = connected(Site::armed());
+    start_local(&site, "");
+    let process = || site.sh(1, "virsh domstate db; cat /run/libvirt/qemu/db.pid");
+    let before = process();
+    fails(&site, "host1 --to host3 --dry-run", "host3 has no active storage pool");
+    site.sh(3, &format!("mkdir -p {POOL}; virsh pool-create-as images dir --target {POOL}"));
+    site.says(&drain("host1 --to host3 --dry-run"), "db would move to host3");
+    fails(&site, "host1 --to host3", "Connection refused");
+
+    site.sh(1, "virsh migrate-setspeed db 1");
+    fails(&site, "host1 --to host2 --migration-timeout 10s", "was aborted");
+    site.sh(2, &format!("ls {IMAGE}"));
+    assert_eq!(
+        (process(), site.sh(2, "virsh list --all --name").trim(), is_in_maintenance(&site)),
+        (before, "", false)
+    );
+
+    for wrong in ["qemu+ssh://{host}/system?no_verify=1", "qemu+ext://{host}/system", "qemu+tcp://host2/system"] {
+        assert_eq!(site.attempt(&format!("host drain host1 --uri {wrong}")).0, 2);
+    }
+}
+
+#[test]
+fn a_migration_holds_no_other_request_back_and_outlives_the_command_and_the_agent() {
+    let site = connected(Site::armed());
+    start_local(&site, "");
+    site.sh(1, "virsh migrate-setspeed db 1");
+    let mut command = Command::new(PROGRAM);
+    command.args(drain("host1").split(' ')).arg("--context").arg(site.0.context());
+    let mut first = command.stdout(Stdio::null()).spawn().unwrap();
+    until(|| site.sh(1, "virsh blockjob db vda"), |job| job.contains("Block Copy"));
+    first.kill().unwrap();
+    first.wait().unwrap();
+
+    site.start(1, "other", &guest("other", ""));
+    site.run("instance stop other --force");
+    site.host(1).kill_command().unwrap();
+    site.run("instance set other --priority 7");
+    site.says(&drain("host1 --dry-run"), "db is migrating to host2");
+    site.sh(1, "virsh migrate-setspeed db 100");
+    has(&site.run(&drain("host1")), "db is running on host2");
+    assert_eq!(site.run("event list").matches("requested live migration").count(), 1);
+    site.sh(2, "virsh destroy db");
+    has_the_data(&site, 2);
+}
