@@ -17,6 +17,7 @@ pub mod brought;
 pub mod current;
 pub mod directory;
 pub(crate) mod file;
+mod grace;
 mod hex;
 pub mod identity;
 pub mod operator;

@@ -23,8 +23,9 @@ use x509_parser::extensions::GeneralName;
 use super::authority::{self, Fingerprint};
 use super::bearer::Bearer;
 use super::file::{self, Readers};
+use super::grace::GraceVerifier;
 use super::install_crypto;
-use super::validity::Validity;
+use super::validity::{Ended, Validity};
 use crate::frames;
 
 /// A peer that does not finish its TLS handshake in this time is cut off: it holds a connection for nothing.
@@ -102,6 +103,9 @@ pub enum Error {
     /// The clock stands before 1970.
     #[error("this machine's clock stands before 1970, so no certificate is valid; set the clock")]
     Clock,
+    /// The certificate had expired when the connection was opened.
+    #[error(transparent)]
+    Expired(Ended),
 }
 
 /// A member of the cluster, as its certificate names it.
@@ -341,11 +345,12 @@ impl Identity {
 
     /// Returns the server side of mutual TLS.
     ///
-    /// A peer without a certificate gets through the handshake, because somebody who joins has none yet. Handlers
-    /// MUST ask [`super::presented`] who calls. The authority is sent with the certificate, for [`super::pin`].
+    /// A peer without a certificate gets through the handshake, because somebody who joins has none yet. So does an agent
+    /// whose certificate has expired within the renewal grace. Handlers MUST ask [`super::presented`] who calls.
+    /// The authority is sent with the certificate, for [`super::pin`].
     pub fn server_tls(&self) -> Result<Arc<ServerConfig>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let verifier = verifier(&self.authority)?;
+        let verifier = Arc::new(GraceVerifier(verifier(&self.authority)?));
         let mut chain = vec![der(&self.certificate, "the member's certificate")?];
         chain.extend(all_der(&self.authority, "the authority")?);
         let key = PrivateKeyDer::from_pem_slice(self.key.expose()).map_err(|_| Error::NotAKey)?;

@@ -1,6 +1,7 @@
 //! What the other end of a connection showed in the handshake, read once for all its requests.
 
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use rustls::pki_types::CertificateDer;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
@@ -10,7 +11,8 @@ use super::identity::Error;
 
 /// One connection's other end. Every request that comes over it has this among its extensions.
 ///
-/// TLS has checked the certificate's signature and dates. Whether it was revoked changes, and is the register's to say.
+/// TLS has checked the certificate's signature and dates, but lets an agent through within its renewal grace. Whether it was revoked
+/// changes, and is the register's to say.
 #[derive(Debug, Clone)]
 pub struct Presented(Arc<Read>);
 
@@ -18,13 +20,25 @@ pub struct Presented(Arc<Read>);
 struct Read {
     tls: TlsConnectInfo<TcpConnectInfo>,
     bearer: Result<Option<Bearer>, Error>,
+    expired: Option<Bearer>,
 }
 
 impl Presented {
     /// Reads the certificate of a connection.
     pub fn of(tls: TlsConnectInfo<TcpConnectInfo>) -> Self {
         let bearer = tls.peer_certs().and_then(|chain| Some(Bearer::of_der(chain.first()?))).transpose();
-        Self(Arc::new(Read { tls, bearer }))
+        if let Ok(Some(bearer)) = &bearer
+            && let Some(ended) = bearer.validity.ended(&bearer.peer, SystemTime::now())
+        {
+            return Self(Arc::new(Read { tls, bearer: Err(Error::Expired(ended)), expired: Some(bearer.clone()) }));
+        }
+        Self(Arc::new(Read { tls, bearer, expired: None }))
+    }
+
+    /// Returns the bearer of a certificate that had expired when the connection was opened. It is good for renewal only, so
+    /// [`Self::bearer`] fails.
+    pub fn expired(&self) -> Option<&Bearer> {
+        self.0.expired.as_ref()
     }
 
     /// Returns whose certificate it is; nothing when none was shown, as by somebody who joins.

@@ -78,7 +78,10 @@ impl Register {
         let bearer = Bearer::of_der(certificate).ok()?;
         let mut said = self.said.subscribe();
         let is_refused = refusal(&said.borrow(), &bearer).is_some();
-        self.visitors().insert(bearer.peer.clone(), Shown { bearer: bearer.clone(), at: SystemTime::now() });
+        let at = SystemTime::now();
+        if bearer.validity.ended(&bearer.peer, at).is_none() {
+            self.visitors().insert(bearer.peer.clone(), Shown { bearer: bearer.clone(), at });
+        }
         (!is_refused).then_some(async move {
             let cut = said.wait_for(|said| refusal(said, &bearer).is_some()).await.is_ok();
             if cut {
@@ -88,6 +91,11 @@ impl Register {
                 std::future::pending::<()>().await;
             }
         })
+    }
+
+    /// Returns whether the member has shown a later certificate than this one here.
+    pub fn is_superseded(&self, bearer: &Bearer) -> bool {
+        self.visitors().get(&bearer.peer).is_some_and(|last| last.bearer.validity.signed > bearer.validity.signed)
     }
 
     /// Returns the certificate that each member showed last.

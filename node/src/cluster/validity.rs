@@ -21,6 +21,9 @@ const LAST_SECOND: Duration = Duration::from_secs(1);
 /// A renewal that failed is tried again this often in the time that is left.
 const TRIES: u32 = 20;
 
+/// For this long after its end an agent's certificate can still be renewed: a site may be off for a season.
+pub const RENEWAL_GRACE: Duration = Duration::from_secs(180 * 24 * 60 * 60);
+
 /// The days between which a certificate is good.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
@@ -73,16 +76,23 @@ impl Validity {
 
     /// Says what to do about a certificate whose time is over.
     pub fn ended(&self, peer: &Peer, now: SystemTime) -> Option<Ended> {
-        (now >= self.ends + LAST_SECOND).then(|| Ended { peer: peer.clone(), ends: self.ends })
+        let is_in_grace = self.is_in_grace(peer, now);
+        (now >= self.ends + LAST_SECOND).then(|| Ended { peer: peer.clone(), ends: self.ends, is_in_grace })
+    }
+
+    /// Returns whether it has expired and can still be renewed.
+    pub fn is_in_grace(&self, peer: &Peer, now: SystemTime) -> bool {
+        matches!(peer, Peer::Agent(_)) && (self.ends + LAST_SECOND..=self.ends + RENEWAL_GRACE).contains(&now)
     }
 }
 
 /// A certificate's time is over.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the certificate of {peer} ended on {}, so no controller lets it in; {}", date(*ends), remedy(peer))]
+#[error("the certificate of {peer} ended on {}, so no controller lets it in; {}", date(*ends), remedy(peer, *is_in_grace))]
 pub struct Ended {
     peer: Peer,
     ends: SystemTime,
+    is_in_grace: bool,
 }
 
 fn date(moment: SystemTime) -> String {
@@ -91,9 +101,12 @@ fn date(moment: SystemTime) -> String {
     ASN1Time::from_timestamp(seconds).map_or_else(|_| "an unknown day".into(), |time| time.to_string())
 }
 
-fn remedy(peer: &Peer) -> String {
+fn remedy(peer: &Peer, is_in_grace: bool) -> String {
     match peer {
         Peer::Controller(_) => "start it again, and it signs the next one itself".into(),
+        Peer::Agent(_) if is_in_grace => {
+            "the agent renews it by itself once the controllers have a quorum; if they refuse, its log says why".into()
+        }
         Peer::Agent(host) => format!(
             "if this machine's clock is right, give host {host} another one: 'quorumfence cert revoke {peer}' and \
              'quorumfence token create --role agent' on an operator's machine, then here 'quorumfence agent join --again'"
@@ -138,6 +151,18 @@ mod tests {
         let ended = |after| validity.ended(&Peer::Controller(ControllerId(1)), ends + Duration::from_millis(after));
         assert_eq!(ended(999), None);
         assert!(ended(1000).is_some());
+    }
+
+    #[test]
+    fn only_an_agent_has_a_grace_and_it_is_bounded() {
+        let ends = SystemTime::UNIX_EPOCH + 20_000 * DAY;
+        let validity = Validity { signed: ends - DAY, ends };
+        let graces = |name: &str| {
+            [Duration::ZERO, LAST_SECOND, 180 * DAY, 180 * DAY + LAST_SECOND]
+                .map(|after| validity.is_in_grace(&name.parse().expect("a member"), ends + after))
+        };
+        assert_eq!(graces("h1.agent"), [false, true, true, false]);
+        assert_eq!(["controller-1", "ada.operator", "ada.reader"].map(graces), [[false; 4]; 3]);
     }
 
     /// Found by ten minutes of processes, seed 1798030976: the controller was cut off for good.

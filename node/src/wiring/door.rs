@@ -60,6 +60,9 @@ pub(crate) const STRANGER_TURNS: usize = 4;
 /// What a stranger may ask for.
 const JOINING: &str = "/fencing.v1.Join/";
 
+/// What the bearer of an expired certificate may ask for.
+const RENEWAL: &str = "/fencing.v1.Renewal/Renew";
+
 /// What only controllers may ask for. Its messages are four times as long as everybody else's.
 const CONSENSUS: &str = "/fencing.v1.Raft/";
 
@@ -187,10 +190,12 @@ impl Door {
     /// Returns the turn of a request and how long it waits for it, or why it has none.
     fn turn(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
         let mut inside = self.inside();
-        let number = inside.identify(presented)?;
+        // It keeps a stranger's limits, so that a copy of an old key cannot use up those of the member.
+        let renews_expired = path == RENEWAL && presented.expired().is_some();
+        let number = if renews_expired { inside.number(presented)? } else { inside.identify(presented)? };
         let Inside { visitors, rates, .. } = &mut *inside;
         let visitor = visitors.get(&number).ok_or_else(closed)?;
-        if visitor.member.is_none() && !path.starts_with(JOINING) {
+        if visitor.member.is_none() && !renews_expired && !path.starts_with(JOINING) {
             return Err(Status::unauthenticated("this needs a certificate of the cluster, and none was shown"));
         }
         if path.starts_with(CONSENSUS) && !matches!(visitor.member, Some(Peer::Controller(_))) {
@@ -212,12 +217,16 @@ fn closed() -> Status {
 }
 
 impl Inside {
+    fn number(&self, presented: &Presented) -> Result<Number, Status> {
+        let from = presented.tls().get_ref().remote_addr().ok_or_else(closed)?;
+        self.numbers.get(&from).copied().ok_or_else(closed)
+    }
+
     /// Returns the number of a connection, which is a member's from here on if its certificate is good.
     ///
     /// One that was revoked is refused, and takes neither the rate nor the connections of whoever has the name since.
     fn identify(&mut self, presented: &Presented) -> Result<Number, Status> {
-        let from = presented.tls().get_ref().remote_addr().ok_or_else(closed)?;
-        let number = *self.numbers.get(&from).ok_or_else(closed)?;
+        let number = self.number(presented)?;
         if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
             self.register.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
             if self.visitors.get(&number).ok_or_else(closed)?.member.is_none() {

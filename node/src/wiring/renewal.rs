@@ -32,6 +32,9 @@ pub(crate) type Trouble = Box<dyn std::error::Error + Send + Sync>;
 const WANTED_AGAIN_MIN: Duration = Duration::from_secs(2);
 const WANTED_AGAIN_MAX: Duration = Duration::from_secs(60);
 
+/// Time between two tries to renew an expired certificate: until one succeeds the host is not heard, and its guests do not start.
+const EXPIRED_AGAIN: Duration = Duration::from_secs(5);
+
 /// Time between two entries of one controller about who has renewed under the next authority.
 const ROTATION_PAUSE: Duration = Duration::from_secs(1);
 
@@ -260,6 +263,8 @@ where
         }
         // Also after a renewal: to a clock that is ahead the next certificate is old at once.
         let pause = current.get().validity().pause(SystemTime::now());
+        let is_in_grace = current.get().validity().is_in_grace(identity.peer(), SystemTime::now() + EXPIRED_AGAIN);
+        let pause = if is_in_grace { pause.min(EXPIRED_AGAIN) } else { pause };
         let is_still_wanted = wanted.is_about(&current.get());
         let pause = if is_still_wanted { pause.min(again) } else { pause };
         again = if is_still_wanted { WANTED_AGAIN_MAX.min(again * 2) } else { WANTED_AGAIN_MIN };

@@ -2,13 +2,38 @@
 
 use std::time::{Duration, SystemTime};
 
+use quorumfence_machine::ControllerId;
+use quorumfence_node::cluster::authority::NODE_LIFE;
+use quorumfence_node::cluster::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node::cluster::identity::{Identity, Peer, PendingIdentity};
+use quorumfence_node::cluster::validity::RENEWAL_GRACE;
+use quorumfence_node::frames::Frames;
+use quorumfence_node::wiring::dial::{connect, open_line};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::renewal_client::RenewalClient;
 use serde_json::Value;
+use tonic_health::pb::HealthCheckRequest;
+use tonic_health::pb::health_client::HealthClient;
 
 use super::lab::{Lab, failed, write};
+use super::service::PATIENCE;
 use super::watching::{Port, eventually, join, watched};
 
 /// Two thirds of it are enough for a renewal on a busy machine.
 const LIFE: Duration = Duration::from_secs(30);
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+
+/// Gives an agent that does not run a certificate that ended so long ago.
+fn expire(lab: &Lab, host: &str, ago: Duration) -> Identity {
+    let authority = ControllerDirectory::open(&lab.path("c1")).and_then(|directory| directory.authority());
+    let directory = AgentDirectory::open(&lab.path(host)).expect("it has joined");
+    let present = directory.identity().expect("it has joined");
+    let signed = SystemTime::now() - NODE_LIFE - ago;
+    let expired = authority.expect("an authority").issue(present.peer(), signed, present.as_of()).expect("it signs");
+    directory.renew(&expired).expect("it can be written");
+    expired
+}
 
 /// Has a controller sign for a short time only.
 fn sign_briefly(lab: &Lab, config: &str) {
@@ -57,11 +82,62 @@ fn nodes_renew_their_certificates_while_they_run_and_one_that_came_too_late_says
     lab.start_controller("c1");
     lab.eventually(&["status"], |ran| ran.code == 0);
     host1.eventually("/readyz", |status, _| status == 200);
+    expire(&lab, "host2", RENEWAL_GRACE + DAY);
     lab.start(&["agent", "run", "--config", "host2/agent.toml"], "host2");
     let told = host2.eventually("/readyz", |status, body| status == 503 && body.contains("certificate valid: "));
     let what_to_do = "'quorumfence cert revoke host2.agent' and 'quorumfence token create --role agent'";
     assert!(told.contains("[-]certificate valid: the certificate of host2.agent ended on "), "{told}");
     assert!(told.contains(what_to_do), "{told}");
+}
+
+/// Asks the first controller for the next certificate, and drops it.
+async fn renew(identity: &Identity, known: &str) -> Result<(), tonic::Status> {
+    let channel = connect(known, identity.client_tls(&Peer::Controller(ControllerId(1))), PATIENCE).await?;
+    let csr_pem = PendingIdentity::generate().expect("a key").request_pem().into();
+    RenewalClient::new(channel).renew(pb::RenewRequest { csr_pem }).await.map(drop)
+}
+
+#[tokio::test]
+async fn an_agent_renews_a_certificate_that_expired_while_the_site_was_off() {
+    let mut lab = Lab::empty();
+    let known = lab.found();
+    let controller = lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
+    let host1 = join_agent(&lab, &known, "host1");
+    lab.kill(controller);
+    let old = expire(&lab, "host1", RENEWAL_GRACE - DAY);
+
+    lab.start(&["agent", "run", "--config", "host1/agent.toml"], "host1");
+    host1.eventually("/readyz", |status, body| status == 503 && body.contains("the agent renews it by itself"));
+    lab.start_controller("c1");
+    host1.eventually("/readyz", |status, _| status == 200);
+    assert_eq!(state(&lab, "host1.agent"), "valid");
+
+    let refused = renew(&old, &known).await.expect_err("it was replaced");
+    assert!(refused.message().contains("host1.agent has used a later one"), "{refused}");
+    assert_eq!(state(&lab, "host1.agent"), "valid");
+}
+
+#[tokio::test]
+async fn an_expired_certificate_is_good_for_renewal_only_and_not_once_it_is_too_old_or_revoked() {
+    let (lab, known) = Lab::with_one_controller();
+    join_agent(&lab, &known, "host1");
+    let (too_old, expired) = (expire(&lab, "host1", RENEWAL_GRACE + DAY), expire(&lab, "host1", DAY));
+    renew(&too_old, &known).await.expect_err("its grace is over");
+    renew(&expired, &known).await.expect("it is within its grace");
+
+    let ended = expired.validity().ended(expired.peer(), SystemTime::now()).expect("it has").to_string();
+    let controller = quorumfence_raft::Peer { id: ControllerId(1), address: known.clone() };
+    let mut line = Frames::new(open_line(&expired, &controller, PATIENCE).await.expect("a handshake"));
+    let answer = line.receive::<pb::ControllerFrame>().await.expect("an answer");
+    assert_eq!(answer.kind, Some(pb::controller_frame::Kind::Refusal(ended.clone())));
+    let channel = connect(&known, expired.client_tls(&Peer::Controller(controller.id)), PATIENCE).await;
+    let checked = HealthClient::new(channel.expect("a handshake")).check(HealthCheckRequest::default()).await;
+    assert_eq!(checked.expect_err("it is for members").message(), ended);
+
+    lab.must(&["cert", "revoke", "host1.agent", "--yes"]);
+    let refused = renew(&expired, &known).await.expect_err("it was revoked");
+    assert!(refused.message().starts_with("the certificate of host1.agent was revoked"), "{refused}");
 }
 
 /// What 'cert list' says of a member.

@@ -256,6 +256,16 @@ async fn a_client_whose_certificate_has_ended_is_refused() {
 }
 
 #[tokio::test]
+async fn an_expired_agent_passes_the_handshake_of_its_own_cluster_only_and_is_no_member() {
+    let (ours, agent) = (authority(), peer("h1.agent"));
+    let server = serve(&member(&ours, &controller(1))).await;
+    let caller = ask(server.address, expired(&ours, &agent).client_tls(&controller(1))).await.expect("a handshake");
+    assert!(caller.starts_with("refused: the certificate of h1.agent ended on "), "{caller}");
+    let foreign = expired(&authority(), &agent);
+    refused_by_server(&ours, &foreign, &[AlertDescription::DecryptError, AlertDescription::UnknownCA]).await;
+}
+
+#[tokio::test]
 async fn a_client_of_another_cluster_is_refused() {
     let client = member(&authority(), &controller(2));
     refused_by_server(&authority(), &client, &[AlertDescription::DecryptError, AlertDescription::UnknownCA]).await;
