@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use super::http::{Claim, NotTaken, Port, Site};
 use super::service::{Line, Told};
-use super::{HostHypervisor, Production, TlsLink, guard, http, renewal, service, stalls};
+use super::{HostHypervisor, Production, TlsLink, guard, http, renewal, service, shutdown, stalls};
 use crate::agent::{Agent, Controllers, LEASE, Setup};
 use crate::api::AgentNode;
 use crate::api::health::{self, Watched};
@@ -189,6 +189,10 @@ impl Running {
         };
         service::ends();
         tracing::info!("agent stops");
+        // A failure is no planned stop, and gets no grace.
+        if ended.is_ok() {
+            announce_stop(&self.node.agent).await;
+        }
         self.node.agent.shutdown().await;
         ended
     }
@@ -196,6 +200,18 @@ impl Running {
     /// Returns the agent's loops.
     pub fn agent(&self) -> &Agent<Production> {
         &self.node.agent
+    }
+}
+
+async fn announce_stop(agent: &Agent<Production>) {
+    let kind = shutdown::stop_kind().await;
+    let (acknowledged, controllers) = (agent.announce_stop(kind).await, agent.status().controllers.len());
+    if acknowledged > controllers / 2 {
+        tracing::info!(?kind, acknowledged, controllers, "announced a planned stop");
+    } else {
+        let warning = "too few controllers acknowledged the planned stop, so this host may be fenced; start the agent again, or \
+                       put the host in maintenance";
+        tracing::warn!(?kind, acknowledged, controllers, "{warning}");
     }
 }
 

@@ -281,9 +281,12 @@ fn nova(openstack: &OpenStack) -> Arc<Nova> {
 fn this_boot() -> Option<BootId> {
     agent::boot(Path::new(config::BOOT_ID_FILE))
         .inspect_err(|error| {
-            let warning = "if this controller runs on a host, it will not know that the host is its own";
-            tracing::warn!(%error, "{warning}");
+            let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
+            let warning = "cannot read the boot id, so this controller may vote to fence the machine that it runs on; remove \
+                           ProcSubset=pid from its unit, or whatever else hides the file";
+            tracing::warn!(file = config::BOOT_ID_FILE, cause, "{warning}");
         })
+        .inspect(|boot| tracing::info!(%boot, "read this machine's boot id"))
         .ok()
 }
 

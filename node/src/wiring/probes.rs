@@ -1,25 +1,212 @@
-//! Looking at hosts over the network.
+//! Network probes: pings and health endpoints.
 //!
-//! Only an answer is evidence. Every failure, also one of this machine, is `Unknown`: it must not look like silence.
+//! A probe has three results. Any answer shows that the host has power, also a TCP reset or an HTTP error. A probe that was sent and
+//! not answered is silence. One that this machine could not send says nothing about the host, and must never count as silence.
 
+mod icmp;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::process::Stdio;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, Outcome};
-use rustix::net::{AddressFamily, SocketFlags, SocketType, ipproto};
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+use quorumfence_machine::{Doubt, Outcome, Refusal};
+use rustix::io::Errno;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::net::{TcpStream, lookup_host};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::environment::Probes;
 
-/// As much of an HTTP answer as says that it is one.
-const ANSWER_BYTES: usize = 7;
+/// All addresses of a name are probed at once, each with a socket.
+const ADDRESSES_MAX: usize = 16;
 
-/// What an echo request carries, so that its answer is known again.
-const PAYLOAD: [u8; 16] = *b"quorumfence ping";
+/// The longest DNS name.
+const NAME_BYTES_MAX: usize = 253;
+
+/// An HTTP response is read for this long and this far, only so that the server logs no aborted request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(100);
+const RESPONSE_BYTES_MAX: u64 = 64 << 10;
+
+/// In this time the log gets one warning for a target, and warnings for so many targets: one cause may affect every host.
+const WARNING_INTERVAL: Duration = Duration::from_secs(300);
+const WARNINGS_MAX: usize = 16;
+
+static WARNINGS: Mutex<WarningLimiter> = Mutex::new(WarningLimiter(BTreeMap::new()));
+
+/// Why a probe got no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ProbeError {
+    /// The text is no address or endpoint.
+    #[error("{0}")]
+    Malformed(String),
+    /// This process may not send pings.
+    #[error("the controller may not send pings ({0}); include its group in the sysctl net.ipv4.ping_group_range")]
+    Forbidden(String),
+    /// There is no address, route or socket for it.
+    #[error("the probe could not be sent: {0}")]
+    NotSent(String),
+    /// It was sent.
+    #[error("no answer ({0})")]
+    Silent(String),
+}
+
+impl ProbeError {
+    fn not_sent(error: impl Into<io::Error>) -> Self {
+        Self::NotSent(error.into().to_string())
+    }
+
+    fn timed_out() -> Self {
+        Self::Silent("timed out".into())
+    }
+}
+
+/// A well-formed ping address or health endpoint.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Probe {
+    host: String,
+    port: u16,
+    protocol: Protocol,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Protocol {
+    Icmp,
+    Tcp,
+    Http { request: String },
+}
+
+impl Probe {
+    /// Parses an address to ping.
+    pub(crate) fn ping(address: &str) -> Result<Self, ProbeError> {
+        if !is_host(address) {
+            return Err(ProbeError::Malformed("expected the IP address or name of one host, without a port".into()));
+        }
+        Ok(Self { host: address.into(), port: 0, protocol: Protocol::Icmp })
+    }
+
+    /// Parses a health endpoint.
+    pub(crate) fn health(endpoint: &str) -> Result<Self, ProbeError> {
+        Self::parse_endpoint(endpoint)
+            .ok_or_else(|| ProbeError::Malformed("expected http://host:port/path or tcp://host:port".into()))
+    }
+
+    fn parse_endpoint(endpoint: &str) -> Option<Self> {
+        let (authority, default_port, protocol) = match endpoint.split_once("://")? {
+            ("tcp", authority) => (authority, None, Protocol::Tcp),
+            ("http", rest) if !rest.contains(char::is_control) => {
+                let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+                let request = format!("GET /{path} HTTP/1.1\r\nHost: {authority}\r\nConnection: close\r\n\r\n");
+                (authority, Some(80), Protocol::Http { request })
+            }
+            _ => return None,
+        };
+        let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
+            Some((host, port)) => (host, port.parse().ok()?),
+            None => (authority, default_port?),
+        };
+        let host = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
+        (is_host(host) && port != 0).then(|| Self { host: host.into(), port, protocol })
+    }
+
+    /// Sends the probe once to each address of its host, and succeeds at the first answer.
+    ///
+    /// A name often has an address of a family that is not routed. So the probe counts as sent if it was sent to any address.
+    pub(crate) async fn send(&self, deadline: Duration) -> Result<(), ProbeError> {
+        let until = Instant::now() + deadline;
+        // A slow name server must leave the host time to answer.
+        let targets = self.resolve(deadline / 2).await?;
+        let mut tries: FuturesUnordered<_> = targets.into_iter().map(|target| self.send_to(target, until)).collect();
+        let mut failure = ProbeError::NotSent(format!("{} has no unicast address", self.host));
+        while let Some(tried) = tries.next().await {
+            match tried {
+                Ok(()) => return Ok(()),
+                Err(_) if matches!(failure, ProbeError::Silent(_)) => {}
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
+    }
+
+    async fn resolve(&self, limit: Duration) -> Result<Vec<SocketAddr>, ProbeError> {
+        let found = timeout(limit, lookup_host((self.host.as_str(), self.port))).await;
+        let found = found.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let found = found.map_err(|error| ProbeError::NotSent(format!("{} was not resolved ({error})", self.host)))?;
+        let targets: Vec<_> = found.filter(|target| is_unicast(target.ip())).collect();
+        if targets.len() > ADDRESSES_MAX {
+            return Err(ProbeError::NotSent(format!("{} has more than {ADDRESSES_MAX} addresses", self.host)));
+        }
+        Ok(targets)
+    }
+
+    async fn send_to(&self, target: SocketAddr, until: Instant) -> Result<(), ProbeError> {
+        check_route(target)?;
+        if Instant::now() >= until {
+            return Err(ProbeError::NotSent("the controller was too busy".into()));
+        }
+        match &self.protocol {
+            Protocol::Icmp => icmp::ping(target, until).await,
+            Protocol::Tcp => connect(target, until).await.map(drop),
+            Protocol::Http { request } => {
+                let Some(mut connection) = connect(target, until).await? else { return Ok(()) };
+                let exchange = async move {
+                    connection.write_all(request.as_bytes()).await?;
+                    tokio::io::copy(&mut connection.take(RESPONSE_BYTES_MAX), &mut tokio::io::sink()).await
+                };
+                let response = timeout_at(until.min(Instant::now() + RESPONSE_TIMEOUT), exchange).await;
+                tracing::trace!(%target, ?response, "a health endpoint accepted a connection");
+                Ok(())
+            }
+        }
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    let is_label = |label: &str| {
+        !label.is_empty()
+            && !label.starts_with('-')
+            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
+    };
+    let is_name = |name: &str| name.len() <= NAME_BYTES_MAX && name.split('.').all(is_label);
+    if let Some((address, interface)) = text.split_once('%') {
+        return address.parse::<Ipv6Addr>().is_ok_and(|address| is_unicast(address.into())) && is_name(interface);
+    }
+    if let Ok(address) = text.parse() {
+        return is_unicast(address);
+    }
+    // The resolver would read a mistyped address such as 10.0.1 as 10.0.0.1.
+    let is_numeric = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+    !is_numeric && is_name(text.strip_suffix('.').unwrap_or(text))
+}
+
+/// At any other address, another machine would answer for the host.
+fn is_unicast(address: IpAddr) -> bool {
+    !address.is_unspecified() && !address.is_multicast() && address != Ipv4Addr::BROADCAST
+}
+
+/// Looks the route up, which sends nothing. A TCP connection fails in the same way for a missing route and for a dead neighbour.
+fn check_route(target: SocketAddr) -> Result<(), ProbeError> {
+    let any: IpAddr = if target.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let routed = UdpSocket::bind((any, 0)).map_err(ProbeError::not_sent)?.connect(target);
+    routed.map_err(|error| ProbeError::NotSent(format!("the controller has no route to {}: {error}", target.ip())))
+}
+
+/// Returns the connection, or `None` if the host answered with a reset.
+async fn connect(target: SocketAddr, until: Instant) -> Result<Option<TcpStream>, ProbeError> {
+    let connected = timeout_at(until, TcpStream::connect(target)).await.map_err(|_| ProbeError::timed_out())?;
+    connected.map(Some).or_else(|error| match Errno::from_io_error(&error) {
+        Some(Errno::CONNREFUSED | Errno::CONNRESET) => Ok(None),
+        Some(Errno::HOSTUNREACH | Errno::HOSTDOWN | Errno::NETUNREACH | Errno::TIMEDOUT) => {
+            Err(ProbeError::Silent(error.to_string()))
+        }
+        Some(_) | None => Err(ProbeError::not_sent(error)),
+    })
+}
 
 /// Pings and health endpoints of the real network.
 #[derive(Debug, Clone, Copy, Default)]
@@ -27,156 +214,41 @@ pub struct NetworkProbes;
 
 impl Probes for NetworkProbes {
     async fn ping(&self, address: &str, deadline: Duration) -> Outcome<bool> {
-        match timeout(deadline, ping(address, deadline)).await {
-            Ok(Ok(())) => Outcome::Observed(true),
-            Ok(Err(error)) => unanswered("ping", address, &error),
-            Err(_) => Outcome::Unknown(Doubt::Timeout),
-        }
+        outcome(address, async { Probe::ping(address)?.send(deadline).await }.await)
     }
 
     async fn health(&self, endpoint: &str, deadline: Duration) -> Outcome<bool> {
-        match timeout(deadline, ask(endpoint)).await {
-            Ok(Ok(())) => Outcome::Observed(true),
-            Ok(Err(error)) => unanswered("health", endpoint, &error),
-            Err(_) => Outcome::Unknown(Doubt::Timeout),
+        outcome(endpoint, async { Probe::health(endpoint)?.send(deadline).await }.await)
+    }
+}
+
+fn outcome(probe: &str, result: Result<(), ProbeError>) -> Outcome<bool> {
+    let Err(error) = result else { return Outcome::Observed(true) };
+    let refusal = match error {
+        ProbeError::Silent(_) => {
+            tracing::debug!(probe, %error, "a probe was not answered");
+            return Outcome::Unknown(Doubt::Timeout);
         }
-    }
-}
-
-fn unanswered(probe: &str, target: &str, error: &io::Error) -> Outcome<bool> {
-    tracing::debug!(probe, target, %error, "no answer");
-    Outcome::Unknown(Doubt::Unreachable)
-}
-
-async fn ping(address: &str, deadline: Duration) -> io::Result<()> {
-    let target = tokio::net::lookup_host((address, 0)).await?.next();
-    let target = target.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))?;
-    match echo_socket(target.ip()) {
-        Ok(socket) => echo(socket, target).await,
-        // The kernel lets only some groups send echo requests (net.ipv4.ping_group_range); the program may.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => ping_program(target.ip(), deadline).await,
-        Err(error) => Err(error),
-    }
-}
-
-fn echo_socket(address: IpAddr) -> io::Result<UdpSocket> {
-    let (family, protocol) = match address {
-        IpAddr::V4(_) => (AddressFamily::INET, ipproto::ICMP),
-        IpAddr::V6(_) => (AddressFamily::INET6, ipproto::ICMPV6),
+        ProbeError::Forbidden(_) => Refusal::Privilege,
+        ProbeError::Malformed(_) | ProbeError::NotSent(_) => Refusal::Unsupported,
     };
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = rustix::net::socket_with(family, SocketType::DGRAM, flags, Some(protocol))?;
-    // An echo socket is a datagram socket like UDP's: the kernel writes the checksum and passes only our answers.
-    Ok(UdpSocket::from(socket))
+    if WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).allows(probe, Instant::now()) {
+        tracing::warn!(probe, %error, "cannot send a probe, so this controller will not take its host for dead on silence alone");
+    }
+    Outcome::Refused(refusal)
 }
 
-async fn echo(socket: UdpSocket, target: SocketAddr) -> io::Result<()> {
-    let socket = tokio::net::UdpSocket::from_std(socket)?;
-    let (request, answer) = if target.is_ipv4() { (8, 0) } else { (128, 129) };
-    let header = [request, 0, 0, 0, 0, 0, 0, 1];
-    socket.send_to(&[&header[..], &PAYLOAD].concat(), target).await?;
-    let mut received = [0; 64];
-    loop {
-        let (length, from) = socket.recv_from(&mut received).await?;
-        let message = &received[..length];
-        if from.ip() == target.ip() && message.first() == Some(&answer) && message.ends_with(&PAYLOAD) {
-            return Ok(());
+/// When the recent warnings were logged, by target.
+#[derive(Debug)]
+struct WarningLimiter(BTreeMap<String, Instant>);
+
+impl WarningLimiter {
+    fn allows(&mut self, probe: &str, now: Instant) -> bool {
+        self.0.retain(|_, logged| now - *logged < WARNING_INTERVAL);
+        let allows = self.0.len() < WARNINGS_MAX && !self.0.contains_key(probe);
+        if allows {
+            self.0.insert(probe.into(), now);
         }
-    }
-}
-
-async fn ping_program(address: IpAddr, deadline: Duration) -> io::Result<()> {
-    let seconds = deadline.as_secs_f64().max(0.1).to_string();
-    let status = tokio::process::Command::new("ping")
-        .args(["-n", "-q", "-c", "1", "-W", &seconds, &address.to_string()])
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .status()
-        .await?;
-    if status.success() { Ok(()) } else { Err(io::Error::new(io::ErrorKind::TimedOut, "no echo")) }
-}
-
-/// Any HTTP answer counts, also one that tells of trouble: the question is whether the host lives.
-async fn ask(endpoint: &str) -> io::Result<()> {
-    let malformed =
-        || io::Error::new(io::ErrorKind::InvalidInput, "an endpoint is http://host:port/path or tcp://host:port");
-    if let Some(address) = endpoint.strip_prefix("tcp://") {
-        return TcpStream::connect(address).await.map(|_| ());
-    }
-    let rest = endpoint.strip_prefix("http://").ok_or_else(malformed)?;
-    let (address, path) = rest.find('/').map_or((rest, "/"), |slash| rest.split_at(slash));
-    let target = if address.contains(':') { address.to_string() } else { format!("{address}:80") };
-    let mut connection = TcpStream::connect(target).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    connection.write_all(request.as_bytes()).await?;
-    let mut beginning = [0; ANSWER_BYTES];
-    connection.read_exact(&mut beginning).await?;
-    if beginning.starts_with(b"HTTP/1.") {
-        return Ok(());
-    }
-    Err(io::Error::new(io::ErrorKind::InvalidData, "the answer is not HTTP"))
-}
-
-#[cfg(test)]
-mod tests {
-    use tokio::net::TcpListener;
-
-    use super::*;
-
-    const PATIENCE: Duration = Duration::from_secs(5);
-
-    async fn answering(answer: &'static [u8]) -> (Outcome<bool>, String) {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let endpoint = format!("http://{}/healthz", listener.local_addr().expect("an address"));
-        let serve = async {
-            let (mut connection, _) = listener.accept().await.expect("the probe connects");
-            let mut request = [0; 256];
-            let length = connection.read(&mut request).await.expect("the probe asks");
-            connection.write_all(answer).await.expect("the probe listens");
-            String::from_utf8_lossy(&request[..length]).into_owned()
-        };
-        tokio::join!(NetworkProbes.health(&endpoint, PATIENCE), serve)
-    }
-
-    #[tokio::test]
-    async fn any_http_answer_is_a_sign_of_life() {
-        for answer in [&b"HTTP/1.1 200 OK\r\n\r\n"[..], b"HTTP/1.0 503 Service Unavailable\r\n\r\n"] {
-            let (outcome, request) = answering(answer).await;
-            assert_eq!(outcome, Outcome::Observed(true));
-            assert!(request.starts_with("GET /healthz HTTP/1.1\r\nHost: 127.0.0.1:"), "{request}");
-        }
-    }
-
-    #[tokio::test]
-    async fn what_is_not_http_is_no_answer() {
-        let (outcome, _) = answering(b"SSH-2.0-x\r\n").await;
-        assert_eq!(outcome, Outcome::Unknown(Doubt::Unreachable));
-    }
-
-    #[tokio::test]
-    async fn a_closed_port_and_a_wrong_endpoint_are_no_answer() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let address = listener.local_addr().expect("an address");
-        assert_eq!(NetworkProbes.health(&format!("tcp://{address}"), PATIENCE).await, Outcome::Observed(true));
-        drop(listener);
-        for endpoint in [format!("tcp://{address}"), format!("http://{address}/"), "ftp://x".into()] {
-            let outcome = NetworkProbes.health(&endpoint, PATIENCE).await;
-            assert_eq!(outcome, Outcome::Unknown(Doubt::Unreachable), "{endpoint}");
-        }
-    }
-
-    #[tokio::test]
-    async fn a_health_endpoint_that_says_nothing_is_no_answer() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-        let endpoint = format!("http://{}", listener.local_addr().expect("an address"));
-        let outcome = NetworkProbes.health(&endpoint, Duration::from_millis(50)).await;
-        assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
-    }
-
-    #[tokio::test]
-    async fn this_machine_answers_a_ping() {
-        assert_eq!(NetworkProbes.ping("127.0.0.1", PATIENCE).await, Outcome::Observed(true));
+        allows
     }
 }
