@@ -1,7 +1,7 @@
-# Boots systemd as process 1 on a copy of this machine's files, in namespaces of its own:  sh boot.sh DIRECTORY
+# Boots a copy of this machine's files with systemd-nspawn:  sh boot.sh DIRECTORY
 #
-# What it changes goes to DIRECTORY. The kernel's settings, modules and clock are out of its reach, and the network is a
-# loopback of its own.
+# Each line on standard input boots it once, with a new boot id. What it changes goes to DIRECTORY. It has a network namespace of its own.
+# The kernel's other settings, its modules and the clock are out of its reach.
 set -eu
 
 if [ "${2:-}" != inside ]; then
@@ -11,34 +11,26 @@ if [ "${2:-}" != inside ]; then
     mkdir "$group"
     echo "$group" >"$1/group"
     echo $$ >"$group/cgroup.procs"
-    exec unshare --mount --pid --ipc --uts --net --cgroup --fork --kill-child sh "$0" "$1" inside
+    exec unshare --mount --pid --mount-proc --ipc --uts --net --cgroup --fork --kill-child sh "$0" "$1" inside
 fi
 
 cd "$1"
 mount --make-rprivate /
+mount -t cgroup2 cgroup2 /sys/fs/cgroup
+mount -t tmpfs -o mode=755 tmpfs /run
 mkdir -p upper work root
 mount -t overlay overlay -o "lowerdir=/,upperdir=$PWD/upper,workdir=$PWD/work" root
-mount -t proc proc root/proc
-mount --bind root/proc/sys root/proc/sys
-mount -o remount,bind,ro root/proc/sys
-mount -t sysfs -o ro sysfs root/sys
-mount -t cgroup2 cgroup2 root/sys/fs/cgroup
-for place in run tmp dev; do
-    mount -t tmpfs -o mode=755 tmpfs "root/$place"
-done
-for device in null zero full random urandom tty; do
-    touch "root/dev/$device"
-    mount --bind "/dev/$device" "root/dev/$device"
-done
-mkdir root/dev/shm
 # What this machine starts by itself stays off.
 : >root/etc/fstab
 ln -sf /dev/null root/etc/systemd/system/multi-user.target
 printf '[Unit]\nRequires=sysinit.target dbus.socket\nAfter=sysinit.target dbus.socket\n' >root/etc/systemd/system/package.target
-# systemd cannot make these two of the units' walls inside of such namespaces; all others stand.
-for unit in controller agent; do
-    mkdir -p "root/etc/systemd/system/quorumfence-$unit.service.d"
-    printf '[Service]\nPrivateDevices=no\nPrivateUsers=no\n' >"root/etc/systemd/system/quorumfence-$unit.service.d/nested.conf"
+mkdir -p root/etc/systemd/system/quorumfence-controller.service.d root/etc/systemd/system/quorumfence-agent.service.d
+# A sandboxed unit gets a /proc of its own, in which systemd 252 shows the kernel's boot id. The agent must see the container's.
+printf '[Service]\nBindReadOnlyPaths=/run/boot_id:/proc/sys/kernel/random/boot_id\n' \
+    >root/etc/systemd/system/quorumfence-agent.service.d/nested.conf
+echo 'C /run/boot_id 0444 - - - /proc/sys/kernel/random/boot_id' >root/etc/tmpfiles.d/nested.conf
+while read -r _; do
+    systemd-nspawn --quiet --register=no --keep-unit --console=pipe --link-journal=no --resolv-conf=off --directory=root \
+        --private-network --boot -- --unit=package.target --show-status=false </dev/null ||
+        echo "the machine ended with status $?"
 done
-exec chroot root env -i container=quorumfence PATH=/usr/sbin:/usr/bin:/sbin:/bin \
-    setpriv --bounding-set=-sys_module,-sys_rawio,-sys_time,-sys_boot /lib/systemd/systemd --unit=package.target --log-target=console --show-status=false

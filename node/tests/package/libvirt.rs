@@ -2,7 +2,7 @@
 
 use crate::{Machine, package};
 
-fn define(machine: &Machine, name: &str) {
+pub(crate) fn define(machine: &Machine, name: &str) {
     let xml = format!(
         "<domain type='qemu'><name>{name}</name><memory unit='MiB'>24</memory><os><type machine='q35'>hvm</type></os>\
          <metadata><qf:vm xmlns:qf='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata></domain>"

@@ -1,10 +1,14 @@
 //! The Debian package, on a machine that boots: installed, started, upgraded, removed and purged.
 //!
-//! The machine is this one's files under an overlay, with a systemd of its own as process 1.
+//! The machine is this one's files under an overlay, booted by systemd-nspawn.
 
 mod libvirt;
+mod probes;
+mod site;
+mod stops;
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
@@ -33,25 +37,62 @@ impl Machine {
         let boot = Command::new("sh")
             .arg(script)
             .arg(place.path())
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(log.try_clone().expect("a log"))
             .stderr(log)
             .spawn()
             .expect("a shell");
         let mut machine = Self { place, boot, first: String::new() };
-        machine.until("it has booted", |machine| {
-            let children = format!("/proc/{0}/task/{0}/children", machine.boot.id());
-            machine.first = fs::read_to_string(children).unwrap_or_default().trim().into();
+        machine.start();
+        machine
+    }
+
+    /// Boots it, at first or after a shutdown.
+    fn start(&mut self) {
+        writeln!(self.boot.stdin.as_ref().expect("a pipe")).expect("boot.sh waits for a line");
+        self.until("it has booted", |machine| {
+            machine.first = machine.init().unwrap_or_default();
             !machine.first.is_empty() && machine.run("systemctl is-system-running").stdout == b"running\n"
         });
-        machine
+    }
+
+    /// Finds its systemd, below boot.sh and systemd-nspawn.
+    fn init(&self) -> Option<String> {
+        let child = |parent: String, _| {
+            let children = fs::read_to_string(format!("/proc/{parent}/task/{parent}/children")).ok()?;
+            children.split_whitespace().next().map(String::from)
+        };
+        let process = (0..3).try_fold(self.boot.id().to_string(), child)?;
+        (fs::read_to_string(format!("/proc/{process}/comm")).ok()? == "systemd\n").then_some(process)
+    }
+
+    /// Runs `systemctl reboot` and waits until the machine is down. It stays so, as in its firmware, until `start`.
+    fn begin_reboot(&mut self) {
+        let reboots = |machine: &Self| machine.console().matches("the machine ended with status 133").count();
+        let before = reboots(self);
+        // The shutdown may kill the command.
+        self.run("systemctl reboot");
+        self.until("it has shut down", |machine| reboots(machine) > before);
+        self.first.clear();
+    }
+
+    /// Waits until a line of shell prints this.
+    fn until_prints(&mut self, line: &str, wanted: &str) {
+        self.until(&format!("'{line}' prints '{wanted}'"), |machine| {
+            String::from_utf8_lossy(&machine.run(line).stdout).contains(wanted)
+        });
     }
 
     /// Runs a line of shell on the machine.
     fn run(&self, line: &str) -> Output {
         let mut shell = Command::new("nsenter");
         shell.args(["--target", &self.first, "--all", "--root", "--wd", "sh", "-c", line]).stdin(Stdio::null());
-        shell.env_clear().env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin").env("HOME", "/tmp").output().expect("nsenter")
+        shell
+            .env_clear()
+            .env("PATH", "/usr/sbin:/usr/bin:/sbin:/bin")
+            .env("HOME", "/var/tmp")
+            .output()
+            .expect("nsenter")
     }
 
     /// Runs a line of shell, which must succeed, and returns what it printed.
@@ -69,14 +110,20 @@ impl Machine {
     fn enrol_itself(&self, hypervisor: &str) {
         self.must("quorumfence cluster init --name lab --advertise 127.0.0.1:7420");
         self.must("systemctl start quorumfence-controller.service && quorumfence segment create default");
+        self.start_agent("host1", self, "127.0.0.1", hypervisor);
+        self.must("quorumfence host enrol host1 --segment default --wait");
+    }
+
+    /// Joins a controller's cluster as this host.
+    fn start_agent(&self, host: &str, controller: &Self, address: &str, hypervisor: &str) {
+        let token = controller.must("quorumfence token create --role agent");
         self.must(&format!(
-            "quorumfence agent join --token $(quorumfence token create --role agent) --controller 127.0.0.1:7420 --host host1 \
-             --hypervisor {hypervisor}"
+            "quorumfence agent join --token {} --controller {address}:7420 --host {host} --hypervisor {hypervisor}",
+            token.trim()
         ));
         // The firmware's own file belongs to the machine that runs this test.
         self.must("echo 'system_uuid_file = \"/nowhere\"' >/etc/quorumfence/agent.d/10-firmware.toml");
         self.must("systemctl start quorumfence-agent.service");
-        self.must("quorumfence host enrol host1 --segment default --wait");
     }
 
     fn until(&mut self, what: &str, mut condition: impl FnMut(&mut Self) -> bool) {
@@ -86,7 +133,8 @@ impl Machine {
             }
             std::thread::park_timeout(PAUSE);
         }
-        panic!("waited in vain until {what}\n{}", self.console());
+        let journal = self.run("journalctl --no-pager --lines 60").stdout;
+        panic!("waited in vain until {what}\n{}{}", self.console(), String::from_utf8_lossy(&journal));
     }
 
     fn console(&self) -> String {
