@@ -5,8 +5,9 @@ use std::path::Path;
 
 use prost::Message;
 
-const FILES: [&str; 5] = [
+const FILES: [&str; 6] = [
     "fencing/v1/types.proto",
+    "fencing/v1/lifecycle.proto",
     "fencing/v1/log.proto",
     "fencing/v1/raft.proto",
     "fencing/v1/agent.proto",

@@ -18,6 +18,7 @@ mod links;
 mod message;
 mod orders;
 mod requests;
+mod stop;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -27,7 +28,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
     AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, LogIndex, Millis,
-    Outcome, Output, Ownership, Refusal, Refused, RequestResult, SystemUuid, Token,
+    Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind, SystemUuid, Token,
 };
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
@@ -150,6 +151,7 @@ impl<E: AgentEnvironment> Agent<E> {
             list_as_of: watch::Sender::new(None),
             told: AtomicU64::new(0),
             renew: watch::Sender::new(None),
+            stopping: watch::Sender::new(None),
             controllers: watch::Sender::new(controllers.into()),
             stop: Stop::new(),
         });
@@ -259,6 +261,8 @@ struct Shared<E: AgentEnvironment> {
     told: AtomicU64,
     /// The entry that the signer of this agent's certificate must have known.
     renew: watch::Sender<Option<LogIndex>>,
+    /// The stop that its heartbeats announce.
+    stopping: watch::Sender<Option<StopKind>>,
     controllers: watch::Sender<Arc<Controllers>>,
     stop: Stop,
     machine: Mutex<quorumfence_machine::Agent>,
@@ -288,6 +292,8 @@ struct Line {
     messages: mpsc::Sender<AgentMessage>,
     /// When the controller last acknowledged a heartbeat.
     acknowledged: Option<Millis>,
+    /// Its answer to an announced stop.
+    stop_logged: Option<bool>,
 }
 
 impl<E: AgentEnvironment> Shared<E> {

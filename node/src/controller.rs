@@ -83,6 +83,10 @@ pub struct Glimpse {
     pub autostarts: u32,
     /// Whether its last heartbeat said that its hypervisor does not answer.
     pub hypervisor_down: bool,
+    /// For how long it has said so.
+    pub hypervisor_down_for: Option<Millis>,
+    /// The last result of each probe, by address.
+    pub probes: Vec<(String, Outcome<bool>)>,
     /// Age of the last answer to a ping.
     pub ping_age: Option<Millis>,
     /// Age of the last answer of the health endpoint.
@@ -102,6 +106,8 @@ pub struct Readiness {
     pub outcomes: Vec<(String, Outcome<Power>)>,
     /// When every device of some level answered last.
     pub fenceable_at: Option<WallMillis>,
+    /// Since when no level has answered.
+    pub unfenceable_since: Option<WallMillis>,
 }
 
 impl Readiness {
@@ -161,6 +167,11 @@ impl<E: Environment> Controller<E> {
         self.shared.stop.panicked().await
     }
 
+    /// Returns whether it knows the boot of its machine. Without that it cannot tell that it runs on a host which it fences.
+    pub fn knows_boot(&self) -> bool {
+        self.shared.boot.is_some()
+    }
+
     /// Returns the replica.
     pub fn replica(&self) -> &Replica<E> {
         &self.shared.replica
@@ -200,7 +211,7 @@ impl<E: Environment> Controller<E> {
     }
 
     /// Notes that the thread which takes the agents' calls has its turn. Whoever has such a thread MUST say so several times a second.
-    pub(crate) fn note_listening(&self) {
+    pub fn note_listening(&self) {
         let now = self.shared.clock.now();
         self.shared.board().listened = Some(now);
     }
@@ -266,7 +277,8 @@ impl<E: Environment> fmt::Debug for Controller<E> {
 
 impl Board {
     pub(crate) fn glimpses(&self, now: Millis) -> BTreeMap<HostId, Glimpse> {
-        let seen = self.view.hosts.keys().chain(self.readiness.keys()).chain(self.attending.keys());
+        let seen =
+            self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.attending.keys());
         let seen: BTreeSet<&HostId> = seen.collect();
         seen.into_iter().map(|host| (host.clone(), self.glimpse(host, now))).collect()
     }
@@ -281,6 +293,8 @@ impl Board {
             laboratory: presence.is_some_and(|presence| presence.laboratory),
             autostarts: presence.map_or(0, |presence| presence.autostarts),
             hypervisor_down: self.view.hypervisors_down.contains(host),
+            hypervisor_down_for: self.hypervisor_down_since.get(host).map(|since| now - *since),
+            probes: self.probes.get(host).cloned().unwrap_or_default(),
             ping_age: sight.and_then(|sight| sight.ping).map(|at| now - at),
             health_age: sight.and_then(|sight| sight.health).map(|at| now - at),
             power: sight.and_then(|sight| sight.power).map(|reading| (now - reading.at, reading.power)),
@@ -341,6 +355,7 @@ impl<E: Environment> Shared<E> {
             *followed = record.sequence;
             let message = record.message();
             let EventRecord { at, event, .. } = record;
+            self.board().forget(&event);
             // Whoever follows may apply it long after.
             if let Event::HostLost { host, .. } = &event
                 && self.board().view.leading.is_some()

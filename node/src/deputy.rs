@@ -160,8 +160,13 @@ fn carry_out<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) ->
             Work::Fence(work) => fence::run(shared, Post::Deputy { due }, work).await,
             Work::Start(work) => start::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
-            // One controller asks Nova, and that is the leader.
-            Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+            // Only the leader calls Nova and runs power jobs.
+            Work::Survey(_)
+            | Work::Tags(_)
+            | Work::Evacuate(_)
+            | Work::Service(_)
+            | Work::Power(_)
+            | Work::Restart(_) => {}
         }
     }
     .boxed()

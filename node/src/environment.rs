@@ -65,7 +65,7 @@ pub trait Devices: Clone + Send + Sync + 'static {
 /// Looks at hosts from outside.
 ///
 /// Both methods MUST return within their deadline. `Observed(true)` is an answer from the host; silence is `Unknown`,
-/// never `Observed(false)`.
+/// never `Observed(false)`. A probe that could not be sent is `Refused`, which is not silence.
 pub trait Probes: Clone + Send + Sync + 'static {
     /// Sends one echo request.
     fn ping(&self, address: &str, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;

@@ -7,6 +7,7 @@
 
 pub(crate) mod evacuate;
 pub(crate) mod fence;
+pub(crate) mod power;
 pub(crate) mod restart;
 pub(crate) mod service;
 pub(crate) mod start;
@@ -80,6 +81,7 @@ impl Tasks {
             | WorkId::Tags { .. }
             | WorkId::Evacuate { .. }
             | WorkId::Service { .. }
+            | WorkId::Power { .. }
             | WorkId::Restart { .. } => !self.running.contains_key(id),
         };
         let room = TASKS_MAX.saturating_sub(self.running.len());

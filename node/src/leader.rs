@@ -27,7 +27,7 @@ use tokio::sync::watch::Receiver;
 use self::proposals::{About, Ended, Proposals};
 use crate::controller::{Shared, newly_blocked};
 use crate::environment::{self, Environment};
-use crate::executor::{Post, Tasks, evacuate, fence, of_leader, restart, service, start, stop};
+use crate::executor::{Post, Tasks, evacuate, fence, of_leader, power, restart, service, start, stop};
 
 /// Between two decisions when nothing happens: what waits for time is noticed this late.
 const TICK: Millis = Millis(100);
@@ -47,6 +47,9 @@ const CHANGE_PATIENCE: Millis = Millis(2000);
 
 /// A report that changed nothing although it should have is proposed again after this long.
 const REPORT_AGAIN: Millis = Millis(5000);
+/// Between two handovers of one controller whose host is lost. The pause grows while that lasts.
+const HANDOVER_PAUSE_MIN: Millis = Millis(2000);
+const HANDOVER_PAUSE_MAX: Millis = Millis(600_000);
 
 /// Leads whenever the replica does, until the controller stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
@@ -215,6 +218,17 @@ impl<E: Environment> Leading<E> {
         }
     }
 
+    /// Paces handovers from a lost host. The successor may run there too, and would hand the leadership straight back.
+    fn may_hand_over(&self, now: Millis) -> bool {
+        let mut board = self.shared.board();
+        let (last, pause) = board.handover.unwrap_or_default();
+        let is_due = self.leaving.is_none() && now - last >= pause;
+        if is_due {
+            board.handover = Some((now, pause.times(4).clamp(HANDOVER_PAUSE_MIN, HANDOVER_PAUSE_MAX)));
+        }
+        is_due
+    }
+
     fn leave(&mut self, why: &'static str, to: Option<ControllerId>) {
         self.leaving.get_or_insert_with(|| hand_over(self.shared.replica.clone(), why, to));
     }
@@ -247,9 +261,13 @@ impl<E: Environment> Leading<E> {
         if under_me.is_some() {
             let able = shared.replica.read(successors);
             // Where there is nobody to hand over to, it goes on for all other hosts.
-            if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id)) {
+            if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id))
+                && self.may_hand_over(now)
+            {
                 self.leave("the host under this leader is lost; it hands over before that is fenced", Some(to));
             }
+        } else {
+            shared.board().handover = None;
         }
         let by = Actor::Controller(me);
         // The state does not show yet what a plan under way gives away, and a later plan would give it away again.
@@ -349,6 +367,7 @@ fn carry_out<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> 
         match work {
             Work::Fence(work) => fence::run(shared, Post::Leader(term), work).await,
             Work::Start(work) => start::run(shared, work).await,
+            Work::Power(work) => power::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
             Work::Survey(work) => evacuate::survey(shared, work).await,
             Work::Tags(work) => evacuate::read_tags(shared, work).await,

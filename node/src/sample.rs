@@ -37,7 +37,7 @@ pub(crate) fn founding(settings: Settings, hosts: &[&str]) -> Vec<Change> {
             version: Version::NEWEST,
         },
         Change::Arm { reason: "test".into() },
-        Change::SegmentCreate { segment: Segment::default() },
+        Change::SegmentCreate { segment: Segment { check_interval: Millis(1000), ..Segment::default() } },
         Change::JoinTokenCreate { id: id.clone(), secret_hash, role: Role::Agent, life: Millis(60_000), uses },
     ];
     for name in hosts {
@@ -62,6 +62,7 @@ pub(crate) fn enrolment(name: &str, password: &str) -> Enrolment {
         ping: None,
         health: None,
         levels: vec![Level { devices: vec![device] }],
+        more_probes: Default::default(),
     }
 }
 

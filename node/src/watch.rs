@@ -301,7 +301,7 @@ impl<E: Environment> Watch<E> {
         {
             let mut board = self.shared.board();
             if let Some(reading) = seen.reading() {
-                board.view.hosts.entry(host.clone()).or_default().power = Some(reading);
+                board.view.read_power(host, reading);
             }
             if seen.ask.why == bmc::Why::Sweep {
                 let readiness = seen.readiness(wall, board.readiness.get(host));
@@ -324,7 +324,11 @@ impl<E: Environment> Watch<E> {
 
     fn reach_seen(&mut self, seen: &reach::Seen) {
         self.reach.ended(&seen.ask);
-        seen.enter(&mut self.shared.board().view);
+        let mut board = self.shared.board();
+        seen.enter(&mut board.view);
+        let results = board.probes.entry(seen.ask.host.clone()).or_default();
+        results.retain(|(address, _)| *address != seen.ask.address);
+        results.push((seen.ask.address.clone(), seen.outcome.clone()));
     }
 
     /// Silence during an election is not a host's silence (rule 19).

@@ -14,6 +14,8 @@ mod fence;
 mod guest;
 mod host;
 mod instance;
+mod lifecycle;
+mod location;
 mod notification;
 mod outcome;
 mod reason;

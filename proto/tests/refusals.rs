@@ -96,6 +96,7 @@ fn host_with_two_votes_of_one_controller_is_refused() {
         | Record::Request(_)
         | Record::Event(_)
         | Record::Certificates(_)
+        | Record::Location(_)
         | Record::Authority(_)
         | Record::Notification(_)
         | Record::Evacuation(_) => None,

@@ -9,6 +9,7 @@ mod changes;
 mod evacuations;
 mod events;
 mod guests;
+mod lifecycle;
 mod records;
 mod rejections;
 mod restarts;
@@ -114,6 +115,7 @@ pub(crate) fn enrolment() -> Enrolment {
         ping: Some("192.0.2.107".into()),
         health: Some("http://192.0.2.107:8080/health".into()),
         levels: vec![Level { devices: vec![ipmi.clone(), laboratory] }, Level { devices: vec![ipmi] }],
+        more_probes: Default::default(),
     }
 }
 
@@ -125,6 +127,7 @@ pub(crate) fn evidences() -> [Evidence; 3] {
             ping_age: Some(Millis(2602)),
             health_age: Some(Millis(2603)),
             power: Some(Power::Off),
+            announcement: Default::default(),
         },
         Evidence { power: Some(Power::On), ..Evidence::default() },
         Evidence::default(),

@@ -57,6 +57,12 @@ impl FenceSession for Session {
         }
     }
 
+    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+        match self {
+            Self::Ipmi(session) => session.power_on(deadline).await,
+        }
+    }
+
     async fn close(self) {
         match self {
             Self::Ipmi(session) => session.close().await,

@@ -7,10 +7,12 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorumfence_machine::{GuestDetails, HostId, InstanceId, InstanceState, Outcome, Power, SystemUuid, Token};
+use quorumfence_machine::{
+    GuestDetails, HostId, InstanceId, InstanceState, Outcome, Power, Refusal, SystemUuid, Token,
+};
 
 pub use self::evacuator::{Called, ComputeServices, Condition, Consent, Disks, Evacuator, Leave, Restarter, Sight};
-pub use self::guests::{GuestControl, Operation, StartPlan};
+pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 use crate::secret::Secret;
 
 /// A device that can cut the power of one host.
@@ -35,6 +37,11 @@ pub trait FenceSession: Send + 'static {
 
     /// Orders hard off: never cycle, reset or ACPI soft off. Idempotent. `Observed(())` means accepted, not off.
     fn power_off(&mut self, deadline: Duration) -> impl Future<Output = Outcome<()>> + Send;
+
+    /// Orders on. Idempotent. `Observed(())` means accepted, not on.
+    fn power_on(&mut self, _deadline: Duration) -> impl Future<Output = Outcome<()>> + Send {
+        std::future::ready(Outcome::Refused(Refusal::Unsupported))
+    }
 
     /// Ends the session and frees its slot at the device.
     fn close(self) -> impl Future<Output = ()> + Send;

@@ -126,7 +126,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         messages: mpsc::Sender<AgentMessage>,
         inbound: mpsc::Receiver<ControllerMessage>,
     ) -> Self {
-        let line = Line { messages: messages.clone(), acknowledged: None };
+        let line = Line { messages: messages.clone(), acknowledged: None, stop_logged: None };
         shared.outbound().insert(peer.id, line);
         let now = shared.clock.now();
         let (interval, acknowledged) = (INTERVAL_FIRST, None);
@@ -148,6 +148,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
     async fn talk(&mut self) -> &'static str {
         let mut report = self.shared.report.subscribe();
         report.mark_changed();
+        let mut stopping = self.shared.stopping.subscribe();
         loop {
             let now = self.shared.clock.now();
             if now - self.acknowledged.unwrap_or(self.begun) > self.interval.times(BEATS_LOST).max(SILENCE_MIN) {
@@ -164,6 +165,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
                     None => return "closed by the controller",
                 },
                 () = E::Runtime::sleep(wait.into()) => {}
+                Ok(()) = stopping.changed() => self.next_beat = now,
                 changed = report.changed() => {
                     assert!(changed.is_ok(), "the agent holds the sender");
                     let newest = report.borrow_and_update().clone();
@@ -177,14 +179,16 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
 
     fn beat(&mut self, now: Millis) -> bool {
         self.sequence += 1;
-        self.next_beat = now + self.interval;
+        let stop = *self.shared.stopping.borrow();
+        self.next_beat = now + if stop.is_some() { super::stop::INTERVAL } else { self.interval };
         self.shared.signs().called = now;
         let lease_left = self.shared.machine().lease_left(now);
         let Shared { boot, laboratory, .. } = **self.shared;
         let next_within = self.interval;
         let (sequence, autostarts) = (self.sequence, self.shared.hypervisor.autostarts());
         let hypervisor_down = self.shared.signs().hypervisor_down;
-        let beat = Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts, hypervisor_down };
+        let beat =
+            Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts, hypervisor_down, stop };
         self.messages.try_send(AgentMessage::Beat(beat)).is_ok()
     }
 
@@ -213,6 +217,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
                 let now = self.shared.clock.now();
                 if let Some(line) = self.shared.outbound().get_mut(&from) {
                     line.acknowledged = Some(now);
+                    line.stop_logged = ack.stop_logged;
                 }
                 self.acknowledged = Some(now);
                 if ack.heartbeat_interval != self.interval && ack.heartbeat_interval > Millis::ZERO {

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorumfence_machine::{AgentReport, Answer, BootId, Custody, LogIndex, Millis, Order};
+use quorumfence_machine::{AgentReport, Answer, BootId, Custody, LogIndex, Millis, Order, StopKind};
 use quorumfence_raft::Peer;
 
 /// From an agent.
@@ -35,6 +35,8 @@ pub struct Beat {
     pub autostarts: u32,
     /// The hypervisor did not list its guests when it was asked last.
     pub hypervisor_down: bool,
+    /// The agent is about to stop.
+    pub stop: Option<StopKind>,
 }
 
 /// To an agent.
@@ -77,4 +79,6 @@ pub struct Ack {
     pub renew: Option<LogIndex>,
     /// What the log says about the host's guests; `None` if it is the same as in the last answer on this stream.
     pub custody: Option<Arc<Custody>>,
+    /// If the heartbeat announced a stop: whether the log has it, or cannot take it.
+    pub stop_logged: Option<bool>,
 }

@@ -310,13 +310,12 @@ fn allow_open_files(wanted: u64) -> Result<(), Failure> {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::Segment;
 
     use super::*;
 
     #[test]
     fn a_host_may_be_silent_for_as_long_as_the_settings_say() {
-        let (settings, segment) = (PROFILE.settings(), Segment::default());
+        let (settings, segment) = (PROFILE.settings(), admission::segment());
         let checks = segment.check_interval.times(u64::from(segment.failure_threshold));
         assert_eq!(SILENCE_MAX, checks.max(settings.suspect_after).max(settings.heartbeat_interval.times(3)));
     }

@@ -62,6 +62,8 @@ struct Facts {
     /// The entry that the agent is told of before it lists what is there, in a boot that the log does not know.
     new_boot_since: Option<LogIndex>,
     renew: Option<LogIndex>,
+    /// The log has a planned stop of the host, or cannot take one.
+    stop_logged: bool,
 }
 
 impl<E: Environment> Attendance<E> {
@@ -136,10 +138,16 @@ impl<E: Environment> Attendance<E> {
             }
             board.view.heard(&self.host, beat.boot, at, facts.suspect_after);
             board.view.next_within(&self.host, beat.next_within);
+            board.view.announced(&self.host, beat.sent, beat.stop);
+            if last.is_some_and(|last| last.stop != beat.stop) {
+                self.shared.news.notify_one();
+            }
             if beat.hypervisor_down && facts.guards_guests {
                 board.view.hypervisors_down.insert(self.host.clone());
+                board.hypervisor_down_since.entry(self.host.clone()).or_insert(at);
             } else {
                 board.view.hypervisors_down.remove(&self.host);
+                board.hypervisor_down_since.remove(&self.host);
             }
             if let Some(presence) = board.attending.get_mut(&self.host)
                 && presence.seat == self.number
@@ -184,6 +192,7 @@ impl<E: Environment> Attendance<E> {
             list_as_of,
             applied,
             renew: facts.renew,
+            stop_logged: beat.stop.map(|_| facts.stop_logged),
             custody: self.changed_custody(beat.boot, applied),
         }
     }
@@ -263,5 +272,7 @@ fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
         late_after: late_after(heartbeat_interval),
         new_boot_since: state.new_boot_since(host, boot),
         renew: state.renewal_wanted(host, sequence),
+        stop_logged: !state.protects_hosts()
+            || state.host(host).is_none_or(|host| host.enrolment.is_none() || host.announced_stop().is_some()),
     }
 }

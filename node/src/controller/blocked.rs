@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{HostId, Reason, Report};
+use quorumfence_machine::{Hold, HostId, Reason, Report};
 
 /// Returns how many hosts each kind of reason holds back that it did not hold before.
 pub(crate) fn newly_blocked(before: &Report, after: &Report) -> BTreeMap<&'static str, u64> {
@@ -42,6 +42,16 @@ fn reason_name(reason: &Reason) -> &'static str {
         Reason::InstancesStay { .. } => "instances_stay",
         Reason::InstancesMove { .. } => "instances_move",
         Reason::WaitsForService { .. } => "waits_for_service",
+        Reason::Host(Hold::SegmentOff) => "segment_off",
+        Reason::Host(Hold::Cancelled) => "cancelled",
+        Reason::Host(Hold::Heard) => "heard",
+        Reason::Host(Hold::Answers) => "answers",
+        Reason::Host(Hold::Waiting) => "waiting",
+        Reason::Host(Hold::PlannedStop) => "planned_stop",
+        Reason::Host(Hold::Booting) => "booting",
+        Reason::Host(Hold::ProbeFailed) => "probe_failed",
+        Reason::Host(Hold::PeersReturning) => "peers_returning",
+        Reason::Host(Hold::NotOff) => "not_off",
     }
 }
 

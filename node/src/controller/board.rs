@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use quorumfence_machine::{AgentReport, Answer, HostId, InstanceId, LogIndex, Millis, Order, State, Token, View};
+use quorumfence_machine::{
+    AgentReport, Answer, Event, HostEvent, HostId, InstanceId, LogIndex, Millis, Order, Outcome, State, Token, View,
+};
 use tokio::sync::mpsc;
 
 use super::{Backlog, Noticed, Readiness};
@@ -36,6 +38,12 @@ pub(crate) struct Board {
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
     /// What the slow look at each host's fencing devices said.
     pub(crate) readiness: BTreeMap<HostId, Readiness>,
+    /// The last result of each probe, by address.
+    pub(crate) probes: BTreeMap<HostId, Vec<(String, Outcome<bool>)>>,
+    /// Since when each host's heartbeats say that its hypervisor does not answer.
+    pub(crate) hypervisor_down_since: BTreeMap<HostId, Millis>,
+    /// When this controller last offered the leadership because its own host was lost, and the pause before it does so again.
+    pub(crate) handover: Option<(Millis, Millis)>,
     /// Who waits for which answer of an agent.
     pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Answer>>,
     /// The members of the group.
@@ -216,6 +224,20 @@ impl Board {
     fn drop_report(&mut self, host: &HostId) {
         self.reports.remove(host);
         self.settled.remove(host);
+    }
+
+    /// Drops what an event has made obsolete.
+    pub(crate) fn forget(&mut self, event: &Event) {
+        if let Event::HostEnrolled { host, .. } | Event::HostReleased { host } = event {
+            self.probes.remove(host);
+        } else if let Event::HostChanged { host, what: HostEvent::Removed } = event {
+            self.view.hosts.remove(host);
+            self.view.hypervisors_down.remove(host);
+            self.hypervisor_down_since.remove(host);
+            self.readiness.remove(host);
+            self.attending.remove(host);
+            self.drop_report(host);
+        }
     }
 
     /// Ends every seat and takes no more.

@@ -1,10 +1,13 @@
 //! What would happen if: a change applied to a copy of the state, and the leader's own decisions upon it.
 
+mod arming;
+
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{
     Actor, Applied, Change, ClusterTime, Command, ControllerId, Event, LogIndex, Rejected, State, WallMillis, decide,
 };
+use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 
 use super::Controller;
@@ -20,6 +23,8 @@ pub struct Foresight {
     pub events: Vec<Event>,
     /// What would change next, by what the leader decides because of it.
     pub next: Vec<Event>,
+    /// For arming only: what it would set off, host by host.
+    pub arm_effects: Vec<pb::ArmEffect>,
 }
 
 impl<E: Environment> Controller<E> {
@@ -67,6 +72,7 @@ impl<E: Environment> Controller<E> {
             state.cluster().map_or((LogIndex(0), ClusterTime::default()), |cluster| (cluster.applied, cluster.clock));
         let clock = view.cluster_time(clock, now);
         let anyhow = decide(&state, &view, now).changes;
+        let before = arming::Before::of(&state);
         let mut ahead = Projection { state, at, wall, clock };
         let events = begin(&mut ahead)?;
         let (leader, mut next) = (Actor::Controller(shared.replica.id()), Vec::new());
@@ -76,7 +82,10 @@ impl<E: Environment> Controller<E> {
                 next.extend(ahead.apply(leader.clone(), change).events);
             }
         }
-        Ok(Foresight { events, next })
+        let arms = events.iter().any(|event| matches!(event, Event::Armed { .. }));
+        let arm_effects =
+            if arms { before.effects(&ahead.state, &decide(&ahead.state, &view, now).report) } else { Vec::new() };
+        Ok(Foresight { events, next, arm_effects })
     }
 }
 

@@ -169,6 +169,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         Event::AgentJoined { host }
         | Event::HostEnrolled { host, .. }
         | Event::ServiceChanged { host, .. }
+        | Event::HostChanged { host, .. }
         | Event::HostReleased { host }
         | Event::HostReported { host, .. }
         | Event::NotificationSettled { host, .. }
@@ -205,6 +206,7 @@ pub(crate) fn subject(event: &Event) -> Option<(&HostId, Option<Token>)> {
         | Event::RearmPlanned { .. }
         | Event::PlacementChanged { .. }
         | Event::InstanceChanged { .. }
+        | Event::PolicyChanged(_)
         | Event::Rearmed
         | Event::JoinTokenCreated { .. }
         | Event::ReasonGiven { .. }

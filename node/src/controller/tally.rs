@@ -122,6 +122,8 @@ impl Tally {
             | Event::RearmPlanned { .. }
             | Event::PlacementChanged { .. }
             | Event::InstanceChanged { .. }
+            | Event::PolicyChanged(_)
+            | Event::HostChanged { .. }
             | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }

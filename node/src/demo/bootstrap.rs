@@ -87,11 +87,11 @@ pub(super) async fn arm(shell: &Shell, console: Console, victim: &HostId) -> Res
     shell.show(&["status"]).await
 }
 
-/// Returns the time between two checks: detection takes three of them.
+/// Returns the time between two checks: a host that is only silent is lost after three of them.
 pub(super) fn check_interval(profile: Profile) -> &'static str {
     match profile {
         Profile::Fast => "250ms",
-        Profile::Default => "1s",
+        Profile::Default => "30s",
     }
 }
 

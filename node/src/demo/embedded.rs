@@ -336,7 +336,8 @@ impl Stage for Embedded {
             identity: Some(self.hosts[host].machine),
         };
         let levels = vec![Level { devices: vec![device] }];
-        let enrolment = Enrolment { segment: segment.clone(), ping: None, health: None, levels };
+        let enrolment =
+            Enrolment { segment: segment.clone(), ping: None, health: None, levels, more_probes: Default::default() };
         let change = Change::HostEnrol { host: host.clone(), enrolment };
         let (id, replica) = self.replicas.first_key_value().expect("controllers run before hosts are enrolled");
         let by = Actor::Operator("admin".into());

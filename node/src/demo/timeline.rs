@@ -235,6 +235,8 @@ impl Names<'_> {
             | Event::RearmPlanned { .. }
             | Event::PlacementChanged { .. }
             | Event::InstanceChanged { .. }
+            | Event::HostChanged { .. }
+            | Event::PolicyChanged(_)
             | Event::Rearmed
             | Event::JoinTokenCreated { .. }
             | Event::ReasonGiven { .. }

@@ -37,6 +37,7 @@ impl Undone {
             | Work::Tags(_)
             | Work::Evacuate(_)
             | Work::Service(_)
+            | Work::Power(_)
             | Work::Restart(_) => false,
             Work::Start(start) => board.attending.contains_key(&start.host),
             Work::Stop(stop) => board.attending.contains_key(&stop.host),
@@ -127,7 +128,14 @@ mod tests {
         let report = Arc::new(report(7, Vec::new()));
         board.reports.insert(host("a"), Arc::clone(&report));
         let hear = |board: &mut Board, at| {
-            let beat = Heartbeat { boot: report.boot, at: Millis(at), steady_since: Millis(0), next_within: Millis(0) };
+            let beat = Heartbeat {
+                boot: report.boot,
+                at: Millis(at),
+                steady_since: Millis(0),
+                next_within: Millis(0),
+                sent: Default::default(),
+                stop: None,
+            };
             board.view.hosts.entry(host("a")).or_default().heartbeat = Some(beat);
         };
         let mut undone = Undone::default();

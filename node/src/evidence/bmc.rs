@@ -129,6 +129,8 @@ impl Seen {
             at,
             outcomes: outcomes.map(|(device, outcome)| (device.address.clone(), outcome.clone())).collect(),
             fenceable_at: if self.is_fenceable() { Some(at) } else { earlier },
+            unfenceable_since: (!self.is_fenceable())
+                .then(|| before.and_then(|before| before.unfenceable_since).unwrap_or(at)),
         }
     }
 

@@ -25,12 +25,14 @@ const DEADLINE_MAX: Millis = Millis(1000);
 
 /// Shortest interval between two looks at one host.
 const INTERVAL_MIN: Millis = Millis(200);
+/// Longest interval while heartbeats are late, so that a few lost packets never decide a fence.
+const INTERVAL_MAX: Millis = Millis(2000);
 
-/// Where a host is looked at.
+/// One probe of a host, by its kind and its place among those of that kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Channel {
-    Ping,
-    Health,
+    Ping(usize),
+    Health(usize),
 }
 
 /// Why a host is looked at.
@@ -72,24 +74,26 @@ pub(crate) struct Seen {
 /// Asks once.
 pub(crate) async fn look<P: Probes>(probes: P, ask: Ask) -> Seen {
     let outcome = match ask.channel {
-        Channel::Ping => probes.ping(&ask.address, ask.deadline).await,
-        Channel::Health => probes.health(&ask.address, ask.deadline).await,
+        Channel::Ping(_) => probes.ping(&ask.address, ask.deadline).await,
+        Channel::Health(_) => probes.health(&ask.address, ask.deadline).await,
     };
     Seen { ask, outcome }
 }
 
 impl Seen {
-    /// Notes an answer. It counts from the question on: the host lived then, and nobody knows how much longer.
+    /// Notes an answer, or that the probe could not be sent. An answer counts from when the probe was sent.
     pub(crate) fn enter(&self, view: &mut View) {
-        match self.outcome {
-            Outcome::Observed(true) => {}
-            Outcome::Observed(false) | Outcome::Refused(_) | Outcome::Unknown(_) => return,
+        let asked = Some(self.ask.asked);
+        if matches!(self.outcome, Outcome::Observed(false) | Outcome::Unknown(_)) {
+            return;
         }
         let sight = view.hosts.entry(self.ask.host.clone()).or_default();
-        match self.ask.channel {
-            Channel::Ping => sight.ping = Some(self.ask.asked),
-            Channel::Health => sight.health = Some(self.ask.asked),
-        }
+        let last = match self.ask.channel {
+            _ if matches!(self.outcome, Outcome::Refused(_)) => &mut sight.probe_failed,
+            Channel::Ping(_) => &mut sight.ping,
+            Channel::Health(_) => &mut sight.health,
+        };
+        *last = asked.max(*last);
     }
 }
 
@@ -149,7 +153,10 @@ impl Plan {
     /// Returns the looks at one host that are due, and marks them as being made.
     fn ask(&mut self, state: &State, host: &Host, why: Why, now: Millis) -> Vec<Ask> {
         let Some(enrolment) = &host.enrolment else { return Vec::new() };
-        let check = state.segment(&enrolment.segment).map_or(DEADLINE_MAX, |row| row.check_interval).max(INTERVAL_MIN);
+        let check = state
+            .segment(&enrolment.segment)
+            .map_or(DEADLINE_MAX, |row| row.check_interval)
+            .clamp(INTERVAL_MIN, INTERVAL_MAX);
         let interval = match why {
             Why::Late => check,
             Why::Sweep => SWEEP_INTERVAL,
@@ -177,8 +184,10 @@ impl Plan {
 }
 
 fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
-    let both = host.enrolment.iter().flat_map(|row| [(Channel::Ping, &row.ping), (Channel::Health, &row.health)]);
-    both.filter_map(|(channel, address)| Some((channel, address.as_ref()?)))
+    host.enrolment.iter().flat_map(|row| {
+        let pings = (0..).map(Channel::Ping).zip(row.pings());
+        pings.chain((0..).map(Channel::Health).zip(row.health_checks()))
+    })
 }
 
 /// Returns a host's last sign of life.

@@ -202,7 +202,7 @@ pub(super) async fn ask_intent<E: Environment>(
     let intent = of_life(life);
     match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent.clone()).await {
         Ok((_, Reply::Permit(at))) => Some(Intent { at, until: asked + (life - deadline), deadline }),
-        Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_)))) => {
+        Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_) | Reply::ReadPermit(_)))) => {
             tracing::error!(%host, %at, ?reply, "an intent was answered by something else");
             None
         }

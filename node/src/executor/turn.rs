@@ -40,6 +40,7 @@ pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
         | Work::Tags(_)
         | Work::Evacuate(_)
         | Work::Service(_)
+        | Work::Power(_)
         | Work::Restart(_) => false,
     };
     work.into_iter().filter(|work| !is_mine(work)).collect()
@@ -60,6 +61,7 @@ pub(crate) fn of_deputy(state: &State, me: ControllerId, boot: Option<BootId>) -
         | Work::Tags(_)
         | Work::Evacuate(_)
         | Work::Service(_)
+        | Work::Power(_)
         | Work::Restart(_) => None,
     });
     let is_under_me = |work: &FenceWork| {

@@ -24,6 +24,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
             next_within_ms: beat.next_within.0,
             autostarts: beat.autostarts,
             hypervisor_down: beat.hypervisor_down,
+            stop: beat.stop.map(|stop| pb::StopKind::from(stop).into()),
         }),
         AgentMessage::Report(report) => FromAgent::Report(Arc::unwrap_or_clone(report).into()),
         AgentMessage::Answer(answer) => FromAgent::Answer(answer.into()),
@@ -43,6 +44,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
             next_within: Millis(beat.next_within_ms),
             autostarts: beat.autostarts,
             hypervisor_down: beat.hypervisor_down,
+            stop: beat.stop.map(|stop| convert::number::<pb::StopKind, _>(stop, "heartbeat.stop")).transpose()?,
         })),
         Some(FromAgent::Report(report)) => Some(AgentMessage::Report(Arc::new(report.try_into()?))),
         Some(FromAgent::Answer(answer)) => Some(AgentMessage::Answer(answer.try_into()?)),
@@ -62,6 +64,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
             controllers_at: ack.controllers.at.0,
             list_as_of: ack.list_as_of.map(|at| at.0),
             applied: ack.applied.0,
+            stop_logged: ack.stop_logged,
             renew: ack.renew.map(|at| at.0),
             custody: ack.custody.map(|custody| Arc::unwrap_or_clone(custody).into()),
         }),
@@ -87,6 +90,7 @@ pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<Con
                 heartbeat_interval: Millis(ack.heartbeat_interval_ms),
                 list_as_of: ack.list_as_of.map(LogIndex),
                 applied: LogIndex(ack.applied),
+                stop_logged: ack.stop_logged,
                 renew: ack.renew.map(LogIndex),
                 custody: convert::optional(ack.custody, "ack.custody")?.map(Arc::new),
             }))
@@ -115,6 +119,7 @@ mod tests {
             next_within: Millis(1000),
             autostarts: 2,
             hypervisor_down: true,
+            stop: None,
         };
         let answer = Answer {
             token: Token(LogIndex(5)),
@@ -148,6 +153,7 @@ mod tests {
                 requests: vec![(InstanceId([2; 16]), Token(LogIndex(4)))],
                 definitions_wanted: [InstanceId([3; 16])].into(),
             })),
+            stop_logged: None,
         };
         let order = Order {
             token: Token(LogIndex(5)),

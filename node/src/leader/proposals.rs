@@ -27,6 +27,7 @@ pub(super) enum About {
     Report(HostId),
     Notification(LogIndex),
     Reserve(HostId),
+    Lifecycle(HostId),
     Rearm,
 }
 
@@ -114,6 +115,7 @@ fn about(change: &Change) -> Option<About> {
         Change::RecoveryPlan { token, .. } => Some(About::Recovery(*token)),
         Change::AgentReport { host, .. } => Some(About::Report(host.clone())),
         Change::NotificationSettle { notification } => Some(About::Notification(*notification)),
+        Change::Host { host, .. } => Some(About::Lifecycle(host.clone())),
         Change::Rearm => Some(About::Rearm),
         Change::HostService { host, .. } => Some(About::Reserve(host.clone())),
         Change::ClusterCreate { .. }
@@ -137,6 +139,7 @@ fn about(change: &Change) -> Option<About> {
         | Change::InstanceForget { .. }
         | Change::SegmentRecovery { .. }
         | Change::InstanceRestart { .. }
+        | Change::Policy(_)
         | Change::SegmentDelete { .. }
         | Change::HostPlace { .. }
         | Change::HostRelease { .. }

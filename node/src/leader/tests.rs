@@ -55,6 +55,7 @@ fn a_brake_that_holds_thousands_of_hosts_is_looked_at_once() {
             state,
             votes,
             label: Label::default(),
+            life: Default::default(),
         })
     };
     let state = State::from_records(Log::of(&[]).state.records().into_iter().chain((0..HOSTS).map(row)));

@@ -119,6 +119,8 @@ impl From<Change> for pb::Change {
                     shared_storage: shared_storage.map(Into::into),
                 })
             }
+            Change::Host { host, step } => Kind::Host(pb::HostChange { host: host.into(), step: Some(step.into()) }),
+            Change::Policy(change) => Kind::Policy(change.into()),
             Change::Rearm => Kind::Rearm(pb::Unit {}),
             Change::ReasonGive { wish, reason } => Kind::ReasonGive(pb::GivenReason { wish, reason }),
             Change::JoinTokenRevoke { id } => Kind::JoinTokenRevoke(change::JoinTokenRevoke { id: id.into() }),
@@ -280,6 +282,10 @@ impl TryFrom<pb::Change> for Change {
                 overcommit_percent: change.overcommit_percent,
                 shared_storage: optional(change.shared_storage, "segment_placement.shared_storage")?,
             },
+            Kind::Host(pb::HostChange { host, step }) => {
+                Self::Host { host: name(host, "host.host")?, step: required(step, "host.step")? }
+            }
+            Kind::Policy(change) => Self::Policy(required(Some(change), "policy")?),
             Kind::Rearm(pb::Unit {}) => Self::Rearm,
             Kind::ReasonGive(pb::GivenReason { wish, reason }) => Self::ReasonGive { wish, reason },
             Kind::JoinTokenRevoke(change::JoinTokenRevoke { id }) => {

@@ -67,6 +67,10 @@ impl From<Event> for pb::Event {
             Event::PlacementChanged { segment, placement } => {
                 Kind::PlacementChanged(PlacementChanged { segment: segment.into(), placement: Some(placement.into()) })
             }
+            Event::HostChanged { host, what } => {
+                Kind::HostChanged(pb::HostChanged { host: host.into(), what: Some(what.into()) })
+            }
+            Event::PolicyChanged(what) => Kind::PolicyChanged(what.into()),
             Event::Rearmed => Kind::Rearmed(pb::Unit {}),
             Event::JoinTokenCreated { id } => Kind::JoinTokenCreated(id.into()),
             Event::ReasonGiven { wish, reason } => Kind::ReasonGiven(pb::GivenReason { wish, reason }),
@@ -236,6 +240,10 @@ fn parse(kind: Kind) -> Result<Event, Error> {
         Kind::PlacementChanged(PlacementChanged { segment, placement }) => {
             Event::PlacementChanged { segment: name(segment, "segment")?, placement: required(placement, "placement")? }
         }
+        Kind::HostChanged(pb::HostChanged { host, what }) => {
+            Event::HostChanged { host: name(host, "host")?, what: required(what, "what")? }
+        }
+        Kind::PolicyChanged(what) => Event::PolicyChanged(what.try_into()?),
         Kind::Rearmed(pb::Unit {}) => Event::Rearmed,
         Kind::JoinTokenCreated(id) => Event::JoinTokenCreated { id: name(id, "")? },
         Kind::ReasonGiven(pb::GivenReason { wish, reason }) => Event::ReasonGiven { wish, reason },
@@ -408,6 +416,8 @@ const fn variant(kind: &Kind) -> &'static str {
         Kind::RearmPlanned(_) => "rearm_planned",
         Kind::InstanceChanged(_) => "instance_changed",
         Kind::PlacementChanged(_) => "placement_changed",
+        Kind::HostChanged(_) => "host_changed",
+        Kind::PolicyChanged(_) => "policy_changed",
         Kind::Rearmed(_) => "rearmed",
         Kind::JoinTokenCreated(_) => "join_token_created",
         Kind::ReasonGiven(_) => "reason_given",

@@ -2,7 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorumfence_machine::{BootId, ClusterTime, ControllerId, Fence, LogIndex, Millis, Permit, Proof, Stage, Token};
+use quorumfence_machine::{
+    Added, BootId, ClusterTime, ControllerId, Fence, LogIndex, Millis, Permit, Proof, Stage, Token,
+};
 
 use super::{Error, byte, each, list, missing, name, optional_uuid, required, sorted, uuid};
 use crate::pb;
@@ -23,6 +25,7 @@ impl From<Fence> for pb::Fence {
             stage: Some(fence.stage.into()),
             failed: fence.failed,
             started: fence.started,
+            control: fence.control.into_set().map(Into::into),
             refused: fence.refused.into_iter().map(u32::from).collect(),
         }
     }
@@ -46,6 +49,7 @@ impl TryFrom<pb::Fence> for Fence {
             stage: required(message.stage, "stage")?,
             failed: message.failed,
             started: message.started,
+            control: Added(message.control.map(Into::into).unwrap_or_default()),
             refused: BTreeSet::from_iter(sorted(refused, "refused")?),
         })
     }
@@ -53,7 +57,7 @@ impl TryFrom<pb::Fence> for Fence {
 
 impl From<Permit> for pb::Permit {
     fn from(permit: Permit) -> Self {
-        let Permit { at, executor, level, ends, late_delivery, ended } = permit;
+        let Permit { at, executor, level, ends, late_delivery, ended, read_only } = permit;
         Self {
             at: at.0,
             executor: executor.0,
@@ -61,6 +65,7 @@ impl From<Permit> for pb::Permit {
             ends_ms: ends.0,
             ended,
             late_delivery_ms: late_delivery.0,
+            read_only: read_only.0,
         }
     }
 }
@@ -68,7 +73,7 @@ impl From<Permit> for pb::Permit {
 impl TryFrom<pb::Permit> for Permit {
     type Error = Error;
     fn try_from(message: pb::Permit) -> Result<Self, Error> {
-        let pb::Permit { at, executor, level, ends_ms, ended, late_delivery_ms } = message;
+        let pb::Permit { at, executor, level, ends_ms, ended, late_delivery_ms, read_only } = message;
         Ok(Self {
             at: LogIndex(at),
             executor: ControllerId(executor),
@@ -76,6 +81,7 @@ impl TryFrom<pb::Permit> for Permit {
             ends: ClusterTime(ends_ms),
             late_delivery: Millis(late_delivery_ms),
             ended,
+            read_only: Added(read_only),
         })
     }
 }

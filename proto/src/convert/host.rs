@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
     Added, AgentFacts, Availability, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex,
-    Maintenance, Millis, SystemUuid, Token,
+    Maintenance, Millis, MoreProbes, SystemUuid, Token,
 };
 
 use super::guest::{shared, unshared};
@@ -18,16 +18,25 @@ plain_enum!(Driver { Ipmi, Laboratory });
 
 impl From<Enrolment> for pb::Enrolment {
     fn from(enrolment: Enrolment) -> Self {
-        let Enrolment { segment, ping, health, levels } = enrolment;
-        Self { segment: segment.into(), ping, health, levels: levels.into_iter().map(Into::into).collect() }
+        let Enrolment { segment, ping, health, levels, more_probes } = enrolment;
+        let MoreProbes { pings: more_pings, health: more_health } = more_probes.0;
+        Self {
+            segment: segment.into(),
+            ping,
+            health,
+            more_pings,
+            more_health,
+            levels: levels.into_iter().map(Into::into).collect(),
+        }
     }
 }
 
 impl TryFrom<pb::Enrolment> for Enrolment {
     type Error = Error;
     fn try_from(message: pb::Enrolment) -> Result<Self, Error> {
-        let pb::Enrolment { segment, ping, health, levels } = message;
-        Ok(Self { segment: name(segment, "segment")?, ping, health, levels: list(levels, "levels")? })
+        let pb::Enrolment { segment, ping, health, levels, more_pings, more_health } = message;
+        let more_probes = Added(MoreProbes { pings: more_pings, health: more_health });
+        Ok(Self { segment: name(segment, "segment")?, ping, health, levels: list(levels, "levels")?, more_probes })
     }
 }
 
@@ -75,7 +84,7 @@ impl TryFrom<pb::Device> for Device {
 
 impl From<Host> for pb::Host {
     fn from(host: Host) -> Self {
-        let Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label, service } = host;
+        let Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label, service, life } = host;
         Self {
             id: id.into(),
             agent_joined,
@@ -86,6 +95,7 @@ impl From<Host> for pb::Host {
             votes: votes.into_iter().map(Into::into).collect(),
             label: label_message(label),
             service: (service != Availability::default()).then(|| service.into()),
+            life: life.into_set().map(Into::into),
         }
     }
 }
@@ -93,7 +103,7 @@ impl From<Host> for pb::Host {
 impl TryFrom<pb::Host> for Host {
     type Error = Error;
     fn try_from(message: pb::Host) -> Result<Self, Error> {
-        let pb::Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label: written, service } =
+        let pb::Host { id, agent_joined, enrolment, agent, maintenance, state, votes, label: written, service, life } =
             message;
         let voters = votes.iter().map(|vote| vote.controller).collect();
         sorted::<u64>(voters, "votes")?;
@@ -107,6 +117,7 @@ impl TryFrom<pb::Host> for Host {
             votes: BTreeMap::from_iter(list(votes, "votes")?),
             label: label(written),
             service: optional(service, "service")?.unwrap_or_default(),
+            life: Added(optional(life, "life")?.unwrap_or_default()),
         })
     }
 }

@@ -1,16 +1,41 @@
 //! Reasons for holding back.
 
-use quorumfence_machine::{LogIndex, Reason, Token};
+use quorumfence_machine::{Hold, LogIndex, Reason, Token};
 
-use super::{Error, byte, missing, name, required};
+use super::{Error, byte, missing, name, number, plain_enum, required};
 use crate::pb;
 use crate::pb::reason::{
     BreaksQuorum, FencesInFlight, InstancesStay, Kind, MinimumHealthy, Parked, WaitsForCopies, WaitsForHeartbeats,
 };
 
+plain_enum!(Hold {
+    SegmentOff,
+    Cancelled,
+    Heard,
+    Answers,
+    Waiting,
+    PlannedStop,
+    Booting,
+    ProbeFailed,
+    PeersReturning,
+    NotOff
+});
+
+/// Returns the reason that a client of release 0.1.0 shows for a hold: it refuses a reply with one that it does not know.
+fn nearest(hold: Hold) -> Kind {
+    match hold {
+        Hold::SegmentOff | Hold::Cancelled => Kind::Disarmed(pb::Unit {}),
+        Hold::PlannedStop | Hold::Booting => Kind::Maintenance(pb::Unit {}),
+        Hold::Heard | Hold::Answers | Hold::Waiting | Hold::ProbeFailed | Hold::PeersReturning | Hold::NotOff => {
+            Kind::WaitsForPermits(pb::Unit {})
+        }
+    }
+}
+
 impl From<Reason> for pb::Reason {
     fn from(reason: Reason) -> Self {
         let kind = match reason {
+            Reason::Host(hold) => return Self { kind: Some(nearest(hold)), hold: Some(pb::Hold::from(hold).into()) },
             Reason::Disarmed => Kind::Disarmed(pb::Unit {}),
             Reason::Maintenance => Kind::Maintenance(pb::Unit {}),
             Reason::NotEnrolled => Kind::NotEnrolled(pb::Unit {}),
@@ -41,13 +66,16 @@ impl From<Reason> for pb::Reason {
                 Kind::InstancesStay(InstancesStay { instances, why: Some(why.into()) })
             }
         };
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), hold: None }
     }
 }
 
 impl TryFrom<pb::Reason> for Reason {
     type Error = Error;
     fn try_from(message: pb::Reason) -> Result<Self, Error> {
+        if let Some(hold) = message.hold {
+            return Ok(Self::Host(number::<pb::Hold, _>(hold, "hold")?));
+        }
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Disarmed(pb::Unit {}) => Self::Disarmed,
             Kind::Maintenance(pb::Unit {}) => Self::Maintenance,

@@ -36,6 +36,7 @@ pub fn record_key_bytes(key: &RecordKey) -> (u8, Vec<u8>) {
         RecordKey::Notification(at) => (15, at.0.to_be_bytes().into()),
         RecordKey::Evacuation(fence) => (21, fence.0.0.to_be_bytes().into()),
         RecordKey::Authority => (60, Vec::new()),
+        RecordKey::Location(id) => (61, id.as_str().into()),
     }
 }
 
@@ -66,6 +67,7 @@ impl From<Record> for pb::Record {
             Record::Authority(row) => Kind::Authority(row.into()),
             Record::Notification(row) => Kind::Notification(row.into()),
             Record::Evacuation(row) => Kind::Evacuation(row.into()),
+            Record::Location(row) => Kind::Location(row.into()),
         };
         Self { kind: Some(kind) }
     }
@@ -88,6 +90,7 @@ impl TryFrom<pb::Record> for Record {
             Kind::Authority(row) => Self::Authority(required(Some(row), "authority")?),
             Kind::Notification(row) => Self::Notification(required(Some(row), "notification")?),
             Kind::Evacuation(row) => Self::Evacuation(required(Some(row), "evacuation")?),
+            Kind::Location(row) => Self::Location(required(Some(row), "location")?),
         })
     }
 }

@@ -14,6 +14,7 @@ impl From<Reply> for pb::Reply {
             Reply::Controller(id) => Kind::Controller(id.0),
             Reply::Fence(token) => Kind::Fence(token.0.0),
             Reply::Permit(at) => Kind::Permit(at.0),
+            Reply::ReadPermit(at) => Kind::ReadPermit(at.0),
         };
         Self { kind: Some(kind) }
     }
@@ -28,6 +29,7 @@ impl TryFrom<pb::Reply> for Reply {
             Kind::Controller(id) => Self::Controller(ControllerId(id)),
             Kind::Fence(token) => Self::Fence(Token(LogIndex(token))),
             Kind::Permit(at) => Self::Permit(LogIndex(at)),
+            Kind::ReadPermit(at) => Self::ReadPermit(LogIndex(at)),
         })
     }
 }

@@ -20,6 +20,7 @@ impl From<Segment> for pb::Segment {
             platform,
             rules,
             placement,
+            policy,
         } = segment;
         Self {
             id: id.into(),
@@ -32,6 +33,7 @@ impl From<Segment> for pb::Segment {
             platform: pb::Platform::from(platform).into(),
             rules: (rules != Rules::default()).then(|| rules.into()),
             placement: placement.into_set().map(Into::into),
+            policy: policy.into_set().map(Into::into),
         }
     }
 }
@@ -48,6 +50,7 @@ impl TryFrom<pb::Segment> for Segment {
             placement: Added(optional(message.placement, "placement")?.unwrap_or_default()),
             minimum_healthy_percent: byte(message.minimum_healthy_percent, "minimum_healthy_percent")?,
             label: label(message.label),
+            policy: Added(optional(message.policy, "policy")?.unwrap_or_default()),
             platform: platform(message.platform)?,
             rules: message.rules.map_or_else(Rules::default, Into::into),
         })
@@ -114,7 +117,7 @@ impl From<Platform> for pb::Platform {
     }
 }
 
-fn platform(number: i32) -> Result<Platform, Error> {
+pub(super) fn platform(number: i32) -> Result<Platform, Error> {
     let known = pb::Platform::try_from(number);
     let known = known.map_err(|_| Error::new("platform", Problem::UnknownNumber(number)))?;
     Ok(match known {

@@ -1,11 +1,13 @@
 //! Votes and the evidence under them.
 
-use quorumfence_machine::{BootId, CastVote, ControllerId, Evidence, LogIndex, Millis, Verdict, Vote};
+use quorumfence_machine::{
+    Added, BootId, CastVote, ControllerId, Evidence, LogIndex, Millis, Uncertainty, Verdict, Vote,
+};
 
-use super::{Error, missing, name, number, plain_enum, required, uuid};
+use super::{Error, missing, name, number, optional, plain_enum, required, uuid};
 use crate::pb;
 
-plain_enum!(Uncertainty { CutOff, AgentSilent, NeverSeen, RunsThere });
+plain_enum!(Uncertainty { CutOff, AgentSilent, NeverSeen, RunsThere, Waiting, Stopping, Booting, ProbeFailed });
 
 impl From<Verdict> for pb::Verdict {
     fn from(verdict: Verdict) -> Self {
@@ -14,9 +16,15 @@ impl From<Verdict> for pb::Verdict {
             Verdict::Alive { boot } => Kind::Alive(boot.0.into()),
             Verdict::Unreachable => Kind::Unreachable(pb::Unit {}),
             Verdict::PoweredOff => Kind::PoweredOff(pb::Unit {}),
+            Verdict::CannotTell(
+                why @ (Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed),
+            ) => {
+                let kind = Some(Kind::CannotTell(pb::Uncertainty::AgentSilent.into()));
+                return Self { kind, exactly: Some(pb::Uncertainty::from(why).into()) };
+            }
             Verdict::CannotTell(why) => Kind::CannotTell(pb::Uncertainty::from(why).into()),
         };
-        Self { kind: Some(kind) }
+        Self { kind: Some(kind), exactly: None }
     }
 }
 
@@ -28,19 +36,22 @@ impl TryFrom<pb::Verdict> for Verdict {
             Kind::Alive(boot) => Self::Alive { boot: BootId(uuid(boot, "alive")?) },
             Kind::Unreachable(pb::Unit {}) => Self::Unreachable,
             Kind::PoweredOff(pb::Unit {}) => Self::PoweredOff,
-            Kind::CannotTell(why) => Self::CannotTell(number::<pb::Uncertainty, _>(why, "cannot_tell")?),
+            Kind::CannotTell(why) => {
+                Self::CannotTell(number::<pb::Uncertainty, _>(message.exactly.unwrap_or(why), "cannot_tell")?)
+            }
         })
     }
 }
 
 impl From<Evidence> for pb::Evidence {
     fn from(evidence: Evidence) -> Self {
-        let Evidence { heartbeat_age, ping_age, health_age, power } = evidence;
+        let Evidence { heartbeat_age, ping_age, health_age, power, announcement } = evidence;
         Self {
             heartbeat_age_ms: heartbeat_age.map(|age| age.0),
             ping_age_ms: ping_age.map(|age| age.0),
             health_age_ms: health_age.map(|age| age.0),
             power: power.map(|power| pb::Power::from(power).into()),
+            announcement: announcement.0.map(|announcement| (*announcement).into()),
         }
     }
 }
@@ -48,12 +59,13 @@ impl From<Evidence> for pb::Evidence {
 impl TryFrom<pb::Evidence> for Evidence {
     type Error = Error;
     fn try_from(message: pb::Evidence) -> Result<Self, Error> {
-        let pb::Evidence { heartbeat_age_ms, ping_age_ms, health_age_ms, power } = message;
+        let pb::Evidence { heartbeat_age_ms, ping_age_ms, health_age_ms, power, announcement } = message;
         Ok(Self {
             heartbeat_age: heartbeat_age_ms.map(Millis),
             ping_age: ping_age_ms.map(Millis),
             health_age: health_age_ms.map(Millis),
             power: power.map(|power| number::<pb::Power, _>(power, "power")).transpose()?,
+            announcement: Added(optional(announcement, "announcement")?.map(Box::new)),
         })
     }
 }

@@ -17,6 +17,8 @@ names!(Change, CHANGE_NAMES, change_name, {
     InstanceRequest => "instance_request",
     InstanceForget => "instance_forget",
     SegmentPlacement => "segment_placement",
+    Host => "host",
+    Policy => "policy",
     ClusterCreate => "cluster_create",
     ClusterUpgrade => "cluster_upgrade",
     ControllerRetire => "controller_retire",
@@ -117,6 +119,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.push(Change::SegmentRecovery { segment: segment_id(), method: None, rules });
     changes.extend(super::tags::changes());
     changes.extend(super::guests::changes());
+    changes.extend(super::lifecycle::changes());
     named(changes, change_name)
 }
 
@@ -241,10 +244,11 @@ pub(crate) fn segment() -> Segment {
         label: Label::default(),
         platform: Platform::Libvirt,
         placement: Default::default(),
+        policy: Default::default(),
     }
 }
 
-/// Every verdict.
+/// Every verdict of release 0.1.0.
 pub(crate) fn verdicts() -> [Verdict; 7] {
     let all = [
         Verdict::Alive { boot: BOOT },
@@ -264,6 +268,9 @@ pub(crate) fn verdicts() -> [Verdict; 7] {
             Verdict::CannotTell(Uncertainty::AgentSilent) => 4,
             Verdict::CannotTell(Uncertainty::NeverSeen) => 5,
             Verdict::CannotTell(Uncertainty::RunsThere) => 6,
+            Verdict::CannotTell(
+                Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed,
+            ) => unreachable!("their samples are in lifecycle.rs"),
         };
         assert_eq!(place, at);
     }

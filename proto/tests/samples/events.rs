@@ -14,6 +14,8 @@ use super::{
 names!(Event, EVENT_NAMES, event_name, {
     InstanceChanged => "instance_changed",
     PlacementChanged => "placement_changed",
+    HostChanged => "host_changed",
+    PolicyChanged => "policy_changed",
     ClusterCreated => "cluster_created",
     ClusterUpgraded => "cluster_upgraded",
     ControllerRetired => "controller_retired",
@@ -96,6 +98,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend([Event::RearmPlanned { after: Millis(7_200_000) }, Event::Rearmed]);
     events.extend(super::tags::events());
     events.extend(super::guests::events());
+    events.extend(super::lifecycle::events());
     named(events, event_name)
 }
 

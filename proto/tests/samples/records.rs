@@ -28,6 +28,7 @@ names!(Record, RECORD_NAMES, record_name, {
     Event => "event",
     Certificates => "certificates",
     Authority => "authority",
+    Location => "location",
     Notification => "notification",
     Evacuation => "evacuation",
 });
@@ -90,6 +91,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::restarts::records(&notifications()[0]));
     records.extend(super::tags::records());
     records.extend(super::guests::records(&records));
+    records.extend(super::lifecycle::records(&records));
     named(records, record_name)
 }
 
@@ -206,6 +208,7 @@ fn hosts() -> Vec<Host> {
         votes: BTreeMap::from_iter(votes),
         label: Label::default(),
         service: Availability::default(),
+        life: Default::default(),
     };
     let bare = Host {
         agent_joined: false,
@@ -371,6 +374,7 @@ fn fence(stage: Stage) -> Fence {
         ends: ClusterTime(110_000),
         late_delivery: Millis::ZERO,
         ended,
+        read_only: Default::default(),
     };
     Fence {
         token: TOKEN,
@@ -393,5 +397,6 @@ fn fence(stage: Stage) -> Fence {
         permits: vec![permit(4712, true), permit(4715, false)],
         stage,
         started: 3,
+        control: Default::default(),
     }
 }

@@ -52,6 +52,7 @@ names!(Reason, REASON_NAMES, reason_name, {
     InstancesStay => "instances_stay",
     InstancesMove => "instances_move",
     WaitsForService => "waits_for_service",
+    Host => "host",
 });
 
 names!(Reply, REPLY_NAMES, reply_name, {
@@ -59,10 +60,17 @@ names!(Reply, REPLY_NAMES, reply_name, {
     Controller => "controller",
     Fence => "fence",
     Permit => "permit",
+    ReadPermit => "read_permit",
 });
 
 pub(crate) fn replies() -> Vec<(String, Reply)> {
-    let all = vec![Reply::Done, Reply::Controller(CONTROLLER), Reply::Fence(TOKEN), Reply::Permit(LogIndex(4712))];
+    let all = vec![
+        Reply::Done,
+        Reply::Controller(CONTROLLER),
+        Reply::Fence(TOKEN),
+        Reply::Permit(LogIndex(4712)),
+        Reply::ReadPermit(LogIndex(4713)),
+    ];
     let replies = named(all, reply_name);
     assert_eq!(without_sample(REPLY_NAMES, &replies), Vec::<String>::new());
     replies
@@ -124,5 +132,6 @@ pub(crate) fn reasons() -> Vec<(String, Reason)> {
     reasons.push(Reason::InstancesMove { instances: 5 });
     reasons.extend(stays().into_iter().map(|why| Reason::InstancesStay { instances: 4, why }));
     reasons.push(Reason::WaitsForService { why: Outcome::Observed(ServiceState::Silent) });
+    reasons.extend(super::lifecycle::HOLDS.map(Reason::Host));
     named(reasons, reason_name)
 }

@@ -2,6 +2,7 @@
 
 mod authority;
 mod join;
+mod probes;
 mod report;
 mod vote;
 mod words;
@@ -12,12 +13,14 @@ use serde::{Deserialize, Serialize};
 
 pub use self::authority::{AuthorityStage, AuthorityStep, SealedAuthority};
 pub use self::join::{CertificatesEnd, Joiner, Role};
+pub use self::probes::{MoreProbes, PROBES_MAX};
 pub use self::report::{AgentReport, InstanceReport};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
-    Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, InstanceId, InstanceState,
-    JoinTokenId, Label, LogIndex, Millis, Notice, NovaInstance, Outcome, RecoveryMethod, Refusal, RequestId,
-    RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version, WallMillis,
+    Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
+    InstanceState, JoinTokenId, Label, LogIndex, Millis, Notice, NovaInstance, Outcome, PolicyChange, RecoveryMethod,
+    Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version,
+    WallMillis,
 };
 
 /// A wish to change the replicated state, with who asked and when.
@@ -85,7 +88,7 @@ pub enum Change {
         /// Why, in the operator's words.
         reason: String,
     },
-    /// Stops new fences; those that are decided are carried out.
+    /// Stops new fences. From cluster version 4 on it also pauses those that are decided.
     Disarm {
         /// Why, in the operator's words.
         reason: String,
@@ -348,6 +351,10 @@ pub enum Change {
     InstanceForget { instance: InstanceId },
     /// Changes how a segment's libvirt guests are placed; `None` leaves a value as it is.
     SegmentPlacement { segment: SegmentId, overcommit_percent: Option<u32>, shared_storage: Option<BTreeSet<String>> },
+    /// Changes a host's lifecycle.
+    Host { host: HostId, step: HostStep },
+    /// Changes a segment's policy or a location.
+    Policy(PolicyChange),
 }
 
 /// Where a host belongs, how to look at it and how to fence it.
@@ -361,6 +368,9 @@ pub struct Enrolment {
     pub health: Option<String>,
     /// Fencing levels, tried in order. All devices of one level must be off.
     pub levels: Vec<Level>,
+    /// Further probes. An answer to any probe keeps the host from being fenced.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub more_probes: Added<MoreProbes>,
 }
 
 /// One fencing level.

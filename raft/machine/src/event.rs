@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
-    GuestEvent, HostId, InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Placement, Proof,
-    RecoveryMethod, Refusal, Rules, SegmentId, ServiceNews, Settings, Stay, Token, Verdict, Version, WallMillis,
+    GuestEvent, HostEvent, HostId, InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Placement,
+    PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceNews, Settings, Stay, Token, Verdict,
+    Version, WallMillis,
 };
 
 /// One event with its place in the history.
@@ -149,6 +150,10 @@ pub enum Event {
     InstanceChanged { instance: InstanceId, host: HostId, what: GuestEvent },
     /// A segment's libvirt guests are placed like this from now on.
     PlacementChanged { segment: SegmentId, placement: Placement },
+    /// Something happened in a host's lifecycle.
+    HostChanged { host: HostId, what: HostEvent },
+    /// A segment's policy or a location was changed.
+    PolicyChanged(PolicyEvent),
 }
 
 impl EventRecord {
@@ -213,6 +218,8 @@ impl fmt::Display for Event {
                 write!(f, "segment {segment} recovers by method {method}, with {rules}")
             }
             Self::ServiceChanged { host, news } => write!(f, "host {host} {news}"),
+            Self::HostChanged { host, what } => write!(f, "host {host} {what}"),
+            Self::PolicyChanged(what) => what.fmt(f),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
             Self::HostReleased { host } => write!(f, "host {host} is in no segment any more, and nobody watches it"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),
@@ -299,7 +306,7 @@ impl fmt::Display for Event {
     }
 }
 
-fn shortfall(why: &Outcome<()>) -> String {
+pub(crate) fn shortfall(why: &Outcome<()>) -> String {
     match why {
         Outcome::Observed(()) => "off was not read twice".into(),
         Outcome::Refused(refusal) => format!("refused, {refusal}"),

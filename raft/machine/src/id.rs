@@ -110,6 +110,10 @@ name! {
     SegmentId
 }
 name! {
+    /// A group of segments that inherit its policy.
+    LocationId
+}
+name! {
     /// A join token's public half.
     JoinTokenId
 }

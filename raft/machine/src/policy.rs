@@ -2,12 +2,15 @@
 //!
 //! Retries, back-off, escalation, ordering and waiting are decided here and nowhere else, so that they are simulated.
 
+pub(crate) mod access;
 mod admission;
 mod capacity;
+mod drain;
 mod eligibility;
 mod evacuation;
 mod fencing;
 pub(crate) mod guard;
+mod lifecycle;
 mod liveness;
 mod placement;
 mod quorum;
@@ -15,9 +18,12 @@ mod recovery;
 mod report;
 #[cfg(test)]
 mod tests;
+mod verdict;
 mod view;
 
 pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
+pub use drain::{DrainStep, plan_drain};
+pub(crate) use drain::{copied_files, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned};
 pub use liveness::{
     CALL_AGAIN, CAST_AGAIN, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
@@ -41,9 +47,10 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     if cluster.rearm.is_due(clock) {
         decision.propose(Change::Rearm);
     }
-    let (mut brakes, mut standing) = (Brakes::default(), Standing::of(state, view));
+    let (mut brakes, mut standing) = (Brakes::at(clock), Standing::of(state, view));
     for host in state.hosts_in_question() {
         fencing::decide(state, host, &mut brakes, &mut standing, &mut decision);
+        lifecycle::decide(state, host, clock, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
     }
     recovery::decide(state, view, now, clock, &mut decision);

@@ -24,6 +24,8 @@ pub enum Reply {
     Fence(Token),
     /// A permit was granted; its name is the entry's index.
     Permit(LogIndex),
+    /// A permit was granted that allows reading the power, and no order.
+    ReadPermit(LogIndex),
 }
 
 /// Why a command changed nothing.

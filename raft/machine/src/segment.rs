@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Millis, Placement, Rules, SegmentId, WallMillis};
+use crate::{Added, Millis, Placement, Rules, SegmentId, SegmentPolicy, WallMillis};
 
 /// A group of hosts that share one recovery policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -34,9 +34,12 @@ pub struct Segment {
     /// How libvirt guests are placed.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub placement: Added<Placement>,
+    /// Its switch, its location, and how its hosts are brought back.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub policy: Added<SegmentPolicy>,
 }
 
-/// Who starts and stops the instances of a segment's hosts. It stays as the segment was created.
+/// Who starts and stops the instances of a segment's hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 pub enum Platform {
     /// The hosts' agents, by way of libvirt.
@@ -144,7 +147,8 @@ impl Default for Segment {
         Self {
             id: "default".parse().expect("'default' is a name"),
             failure_threshold: 3,
-            check_interval: Millis(1000),
+            // Ninety seconds in all, which outlast the reboot of a switch.
+            check_interval: Millis(30_000),
             evacuation_enabled: true,
             method: RecoveryMethod::Auto,
             minimum_healthy_percent: 50,
@@ -152,6 +156,7 @@ impl Default for Segment {
             platform: Platform::default(),
             rules: Rules::default(),
             placement: Added::default(),
+            policy: Added::default(),
         }
     }
 }

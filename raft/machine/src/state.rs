@@ -17,6 +17,8 @@ mod guest;
 mod host;
 mod indexed;
 mod instance;
+pub(crate) mod lifecycle;
+mod location;
 mod notification;
 mod recovery;
 mod reserve;
@@ -57,7 +59,7 @@ use table::Table;
 
 use crate::{
     Actor, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState, JoinTokenId,
-    LogIndex, RequestId, Segment, SegmentId, Token, Version, Work,
+    LocationId, LocationPolicy, LogIndex, RequestId, Segment, SegmentId, Token, Version, Work,
 };
 
 /// Events kept in the state; older ones leave with the oldest first. The audit trail keeps them all outside.
@@ -81,6 +83,7 @@ pub struct State {
     authority: Table<(), AuthorityRecord>,
     notifications: Indexed<LogIndex, Notification, notification::Group>,
     evacuations: Table<Token, Evacuation>,
+    locations: Table<LocationId, LocationPolicy>,
 }
 
 impl State {
@@ -101,6 +104,7 @@ impl State {
         work.extend(evacuation::work(self));
         work.extend(service::work(self));
         work.extend(restart::work(self));
+        work.extend(lifecycle::power::work(self));
         work.sort();
         work
     }

@@ -21,6 +21,7 @@
 //! | 3 | definitions are compressed before they are sealed |
 //! | 3 | an instance of Nova whose tags could not be read waits until they are |
 //! | 4 | libvirt guests: the start guard, checks of targets, requests, adoption, readmission while disarmed |
+//! | 4 | hosts: planned stops, read-only and withdrawn fences, power control, quarantine, several probes, locations |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -51,6 +52,8 @@ impl Version {
 
     /// From this one on the log has the details of libvirt guests and requests about them, and the start guard is in force.
     pub const GUARDS_GUESTS: Self = Self(4);
+    /// From this one on the log has planned stops, and a fence depends on the evidence until it is proven.
+    pub const PROTECTS_HOSTS: Self = Self(4);
 }
 
 impl Default for Version {
@@ -78,7 +81,27 @@ impl Event {
     /// Returns whether a released client that knows this cluster version can read the event. All of them know version 3.
     pub fn is_known_in(&self, version: Version) -> bool {
         version >= Version::GUARDS_GUESTS
-            || !matches!(self, Self::InstanceChanged { .. } | Self::PlacementChanged { .. })
+            || !matches!(
+                self,
+                Self::InstanceChanged { .. }
+                    | Self::PlacementChanged { .. }
+                    | Self::HostChanged { .. }
+                    | Self::PolicyChanged(_)
+            )
+    }
+}
+
+impl Verdict {
+    /// Returns the version from which on a log may hold this verdict.
+    pub(crate) fn since(self) -> Version {
+        let Self::CannotTell(why) = self else { return Version::FIRST };
+        match why {
+            Uncertainty::CutOff | Uncertainty::AgentSilent | Uncertainty::NeverSeen => Version::FIRST,
+            Uncertainty::RunsThere => Version::TELLS_WHERE,
+            Uncertainty::Waiting | Uncertainty::Stopping | Uncertainty::Booting | Uncertainty::ProbeFailed => {
+                Version::PROTECTS_HOSTS
+            }
+        }
     }
 }
 
@@ -86,7 +109,9 @@ impl Change {
     /// Returns the version from which on a log may hold this change.
     pub fn since(&self) -> Version {
         let is_ineligible = |step: &Move| step.to == Destination::Parked(Parking::NoEligibleHost);
-        let tells_where = |vote: &Vote| vote.verdict == Verdict::CannotTell(Uncertainty::RunsThere);
+        let of_vote = |vote: &Vote| {
+            if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
+        };
         match self {
             Self::InstanceRequest { .. } | Self::InstanceForget { .. } | Self::SegmentPlacement { .. } => {
                 Version::GUARDS_GUESTS
@@ -95,7 +120,10 @@ impl Change {
             Self::RecoveryResult { reason, .. } if !reason.is_unset() => Version::GUARDS_GUESTS,
             Self::SegmentCreate { segment } if !segment.placement.is_unset() => Version::GUARDS_GUESTS,
             Self::RecoveryPlan { moves, .. } if moves.iter().any(is_ineligible) => Version::GUARDS_GUESTS,
-            Self::Votes { votes, .. } if votes.iter().any(tells_where) => Version::TELLS_WHERE,
+            Self::Host { .. } | Self::Policy(_) => Version::PROTECTS_HOSTS,
+            Self::SegmentCreate { segment } if !segment.policy.is_unset() => Version::PROTECTS_HOSTS,
+            Self::HostEnrol { enrolment, .. } if !enrolment.more_probes.is_unset() => Version::PROTECTS_HOSTS,
+            Self::Votes { votes, .. } => votes.iter().map(of_vote).max().unwrap_or_default(),
             Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {
                 Version::READS_TAGS_AGAIN
             }
@@ -138,7 +166,6 @@ impl Change {
             | Self::HostMaintenance { .. }
             | Self::HostConfirmDead { .. }
             | Self::AgentReport { .. }
-            | Self::Votes { .. }
             | Self::HostAdmit { .. }
             | Self::FenceDecide { .. }
             | Self::PermitGrant { .. }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Restart, Rules, SystemUuid, Token,
-    WallMillis,
+    BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Power, Restart, Rules, SystemUuid,
+    Token, WallMillis,
 };
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
@@ -26,6 +26,8 @@ pub enum Work {
     Service(ServiceWork),
     /// Have Nova restart an instance that crashed.
     Restart(RestartWork),
+    /// Power a host on, or a fenced host off again.
+    Power(PowerWork),
 }
 
 /// Power a host off.
@@ -44,6 +46,23 @@ pub struct FenceWork {
     /// The voter whose turn it is; `None` is whoever leads. The leader stands in for one that is away.
     pub executor: Option<ControllerId>,
     /// The machine that the agent saw; each device is compared with it before off.
+    pub identity: Option<SystemUuid>,
+    /// The level's devices.
+    pub devices: Vec<Device>,
+}
+
+/// One attempt at a power job.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct PowerWork {
+    /// The host.
+    pub host: HostId,
+    /// The entry that opened the job.
+    pub job: LogIndex,
+    /// The state to reach.
+    pub power: Power,
+    /// Not before this.
+    pub not_before: ClusterTime,
+    /// The machine that the agent saw; each device is compared with it first.
     pub identity: Option<SystemUuid>,
     /// The level's devices.
     pub devices: Vec<Device>,
@@ -179,6 +198,8 @@ pub enum WorkId {
     Service { host: HostId },
     /// One restart, at whatever step.
     Restart { notification: LogIndex },
+    /// One power job, at whatever attempt.
+    Power { host: HostId, job: LogIndex },
 }
 
 impl Work {
@@ -190,6 +211,7 @@ impl Work {
             Self::Stop(work) => WorkId::Stop { instance: work.instance, host: work.host.clone(), boot: work.boot },
             Self::Service(work) => WorkId::Service { host: work.host.clone() },
             Self::Restart(work) => WorkId::Restart { notification: work.notification },
+            Self::Power(work) => WorkId::Power { host: work.host.clone(), job: work.job },
             Self::Survey(work) => WorkId::Survey { token: work.token },
             Self::Tags(work) => WorkId::Tags { token: work.token, instance: work.instance },
             Self::Evacuate(work) => WorkId::Evacuate { token: work.token, instance: work.instance },

@@ -110,6 +110,7 @@ pub(crate) fn version<'a>(mut rows: impl Iterator<Item = &'a [u8]>) -> Version {
         | pb::record::Kind::Request(_)
         | pb::record::Kind::Event(_)
         | pb::record::Kind::Certificates(_)
+        | pb::record::Kind::Location(_)
         | pb::record::Kind::Authority(_)
         | pb::record::Kind::Notification(_)
         | pb::record::Kind::Evacuation(_) => None,

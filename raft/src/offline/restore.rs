@@ -19,7 +19,8 @@ use openraft::impls::{BasicNode, leader_id_std};
 use openraft::vote::RaftLeaderId;
 use prost::Message;
 use quorumfence_machine::{
-    Actor, Change, Cluster, Command, Controller, ControllerId, Host, HostState, LogIndex, Record, State, WallMillis,
+    Actor, Added, Change, Cluster, Command, Controller, ControllerId, Host, HostState, LogIndex, Record, State,
+    WallMillis,
 };
 use quorumfence_storage::{self as storage, Expect, Fatal, Identity, Records, Rocks};
 
@@ -166,10 +167,18 @@ fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginnin
             applied: beginning.at,
             ..row
         })),
-        Record::Host(row) => {
-            Some(Record::Host(Host { agent: None, state: HostState::New, votes: BTreeMap::new(), ..row }))
-        }
-        Record::Segment(_) | Record::Event(_) | Record::Certificates(_) | Record::Authority(_) => Some(record),
+        Record::Host(row) => Some(Record::Host(Host {
+            agent: None,
+            state: HostState::New,
+            votes: BTreeMap::new(),
+            life: Added::default(),
+            ..row
+        })),
+        Record::Location(_)
+        | Record::Segment(_)
+        | Record::Event(_)
+        | Record::Certificates(_)
+        | Record::Authority(_) => Some(record),
         Record::Controller(_)
         | Record::JoinToken(_)
         | Record::Instance(_)

@@ -94,7 +94,8 @@ async fn enrol(member: &Member) {
         identity: None,
     };
     let levels = vec![Level { devices: vec![device] }];
-    let enrolment = Enrolment { segment: segment.id.clone(), ping: None, health: None, levels };
+    let enrolment =
+        Enrolment { segment: segment.id.clone(), ping: None, health: None, levels, more_probes: Default::default() };
     let (id, secret_hash): (JoinTokenId, _) = ("t1".parse().unwrap(), [1; 32]);
     for change in [
         Change::SegmentCreate { segment },

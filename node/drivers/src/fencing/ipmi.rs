@@ -10,7 +10,7 @@
 //! over an asynchronous socket in its place.
 //!
 //! What this driver never does: speak IPMI 1.5 or cipher suite 0, go on with weaker algorithms than it asked for, try a
-//! refused password again, order anything but hard off, or take an answer for a question that it did not answer.
+//! refused password again, order anything but hard off and on, or take an answer for a question that it did not answer.
 
 use std::time::Duration;
 
@@ -149,6 +149,11 @@ impl FenceSession for Session {
 
     async fn power_off(&mut self, deadline: Duration) -> Outcome<()> {
         let answer = self.command(ChassisControl::PowerDown, Instant::now() + deadline).await;
+        told(self.peer(), answer)
+    }
+
+    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+        let answer = self.command(ChassisControl::PowerUp, Instant::now() + deadline).await;
         told(self.peer(), answer)
     }
 

@@ -157,6 +157,32 @@ pub async fn ensure_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     }
 }
 
+/// Powers a host on, unless it is on, and waits until the device says so. `permit` is asked right before the order.
+pub async fn ensure_on<D: FenceDevice>(
+    device: &D,
+    order: OffOrder,
+    permit: impl FnOnce() -> bool + Send,
+) -> Outcome<()> {
+    let run = Run::start(order);
+    let mut session = match open_checked(device, &run).await {
+        Ok((session, _)) => session,
+        Err(stop) => return stop.into(),
+    };
+    let switched = async {
+        if run.within(run.answer(), session.power(run.answer())).await? == Power::On {
+            return Ok(());
+        }
+        if !permit() {
+            return Err(Stop::Refused(Refusal::PermitEnded));
+        }
+        run.within(run.answer(), session.power_on(run.answer())).await?;
+        poll(&mut session, &run, Power::On).await
+    };
+    let switched = switched.await;
+    session.close().await;
+    switched.map_or_else(Into::into, Outcome::Observed)
+}
+
 /// Reads the power for evidence, and orders nothing: Off only if two sessions in a row read it.
 pub async fn read_off_twice<D: FenceDevice>(device: &D, order: OffOrder) -> Outcome<Power> {
     match read_twice(device, Run::start(order)).await {
@@ -248,11 +274,15 @@ async fn switch_off<S: FenceSession, P: Future<Output = bool> + Send>(
     progress(Moment::OffSent, *sent_after.insert(run.elapsed()));
     run.within(run.answer(), session.power_off(run.answer())).await?;
     progress(Moment::OffAccepted, run.elapsed());
+    poll(session, run, Power::Off).await
+}
+
+/// Returns once the wanted state was read.
+async fn poll<S: FenceSession>(session: &mut S, run: &Run, wanted: Power) -> Result<(), Stop> {
     let mut pause = POLL_FIRST;
     loop {
-        match run.within(run.answer(), session.power(run.answer())).await? {
-            Power::Off => return Ok(()),
-            Power::On => {}
+        if run.within(run.answer(), session.power(run.answer())).await? == wanted {
+            return Ok(());
         }
         run.pause(pause).await?;
         pause = POLL_MAX.min(pause * 3 / 2);

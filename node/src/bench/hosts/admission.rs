@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use indicatif::ProgressBar;
-use quorumfence_machine::{HostId, Segment};
+use quorumfence_machine::{HostId, Millis, Segment};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;
@@ -42,6 +42,11 @@ pub(super) async fn reach(context: &Context) -> Result<(String, Channel), Failur
     Ok((address.clone(), connect(address, tls, CONNECT_LIMIT).await?))
 }
 
+/// Returns the segment of all hosts. Its threshold is the shortest possible, at which a late controller shows most.
+pub(super) fn segment() -> Segment {
+    Segment { check_interval: Millis(1000), ..Segment::default() }
+}
+
 /// Lets all hosts join through one controller, and enrols them in one segment.
 pub(super) async fn join_all(
     controllers: &Controllers,
@@ -51,7 +56,7 @@ pub(super) async fn join_all(
     operator: Channel,
     bar: &ProgressBar,
 ) -> Result<Vec<Recruit>, Failure> {
-    let segment = Segment::default();
+    let segment = segment();
     let create = pb::SegmentCreateRequest { mutation: Some(mutation("")), segment: Some(segment.clone().into()) };
     let operator = ClusterClient::new(operator);
     operator.clone().segment_create(create).await?;
@@ -121,6 +126,7 @@ async fn enrol(
         ping: None,
         health: None,
         levels: device.into_iter().map(|device| pb::ClearLevel { devices: vec![device] }).collect(),
+        ..Default::default()
     };
     operator.host_enrol(request).await?;
     Ok(())

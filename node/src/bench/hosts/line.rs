@@ -258,6 +258,7 @@ impl Line {
             next_within,
             autostarts: 0,
             hypervisor_down: false,
+            stop: None,
         }
     }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, HostId, Millis, Power};
+use crate::{Added, Announcement, BootId, HostId, Millis, Power};
 
 /// One controller's verdict on one host, with the evidence in short.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -42,6 +42,14 @@ pub enum Uncertainty {
     NeverSeen,
     /// The agent is silent, and this controller runs on the host itself.
     RunsThere,
+    /// The host is silent, and the segment's threshold is not reached.
+    Waiting,
+    /// The agent announced a stop, and its grace lasts.
+    Stopping,
+    /// The host was read Off and then On, and its grace lasts.
+    Booting,
+    /// The agent is silent, and a probe could not be sent.
+    ProbeFailed,
 }
 
 /// The evidence under a vote, in short. Ages are the voter's own, at the moment of the vote.
@@ -55,6 +63,9 @@ pub struct Evidence {
     pub health_age: Option<Millis>,
     /// What the BMC said last.
     pub power: Option<Power>,
+    /// The last heartbeat, if it begins or ends a planned stop.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub announcement: Added<Option<Box<Announcement>>>,
 }
 
 /// That a device was seen to hold its machine off.

@@ -25,6 +25,8 @@ impl fmt::Display for Change {
                     crate::Placement::describe(*overcommit_percent, shared_storage.as_ref())
                 )
             }
+            Self::Host { host, step } => write!(f, "host {host}: {step}"),
+            Self::Policy(change) => change.fmt(f),
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),
             Self::JoinTokenCreate { id, .. } => write!(f, "create join token {id}"),
@@ -139,6 +141,10 @@ impl fmt::Display for Verdict {
             Self::PoweredOff => "powered off",
             Self::CannotTell(Uncertainty::CutOff) => "cannot tell (this controller is cut off)",
             Self::CannotTell(Uncertainty::AgentSilent) => "cannot tell (agent silent, host answers)",
+            Self::CannotTell(Uncertainty::Waiting) => "silent (threshold not reached)",
+            Self::CannotTell(Uncertainty::Stopping) => "stopped as announced",
+            Self::CannotTell(Uncertainty::Booting) => "booting (was off, is on again)",
+            Self::CannotTell(Uncertainty::ProbeFailed) => "cannot tell (agent silent, a probe cannot be sent)",
             Self::CannotTell(Uncertainty::NeverSeen) => "cannot tell (never seen alive)",
             Self::CannotTell(Uncertainty::RunsThere) => "cannot tell (agent silent, this controller runs there)",
         })

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::placement::Room;
-use crate::{Destination, Host, HostId, Instance, Segment};
+use crate::{Destination, Host, HostId, HostState, Instance, Segment, Version};
 
 /// More losses are not tried: the storm brake closes before.
 pub const LOSSES_MAX: usize = 8;
@@ -34,7 +34,20 @@ pub struct TooMuch {
     pub parked: usize,
 }
 
-/// Returns how many hosts of a segment may be lost, of these hosts and instances of the whole cluster.
+impl Segment {
+    /// Returns how many more of these hosts may be lost before the segment's minimum healthy share holds a fence back.
+    pub fn losses_allowed<'a>(&self, hosts: impl IntoIterator<Item = &'a Host>, version: Version) -> usize {
+        let (mut counted, mut healthy) = (0, 0);
+        for host in hosts.into_iter().filter(|host| host.segment() == Some(&self.id) && host.state != HostState::New) {
+            counted += usize::from(host.maintenance.is_none() || version < Version::PROTECTS_HOSTS);
+            healthy += usize::from(host.maintenance.is_none() && host.up_boot().is_some());
+        }
+        healthy.saturating_sub((counted * usize::from(self.minimum_healthy_percent)).div_ceil(100))
+    }
+}
+
+/// Returns how many losses a segment has memory for, of these hosts and instances of the whole cluster.
+/// [`Segment::losses_allowed`] is the other limit.
 ///
 /// Each host is tried alone; of several at once those that take most with them, as free memory and as need.
 pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Capacity {

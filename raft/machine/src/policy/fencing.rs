@@ -1,10 +1,11 @@
 //! Which lost hosts are fenced, and which fences a new boot has settled.
 
+use super::access::Tally;
 use super::guard::{self, Brakes};
 use super::quorum::Standing;
 use super::report::{Decision, Reason};
 use crate::state::unclear_since;
-use crate::{Change, Fence, Host, HostState, Proof, ProofClass, Stage, State};
+use crate::{Change, ClusterTime, Fence, Hold, Host, HostState, Proof, ProofClass, Stage, State};
 
 pub(super) fn decide(
     state: &State,
@@ -29,11 +30,25 @@ pub(super) fn decide(
                 look_for_new_boot(state, host, fence, decision);
             }
         }
-        HostState::Up { .. } if unclear_since(state, host).is_some() => {
-            decision.report.note(&host.id, Reason::NobodyCanTell { host: host.id.clone() });
+        HostState::Up { .. } => {
+            if let Some(reason) = why_not_lost(state, host, brakes.clock) {
+                decision.report.note(&host.id, reason);
+            }
         }
-        HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => {}
+        HostState::New | HostState::Fenced { .. } => {}
     }
+}
+
+/// Returns why a host is up although a majority does not hear it.
+fn why_not_lost(state: &State, host: &Host, clock: ClusterTime) -> Option<Reason> {
+    if state.planned_stop(host, clock).is_some() {
+        return Some(Reason::Host(Hold::PlannedStop));
+    }
+    let tally = Tally::of(state, host, clock);
+    let hold =
+        tally.missed_since(host).and(tally.objection()).filter(|hold| state.protects_hosts() && *hold != Hold::Heard);
+    hold.map(Reason::Host)
+        .or_else(|| unclear_since(state, host).map(|_| Reason::NobodyCanTell { host: host.id.clone() }))
 }
 
 fn look_for_new_boot(state: &State, host: &Host, fence: &Fence, decision: &mut Decision) {
@@ -44,6 +59,10 @@ fn look_for_new_boot(state: &State, host: &Host, fence: &Fence, decision: &mut D
         } else {
             decision.report.note(&host.id, Reason::ProofNotEnough { proof: Proof::NewBootId { boot } });
         }
+        return;
+    }
+    if let Some(reason) = state.fence_hold(fence) {
+        decision.report.note(&host.id, reason);
         return;
     }
     match fence.stage {

@@ -3,21 +3,43 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Host, HostState, ProofClass, Reason, SegmentId, Stage, State};
+use super::access::{self, Access};
+use super::{CALL_AGAIN, silence_that_condemns};
+use crate::state::is_readmitted_in_place;
+use crate::{ClusterTime, Hold, Host, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
 
 /// The brakes that hold every host of a segment alike. They count hosts and fences, and a decision asks for each lost host of
 /// thousands: each segment is looked at once. MUST NOT outlive the state that it was asked about.
-#[derive(Debug, Default)]
-pub(crate) struct Brakes(BTreeMap<SegmentId, Option<Reason>>);
+#[derive(Debug)]
+pub(crate) struct Brakes {
+    pub(super) clock: ClusterTime,
+    segments: BTreeMap<SegmentId, Limits>,
+}
+
+/// What the limits say about the hosts of one segment.
+#[derive(Debug)]
+struct Limits {
+    /// Holds power-off orders only.
+    rate: Option<Reason>,
+    minimum_healthy: Option<Reason>,
+    /// The entry that brought back the host which lifted minimum-healthy, if that was a short time ago.
+    lifted_at: Option<LogIndex>,
+}
 
 impl Brakes {
-    fn of(&mut self, state: &State, segment: &SegmentId) -> Option<Reason> {
-        if let Some(known) = self.0.get(segment) {
-            return known.clone();
+    pub(crate) fn at(clock: ClusterTime) -> Self {
+        Self { clock, segments: BTreeMap::new() }
+    }
+
+    fn of(&mut self, state: &State, host: &Host, access: Access) -> Option<Reason> {
+        let segment = host.segment()?;
+        let limits = self.segments.entry(segment.clone()).or_insert_with(|| limits(state, segment, self.clock));
+        if access == Access::Read {
+            return limits.minimum_healthy.clone();
         }
-        let reason = in_flight(state).or_else(|| storm(state)).or_else(|| minimum_healthy(state, segment));
-        self.0.insert(segment.clone(), reason.clone());
-        reason
+        // When a switch or the power comes back, the first hosts to return must not get the slower ones powered off.
+        let peers_return = (limits.lifted_at > state.lost_at(host)).then_some(Reason::Host(Hold::PeersReturning));
+        limits.rate.clone().or_else(|| limits.minimum_healthy.clone()).or(peers_return)
     }
 }
 
@@ -25,21 +47,26 @@ impl Brakes {
 ///
 /// A host that rebooted by itself needs no power action: its new boot is the proof, so only `disarm` holds it.
 pub(crate) fn holds(state: &State, host: &Host, brakes: &mut Brakes) -> Option<Reason> {
-    let cluster = state.cluster()?;
-    if !cluster.armed {
-        return Some(Reason::Disarmed);
+    if let Err(reason) = access::check_armed(state, host) {
+        return Some(reason);
     }
     let Some(enrolment) = &host.enrolment else { return Some(Reason::NotEnrolled) };
     if !needs_power(state, host) {
-        return None;
+        let is_expected = state.planned_stop(host, brakes.clock).is_some() && is_readmitted_in_place(state, host);
+        return is_expected.then_some(Reason::Host(Hold::PlannedStop));
     }
-    if host.maintenance.is_some() {
+    let is_ordered = host.life.order.is_some();
+    if host.maintenance.is_some() && !is_ordered {
         return Some(Reason::Maintenance);
     }
     if enrolment.levels.is_empty() {
         return Some(Reason::NoFencingLevel);
     }
-    brakes.of(state, &enrolment.segment)
+    match access::to_host(state, host, brakes.clock) {
+        Err(reason) => Some(reason),
+        Ok(_) if is_ordered => None,
+        Ok(access) => brakes.of(state, host, access),
+    }
 }
 
 /// Returns whether the fence of a lost host has to cut its power: its agent reports no later boot, or that is no proof.
@@ -60,7 +87,7 @@ pub(crate) fn rebooted(host: &Host) -> bool {
 /// storm window goes on counting it.
 fn in_flight(state: &State) -> Option<Reason> {
     let max = state.settings().fences_in_flight_max;
-    let open = state.fences().filter(|fence| fence.stage == Stage::Working).count();
+    let open = state.fences().filter(|fence| fence.stage == Stage::Working && !fence.control.read_only).count();
     let in_flight = u32::try_from(open).unwrap_or(u32::MAX);
     (in_flight >= max).then_some(Reason::FencesInFlight { in_flight, max })
 }
@@ -75,15 +102,28 @@ fn storm(state: &State) -> Option<Reason> {
 }
 
 /// Counts admitted hosts out of maintenance as healthy. The host in question is lost, so it is not among them.
-fn minimum_healthy(state: &State, segment: &SegmentId) -> Option<Reason> {
-    let percent = state.segment(segment)?.minimum_healthy_percent;
-    let members = || state.hosts().filter(|host| host.segment() == Some(segment) && host.state != HostState::New);
+fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> Limits {
+    let percent = state.segment(segment).map_or(0, |segment| segment.minimum_healthy_percent);
+    let is_counted =
+        |host: &&Host| host.state != HostState::New && (host.maintenance.is_none() || !state.protects_hosts());
+    let members = || state.hosts().filter(|host| host.segment() == Some(segment)).filter(is_counted);
     let hosts = members().count();
-    let healthy = members().filter(|host| host.up_boot().is_some() && host.maintenance.is_none()).count();
+    let mut healthy: Vec<&Host> =
+        members().filter(|host| host.up_boot().is_some() && host.maintenance.is_none()).collect();
+    let needed = (hosts * usize::from(percent)).div_ceil(100);
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
-    (healthy * 100 < hosts * usize::from(percent)).then(|| Reason::MinimumHealthy {
-        healthy: count(healthy),
+    let minimum_healthy = (healthy.len() < needed).then(|| Reason::MinimumHealthy {
+        healthy: count(healthy.len()),
         hosts: count(hosts),
         percent,
-    })
+    });
+    healthy.sort_unstable_by_key(|host| host.life.returned_at);
+    let is_recent =
+        |host: &&&Host| clock.since(host.life.returned) < silence_that_condemns(state, host).max(CALL_AGAIN.times(2));
+    let last_needed = needed.checked_sub(1).and_then(|last| healthy.get(last));
+    Limits {
+        rate: in_flight(state).or_else(|| storm(state)),
+        minimum_healthy,
+        lifted_at: last_needed.filter(is_recent).map(|host| host.life.returned_at),
+    }
 }

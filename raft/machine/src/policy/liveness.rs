@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::quorum::boot_of;
+use super::access::{self, Access};
+use super::verdict::{fresh, judge_host};
 use crate::state::unclear_since;
 use crate::{
-    BootId, ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Settings,
-    Sight, State, Uncertainty, Verdict, Version, View, Vote,
+    ClusterTime, ControllerId, Evidence, Heartbeat, Host, HostId, HostState, Millis, Outage, Power, Segment, Settings,
+    State, Uncertainty, Verdict, View, Vote,
 };
 
 /// After its controllers can be reached again an agent needs this long at most until it is heard: a pause between two
@@ -33,15 +34,20 @@ pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
 
 /// Returns what [`changed_votes`] would leave of [`judge`], without making a vote for each host that is well.
 pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
-    let votes = judge_some(state, view, now, |host, boot| is_news(state, controller, host, Verdict::Alive { boot }));
+    let may_be_news = |host: &Host, beat: Heartbeat| {
+        host.up_boot().is_none()
+            || host.is_changed_by(beat.announcement())
+            || is_news(state, controller, host, Verdict::Alive { boot: beat.boot })
+    };
+    let votes = judge_some(state, view, now, may_be_news);
     changed_votes(state, controller, votes)
 }
 
 /// Of the hosts that are heard, judges those that are `wanted` in that boot; and all others.
-fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, BootId) -> bool) -> Vec<Vote> {
+fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, Heartbeat) -> bool) -> Vec<Vote> {
     let settings = state.settings();
     let judged = |(host, sight)| {
-        let is_wanted = fresh(sight, &settings, now).is_none_or(|beat| wanted(host, beat.boot));
+        let is_wanted = fresh(sight, &settings, now).is_none_or(|beat| wanted(host, beat));
         is_wanted.then(|| judge_host(state, host, sight, &settings, view, now))?
     };
     let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
@@ -108,8 +114,8 @@ impl Hearing {
         let should_be_heard = |host: &Host, sight| {
             let vote = judge_host(state, host, sight, settings, view, now);
             let has_a_reason = vote.is_some_and(|vote| match vote.verdict {
+                Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting) => false,
                 Verdict::PoweredOff | Verdict::CannotTell(_) => true,
-                Verdict::Unreachable | Verdict::Alive { .. } => false,
             });
             host.admitted_boot().is_some() && host.maintenance.is_none() && !has_a_reason
         };
@@ -132,7 +138,7 @@ impl Hearing {
 ///
 /// Settings that ask for heartbeats more often are in force before the agents know: an agent learns it with the answer
 /// to its next one, which it sends when the former settings said.
-fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
+pub(super) fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
     silence_wanted(state, state.host(host), settings) + view.slack(host, settings.heartbeat_interval)
 }
 
@@ -143,9 +149,19 @@ pub fn silence_that_condemns(state: &State, host: &Host) -> Millis {
 
 fn silence_wanted(state: &State, host: Option<&Host>, settings: &Settings) -> Millis {
     let segment = host.and_then(Host::segment).and_then(|segment| state.segment(segment));
-    let threshold =
-        segment.map(|segment| segment.check_interval.times(u64::from(segment.failure_threshold))).unwrap_or_default();
-    threshold.max(settings.suspect_after).max(settings.heartbeat_interval.times(BEATS_MISSED_MIN))
+    segment.map_or(silence_min(settings), |segment| segment.silence_limit(settings))
+}
+
+impl Segment {
+    /// Returns how long a host of this segment may be silent before controllers vote it dead.
+    pub fn silence_limit(&self, settings: &Settings) -> Millis {
+        self.check_interval.times(u64::from(self.failure_threshold)).max(silence_min(settings))
+    }
+}
+
+/// Returns after how long without a heartbeat a host is called silent, whatever its segment's threshold.
+pub(super) fn silence_min(settings: &Settings) -> Millis {
+    settings.suspect_after.max(settings.heartbeat_interval.times(BEATS_MISSED_MIN))
 }
 
 /// Returns the hosts whose BMC should be asked now whether the power is off.
@@ -163,10 +179,17 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
         })
         .map(|(host, _)| host)
         .filter(|host| match host.state {
-            HostState::Up { .. } | HostState::Lost { .. } => true,
-            HostState::New | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
+            HostState::Up { .. } | HostState::Lost { .. } => host.maintenance.is_none(),
+            // An executor that may order has the devices to itself. Any other fence depends on what the voters read.
+            HostState::Fencing { token } => {
+                state.fence(&token).is_some_and(|fence| match access::of_fence(state, fence) {
+                    Ok(Access::Order) => false,
+                    Ok(Access::Read) => fence.attempt > 1,
+                    Err(_) => true,
+                })
+            }
+            HostState::New | HostState::Fenced { .. } => false,
         })
-        .filter(|host| host.maintenance.is_none())
         .filter(|host| host.enrolment.as_ref().is_some_and(|enrolment| !enrolment.levels.is_empty()))
         .map(|host| host.id.clone())
         .collect()
@@ -179,9 +202,31 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
 /// verdict that still condemns a host which others do not condemn, or that alone says of a host that it lives: a vote that
 /// nobody repeats counts no more.
 pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) -> Vec<Vote> {
-    let differs =
-        |vote: &Vote| state.host(&vote.host).is_none_or(|host| is_news(state, controller, host, vote.verdict));
-    votes.into_iter().filter(differs).collect()
+    let changed = |mut vote: Vote| {
+        let Some(host) = state.host(&vote.host) else { return Some(vote) };
+        if let Some(cast) = host.votes.get(&controller).filter(|_| state.protects_hosts()) {
+            vote.verdict = after(state, host, cast.verdict, &vote)?;
+        }
+        (vote.evidence.announcement.is_some() || is_news(state, controller, host, vote.verdict)).then_some(vote)
+    };
+    votes.into_iter().filter_map(changed).collect()
+}
+
+/// Combines a verdict with what this controller had committed before its timers restarted; `None` keeps the committed vote.
+fn after(state: &State, host: &Host, cast: Verdict, vote: &Vote) -> Option<Verdict> {
+    let Evidence { heartbeat_age, ping_age, health_age, power, .. } = vote.evidence;
+    let silent_for = [heartbeat_age, ping_age, health_age].into_iter().flatten().min();
+    let booting = Verdict::CannotTell(Uncertainty::Booting);
+    match (cast, vote.verdict) {
+        (Verdict::PoweredOff, Verdict::CannotTell(Uncertainty::NeverSeen)) if power == Some(Power::On) => Some(booting),
+        (_, Verdict::CannotTell(Uncertainty::NeverSeen)) if cast == booting => None,
+        (Verdict::Unreachable, Verdict::CannotTell(Uncertainty::Waiting))
+            if silent_for > Some(silence_that_condemns(state, host)) =>
+        {
+            None
+        }
+        (_, verdict) => Some(verdict),
+    }
 }
 
 fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdict) -> bool {
@@ -190,7 +235,13 @@ fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdic
         let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
         clock.since(cast.clock) >= CAST_AGAIN
     };
+    let refutes_a_proof = |boot| {
+        let fence = state.proven_fence(host).filter(|fence| state.protects_hosts() && fence.boot == Some(boot));
+        fence.is_some_and(|fence| !fence.is_refuted_by(cast))
+    };
     match verdict {
+        Verdict::Alive { boot } if refutes_a_proof(boot) => true,
+        Verdict::Alive { .. } if host.life.order.is_some_and(|order| cast.at < order.at) => true,
         Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.condemns() && cast.verdict != verdict,
         Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
         Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),
@@ -208,56 +259,4 @@ fn condemns_alone(host: &Host, verdict: Verdict) -> bool {
         Verdict::Unreachable | Verdict::PoweredOff => true,
         Verdict::CannotTell(_) => false,
     })
-}
-
-/// Returns the heartbeat by which a host counts as alive.
-fn fresh(sight: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
-    sight.heartbeat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
-}
-
-/// Returns the verdict on one host; `None` while patience lasts and nothing can be said.
-fn judge_host(
-    state: &State,
-    host: &Host,
-    sight: &Sight,
-    settings: &Settings,
-    view: &View,
-    now: Millis,
-) -> Option<Vote> {
-    let enrolment = host.enrolment.as_ref()?;
-    let evidence = Evidence {
-        heartbeat_age: sight.heartbeat.map(|beat| now - beat.at),
-        ping_age: sight.ping.map(|at| now - at),
-        health_age: sight.health.map(|at| now - at),
-        power: sight.power.map(|reading| reading.power),
-    };
-    state.segment(&enrolment.segment)?;
-    if let Some(beat) = fresh(sight, settings, now) {
-        return Some(Vote { host: host.id.clone(), verdict: Verdict::Alive { boot: beat.boot }, evidence });
-    }
-    let silence_max = silence_max(state, view, &host.id, settings);
-    let off_since =
-        |moment: Millis| sight.power.is_some_and(|reading| reading.power == Power::Off && reading.at > moment);
-    let silent_for = |last: Option<Millis>| now - last.unwrap_or(view.since).max(view.since);
-    let answers = |probed: bool, last: Option<Millis>| probed && last.is_some() && silent_for(last) <= silence_max;
-    // Whoever runs on a host knows that it lives, and goes with it: those who condemn it are a majority without the
-    // controllers on it (rule 27).
-    let is_under_me = view.boot.is_some() && boot_of(state, host) == view.boot;
-    let tells_where = state.version() >= Version::TELLS_WHERE;
-    let mine = if tells_where { Uncertainty::RunsThere } else { Uncertainty::AgentSilent };
-    let is_later_than =
-        |heard| host.admitted_boot().is_some_and(|admitted| admitted != heard) && state.is_fenced_boot(&host.id, heard);
-    let verdict = match sight.heartbeat {
-        Some(beat) if off_since(beat.at) && !is_under_me => Verdict::PoweredOff,
-        None if off_since(view.since) && !is_under_me => Verdict::PoweredOff,
-        Some(_) | None if silent_for(sight.heartbeat.map(|beat| beat.at)) <= silence_max => return None,
-        Some(_) | None if is_under_me => Verdict::CannotTell(mine),
-        None => Verdict::CannotTell(Uncertainty::NeverSeen),
-        // The silence of a boot that was fenced condemns no later one, which was never seen here (rule 24).
-        Some(beat) if is_later_than(beat.boot) => Verdict::CannotTell(Uncertainty::NeverSeen),
-        Some(_) if answers(enrolment.ping.is_some(), sight.ping) => Verdict::CannotTell(Uncertainty::AgentSilent),
-        Some(_) if answers(enrolment.health.is_some(), sight.health) => Verdict::CannotTell(Uncertainty::AgentSilent),
-        Some(_) => Verdict::Unreachable,
-    };
-    Some(Vote { host: host.id.clone(), verdict, evidence })
 }

@@ -18,6 +18,7 @@ struct Free {
     boot: BootId,
     memory_mib: u64,
     starting: u32,
+    is_quarantined: bool,
 }
 
 impl Room {
@@ -38,7 +39,10 @@ impl Room {
             let (Some(boot), Some(agent)) = (host.up_boot(), &host.agent) else { continue };
             if agent.boot == boot && !agent.cannot_refuse {
                 let memory_mib = segment.placement.usable_mib(agent.memory_mib);
-                hosts.insert(host.id.clone(), Free { boot, memory_mib, starting: 0 });
+                hosts.insert(
+                    host.id.clone(),
+                    Free { boot, memory_mib, starting: 0, is_quarantined: host.life.quarantined_until.is_some() },
+                );
             }
             if host.service.reserve != Reserve::No {
                 reserve.insert(host.id.clone(), host.service.reserve.clone());
@@ -110,7 +114,9 @@ impl Room {
             let mut pools = self.method.pools().iter().enumerate();
             let ranked = pools.find_map(|(at, pool)| Some((at, pool.rank(reserve, &instance.owner)?)));
             // Under every method a host that is back may have what nobody took from it (rule 41).
-            ranked.or_else(|| (*id == instance.owner).then_some((usize::MAX, 0)))
+            let ranked = ranked.or_else(|| (*id == instance.owner).then_some((usize::MAX, 0)))?;
+            // A host that flaps is still better than none.
+            Some((self.hosts.get(id)?.is_quarantined, ranked))
         };
         let choices = self.hosts.keys().filter_map(rank).take(2).count();
         if choices == 0 {

@@ -3,7 +3,7 @@
 //!
 //! None condemns the host that it runs on, and says so once the agent there is silent (see [`super::judge`]). Until then it may be
 //! anybody who still hears it. A controller knows its host by the boot that both are in: one that started in a later
-//! boot, in which no agent was heard, is not told from those elsewhere. As with the other brakes, what is decided is carried out.
+//! boot, in which no agent was heard, is not told from those elsewhere.
 
 use std::collections::BTreeSet;
 
@@ -70,10 +70,11 @@ pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
 
 fn may_be_on(state: &State, host: &Host, voter: ControllerId) -> bool {
     host.votes.get(&voter).is_some_and(|vote| match vote.verdict {
-        Verdict::Alive { boot } => boot_of(state, host) == Some(boot),
+        // After an order, a controller on the host says so even while it hears the agent.
+        Verdict::Alive { boot } => {
+            boot_of(state, host) == Some(boot) && host.life.order.is_none_or(|order| vote.at < order.at)
+        }
         Verdict::CannotTell(Uncertainty::RunsThere) => true,
-        Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::CutOff | Uncertainty::NeverSeen)
-        | Verdict::Unreachable
-        | Verdict::PoweredOff => false,
+        Verdict::CannotTell(_) | Verdict::Unreachable | Verdict::PoweredOff => false,
     })
 }

@@ -25,7 +25,7 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
         let beat = view.hosts.get(&host.id).and_then(|sight| sight.heartbeat);
         beat.is_some_and(|beat| {
             let fresh = settings.suspect_after + beat.slack(settings.heartbeat_interval);
-            host.up_boot() == Some(beat.boot) && now - beat.at <= fresh
+            beat.stop.is_none() && host.up_boot() == Some(beat.boot) && now - beat.at <= fresh
         })
     };
     let healthy = |host: &Host| healthy(host) && !view.hypervisors_down.contains(&host.id);

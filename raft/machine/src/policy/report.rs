@@ -5,7 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Change, HostId, Outcome, Parking, Proof, Refusal, ServiceState, Stay, Token};
+use crate::{Change, Hold, HostId, Outcome, Parking, Proof, Refusal, ServiceState, Stay, Token};
 
 /// What the leader does now.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -68,6 +68,8 @@ pub enum Reason {
     InstancesMove { instances: u32 },
     /// The host's compute service is not yet what it is to be.
     WaitsForService { why: Outcome<ServiceState> },
+    /// The evidence, the segment or an operator speaks against a power-off.
+    Host(Hold),
 }
 
 impl Report {
@@ -81,22 +83,23 @@ impl fmt::Display for Reason {
     #[expect(clippy::too_many_lines, reason = "one arm per reason reads best in one table")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Disarmed => f.write_str("the cluster is disarmed; 'quorumfence arm' lets it fence"),
+            Self::Disarmed => f.write_str("the cluster is disarmed; 'quorumfence arm --reason TEXT' lets it fence"),
+            Self::Host(hold) => hold.fmt(f),
             Self::Maintenance => f.write_str("the host is in maintenance"),
             Self::NotEnrolled => {
-                f.write_str("the host is not enrolled; 'quorumfence host enrol' gives it a segment and a BMC")
+                f.write_str("the host is not enrolled; 'quorumfence host enrol HOST --segment SEGMENT' gives it a segment and a BMC")
             }
             Self::NoFencingLevel => {
                 f.write_str("the host has no fencing level; only a new boot or 'host confirm-dead' can prove it dead")
             }
             Self::FencesInFlight { in_flight, max } => write!(f, "{in_flight} of {max} allowed fences are in flight"),
             Self::StormBrake => {
-                f.write_str("the storm brake is closed; look for a common cause, then 'quorumfence arm' opens it")
+                f.write_str("the storm brake is closed; look for a common cause, then 'quorumfence arm --reason TEXT' opens it")
             }
             Self::MinimumHealthy { healthy, hosts, percent } => {
                 write!(f, "only {healthy} of {hosts} hosts would stay healthy; the segment keeps {percent} %")
             }
-            Self::WaitsForNewBoot => f.write_str("fenced; it returns when its agent reports another boot"),
+            Self::WaitsForNewBoot => f.write_str("fenced; run 'quorumfence host power on HOST', and it rejoins by itself"),
             Self::WaitsForPermits => f.write_str("a late order of its fence may still arrive; admission waits"),
             Self::WaitsForInstances { left } => {
                 write!(f, "{left} of its instances have no new home yet; admission waits")
@@ -107,20 +110,20 @@ impl fmt::Display for Reason {
             Self::NeedsHuman { token } => {
                 write!(
                     f,
-                    "no fencing level proved it off (token {token}); power it off by hand, then 'quorumfence host confirm-dead'"
+                    "no fencing level proved it off (token {token}); power it off by hand, then 'quorumfence host confirm-dead HOST --reason TEXT'"
                 )
             }
             Self::ProofNotEnough { proof } => write!(f, "the settings do not accept this proof: {proof}"),
             Self::WaitsForCopies { instances, host } => {
                 write!(
                     f,
-                    "{instances} of its instances may still run on host {host}; they move once its agent lists what runs there, without them. If {host} is off, 'quorumfence host confirm-dead {host}' says so"
+                    "{instances} of its instances may still run on host {host}; they move once its agent lists what runs there, without them. If {host} is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
                 )
             }
             Self::NobodyCanTell { host } => {
                 write!(
                     f,
-                    "most controllers do not hear it, and too few can say that it is dead: who hears hardly any host may be cut off itself. If it is off, 'quorumfence host confirm-dead {host}' says so"
+                    "most controllers do not hear it, and too few can say that it is dead: who hears hardly any host may be cut off itself. If it is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
                 )
             }
             Self::BreaksQuorum { remain, needed } => {

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::{BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, State};
+use crate::{
+    Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, State,
+    StopKind,
+};
 
 /// Everything that one controller has seen, on its own monotonic clock.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -43,6 +46,10 @@ pub struct Sight {
     pub health: Option<Millis>,
     /// What its BMC said last.
     pub power: Option<PowerReading>,
+    /// When its BMC last read On after Off.
+    pub powered_on: Option<Millis>,
+    /// When a probe last could not be sent.
+    pub probe_failed: Option<Millis>,
 }
 
 /// One heartbeat of an agent.
@@ -56,9 +63,17 @@ pub struct Heartbeat {
     pub steady_since: Millis,
     /// Its agent sends the next one after this long, as far as it had been told by then.
     pub next_within: Millis,
+    /// When it was sent, on the host's clock.
+    pub sent: Millis,
+    /// The stop that it announces.
+    pub stop: Option<StopKind>,
 }
 
 impl Heartbeat {
+    pub(crate) fn announcement(&self) -> Announcement {
+        Announcement { boot: self.boot, sent: self.sent, stop: self.stop }
+    }
+
     /// Returns how much longer than the interval that is wanted now the next one may take: an agent learns with the answer
     /// to a heartbeat how often they are wanted.
     pub fn slack(&self, heartbeat_interval: Millis) -> Millis {
@@ -94,7 +109,8 @@ impl View {
             Some(last) if last.boot == boot && at - last.at <= gap => last.steady_since,
             Some(_) | None => at,
         };
-        sight.heartbeat = Some(Heartbeat { at, boot, steady_since, next_within: Millis::ZERO });
+        sight.heartbeat =
+            Some(Heartbeat { at, boot, steady_since, next_within: Millis::ZERO, sent: Millis::ZERO, stop: None });
     }
 
     /// Notes after how long the agent of a host that was just heard sends the next heartbeat; more than may be set is not
@@ -105,10 +121,29 @@ impl View {
         }
     }
 
+    /// Notes when the heartbeat that was just heard was sent, and whether it announces a stop.
+    pub fn announced(&mut self, host: &HostId, sent: Millis, stop: Option<StopKind>) {
+        if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
+            (beat.sent, beat.stop) = (sent, stop);
+        }
+    }
+
+    /// Notes what a host's BMC says.
+    pub fn read_power(&mut self, host: &HostId, reading: PowerReading) {
+        let sight = self.hosts.entry(host.clone()).or_default();
+        let heard = sight.heartbeat.map(|beat| beat.at);
+        let was_off =
+            sight.power.replace(reading).is_some_and(|last| last.power == Power::Off && Some(last.at) > heard);
+        if was_off && reading.power == Power::On {
+            sight.powered_on = Some(reading.at);
+        }
+    }
+
     /// Returns every host of the state with what was seen of it. Both are in the order of their names, so nothing is looked up,
     /// and no row is read: whoever asks the sight first passes ten thousand hosts that are well without a look at them.
     pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
-        const UNSEEN: Sight = Sight { heartbeat: None, ping: None, health: None, power: None };
+        const UNSEEN: Sight =
+            Sight { heartbeat: None, ping: None, health: None, power: None, powered_on: None, probe_failed: None };
         let mut sights = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {
             while sights.next_if(|(id, _)| *id < name).is_some() {}

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, evacuation, fence, guest, host, notification, recovery, restart, segment, service, vote,
+    certificates, cluster, evacuation, fence, guest, host, lifecycle, location, notification, recovery, restart,
+    segment, service, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
@@ -161,10 +162,10 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::HostRelease { host } => segment::release(state, at, host),
         Change::NotificationCreate { notice } => notification::create(state, at, command.wall, notice),
         Change::NotificationSettle { notification } => notification::settle(state, command.wall, *notification),
-        Change::HostEnrol { host, enrolment } => host::enrol(state, host, enrolment),
+        Change::HostEnrol { host, enrolment } => host::enrol(state, at, host, enrolment),
         Change::DeviceCredentials { host, address, user, sealed_password, suite } => {
             let login = host::Login { user, sealed_password, suite: *suite };
-            host::change_login(state, host, address, &login)
+            host::change_login(state, at, host, address, &login)
         }
         Change::HostMaintenance { host, reason } => host::set_maintenance(state, at, host, reason.as_deref()),
         Change::HostConfirmDead { host, reason, boot } => {
@@ -184,6 +185,8 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             recovery::result(state, at, *instance, *token, outcome, reason)
         }
         Change::InstanceRequest { instance, action } => guest::request(state, at, *instance, action),
+        Change::Host { host, step } => lifecycle::step(state, at, &command.by, host, step),
+        Change::Policy(change) => location::change(state, change),
         Change::InstanceForget { instance } => guest::forget(state, *instance),
         Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
             segment::change_placement(state, segment, *overcommit_percent, shared_storage.as_ref())

@@ -5,7 +5,8 @@ use super::{
     State, StoredReply,
 };
 use crate::{
-    Actor, ControllerId, EventRecord, HostId, InstanceId, JoinTokenId, LogIndex, RequestId, Segment, SegmentId, Token,
+    Actor, ControllerId, EventRecord, HostId, InstanceId, JoinTokenId, LocationId, LocationPolicy, LogIndex, RequestId,
+    Segment, SegmentId, Token,
 };
 
 /// One row of the state.
@@ -38,6 +39,8 @@ pub enum Record {
     Evacuation(Evacuation),
     /// The certificate authority.
     Authority(AuthorityRecord),
+    /// A location.
+    Location(LocationPolicy),
 }
 
 /// The name of a row.
@@ -69,6 +72,8 @@ pub enum RecordKey {
     Evacuation(Token),
     /// The certificate authority.
     Authority,
+    /// A location.
+    Location(LocationId),
 }
 
 impl Record {
@@ -88,6 +93,7 @@ impl Record {
             Self::Notification(row) => RecordKey::Notification(row.at),
             Self::Evacuation(row) => RecordKey::Evacuation(row.fence),
             Self::Authority(_) => RecordKey::Authority,
+            Self::Location(row) => RecordKey::Location(row.id.clone()),
         }
     }
 }
@@ -109,6 +115,7 @@ impl State {
         records.extend(self.notifications.values().cloned().map(Record::Notification));
         records.extend(self.evacuations.values().cloned().map(Record::Evacuation));
         records.extend(self.authority.values().cloned().map(Record::Authority));
+        records.extend(self.locations.values().cloned().map(Record::Location));
         records
     }
 
@@ -133,6 +140,7 @@ impl State {
                 Record::Notification(row) => state.notifications.load(row.at, row),
                 Record::Evacuation(row) => state.evacuations.load(row.fence, row),
                 Record::Authority(row) => state.authority.load((), row),
+                Record::Location(row) => state.locations.load(row.id.clone(), row),
             }
         }
         state
@@ -161,6 +169,7 @@ impl State {
         take!(notifications, Notification, RecordKey::Notification);
         take!(evacuations, Evacuation, RecordKey::Evacuation);
         take!(authority, Authority, |()| RecordKey::Authority);
+        take!(locations, Location, RecordKey::Location);
         changes
     }
 }

@@ -283,7 +283,9 @@ pub(super) fn join(
     let event = match (joined.0, joined.1) {
         (Reply::Controller(controller), _) => Event::ControllerJoined { controller },
         (_, Some(event)) => event,
-        (Reply::Done | Reply::Fence(_) | Reply::Permit(_), None) => return Ok((joined.0, Vec::new())),
+        (Reply::Done | Reply::Fence(_) | Reply::Permit(_) | Reply::ReadPermit(_), None) => {
+            return Ok((joined.0, Vec::new()));
+        }
     };
     Ok((joined.0, vec![event]))
 }

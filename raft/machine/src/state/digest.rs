@@ -42,6 +42,9 @@ pub(super) fn digest(state: &State) -> Digest {
     if state.authority().is_some() {
         feed!(authority);
     }
+    if state.locations.len() > 0 {
+        feed!(locations);
+    }
     Digest(fnv.0)
 }
 

@@ -97,7 +97,7 @@ impl AgentFacts {
 
     /// Returns whether the list was made since the host was heard again. What was moved while nobody heard it is missing in an
     /// older one. Only a log of old has lists that do not say how old they are, and is applied as it was.
-    pub(crate) fn is_current(&self) -> bool {
+    pub fn is_current(&self) -> bool {
         self.as_of.is_none_or(|as_of| self.heard_again_at <= as_of)
     }
 

@@ -1,6 +1,7 @@
 //! Fences: from the decision over permits and attempts to the proof.
 
 mod attempt;
+mod permit;
 mod word;
 
 use std::fmt;
@@ -10,18 +11,18 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 use self::attempt::Failed;
+pub use self::permit::Permit;
+pub(super) use self::permit::{Request, grant};
 pub(crate) use self::word::unclear_since;
 pub(super) use self::word::{Word, confirm_dead};
 use super::apply::Effect;
 use super::{AgentFacts, Host, HostState, State, recovery, vote};
+use crate::policy::access::{self, Access};
 use crate::policy::guard::{self, Brakes};
 use crate::{
-    BootId, ClusterTime, ControllerId, Event, FenceWork, HostId, LogIndex, Millis, OffSeen, Outcome, Refusal, Rejected,
-    Reply, STORM_WINDOW_MAX, Settings, Token, Work,
+    Added, BootId, ClusterTime, ControllerId, Event, FenceControl, FenceWork, HostEvent, HostId, LogIndex, Millis,
+    OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Work,
 };
-
-/// Permits remembered per fence; the oldest go first.
-const PERMITS_MAX: usize = 64;
 
 /// A host that is heard in another boot gets this long to report it, which proves the old boot over without cutting power.
 const REPORT_GRACE: Millis = Millis(5000);
@@ -60,23 +61,9 @@ pub struct Fence {
     pub stage: Stage,
     /// Instances that run again because of it.
     pub started: u32,
-}
-
-/// Leave to act, for one executor and a bounded time.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Permit {
-    /// The entry that gave it; its name.
-    pub at: LogIndex,
-    /// Who may act.
-    pub executor: ControllerId,
-    /// The level that it covers.
-    pub level: u8,
-    /// When it has ended for sure: at the end of its life, or earlier when its executor said that it stopped.
-    pub ends: ClusterTime,
-    /// How long after that a late order may still arrive, as it was when the permit was given.
-    pub late_delivery: Millis,
-    /// Whether its executor said that it stopped.
-    pub ended: bool,
+    /// What it may do, and what followed its proof.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub control: Added<FenceControl>,
 }
 
 /// How far a fence is.
@@ -156,21 +143,6 @@ impl fmt::Display for Proof {
     }
 }
 
-impl Fence {
-    /// Returns whether no permit of this fence can still cause anything at `clock`.
-    pub fn quiet(&self, clock: ClusterTime, settings: &Settings) -> bool {
-        let late = |permit: &Permit| permit.late_delivery.max(settings.late_delivery);
-        self.permits.iter().all(|permit| clock >= permit.ends.after(late(permit)))
-    }
-}
-
-/// What an executor asks leave for.
-pub(super) struct Request {
-    pub(super) executor: ControllerId,
-    pub(super) level: u8,
-    pub(super) life: Millis,
-}
-
 pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: LogIndex) -> Effect {
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let boot = match host.state {
@@ -181,13 +153,19 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         | HostState::Fencing { .. }
         | HostState::Fenced { .. } => return Err(Rejected::NoParent(lost_at)),
     };
-    if let Some(reason) = guard::holds(state, host, &mut Brakes::default()) {
+    if let Some(reason) = guard::holds(state, host, &mut Brakes::at(state.clock())) {
         return Err(Rejected::Held(reason));
     }
     let needs_power = guard::needs_power(state, host);
+    let read_only = needs_power && access::to_host(state, host, state.clock()) == Ok(Access::Read);
+    let is_limited = needs_power && !read_only && host.life.order.is_none();
+    let mut events = Vec::from_iter(read_only.then(|| host.event(HostEvent::ReadsOff)));
     let token = open(state, at, name, boot, lost_at);
+    if let Some(fence) = state.fences.get_mut(&token) {
+        fence.control.read_only = read_only;
+    }
     if let Some(cluster) = state.cluster.get_mut(&())
-        && needs_power
+        && is_limited
     {
         // Kept for the longest window that there may be, and not for the present one: a window that is shortened for a
         // moment forgets nothing.
@@ -195,7 +173,8 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         cluster.decided.retain(|decided| clock.since(*decided) < STORM_WINDOW_MAX);
         cluster.decided.push(clock);
     }
-    Ok((Reply::Fence(token), vec![Event::FenceDecided { host: name.clone(), token }]))
+    events.push(Event::FenceDecided { host: name.clone(), token });
+    Ok((Reply::Fence(token), events))
 }
 
 /// Opens a fence. One that follows another, before its host was admitted again, waits for that one's permits too.
@@ -222,10 +201,12 @@ fn open(state: &mut State, at: LogIndex, name: &HostId, boot: BootId, lost_at: L
         permits,
         stage: Stage::Working,
         started: 0,
+        control: Added::default(),
     };
     state.fences.insert(token, fence);
     if let Some(host) = state.hosts.get_mut(name) {
         host.state = HostState::Fencing { token };
+        host.life.power = None;
     }
     token
 }
@@ -248,45 +229,6 @@ fn forget_oldest(state: &mut State) {
     }
 }
 
-pub(super) fn grant(state: &mut State, at: LogIndex, token: Token, request: Request) -> Effect {
-    let cluster = state.cluster().ok_or(Rejected::NoCluster)?;
-    if !cluster.voters.contains(&request.executor) {
-        return Err(Rejected::NotAVoter(request.executor));
-    }
-    if request.life > cluster.settings.permit_life {
-        return Err(Rejected::Invalid("the permit asks for a longer life than the settings allow".into()));
-    }
-    let clock = cluster.clock;
-    let settings = state.settings();
-    let outlived = state
-        .fences
-        .get(&token)
-        .is_some_and(|fence| state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings)));
-    let fence = open_fence(state, token)?;
-    if fence.level != request.level || outlived {
-        return Err(Rejected::NoParent(token.0));
-    }
-    if fence.permits.len() >= PERMITS_MAX {
-        // What it may still cause is waited for with the next one.
-        let oldest = fence.permits.remove(0);
-        if let Some(next) = fence.permits.first_mut() {
-            let quiet = oldest.ends.after(oldest.late_delivery);
-            next.late_delivery = next.late_delivery.max(quiet.since(next.ends));
-        }
-    }
-    fence.permits.push(Permit {
-        at,
-        executor: request.executor,
-        level: request.level,
-        ends: clock.after(request.life),
-        late_delivery: settings.late_delivery,
-        ended: false,
-    });
-    let (host, attempt) = (fence.host.clone(), fence.attempt);
-    let event = Event::PermitGranted { host, token, executor: request.executor, level: request.level, attempt };
-    Ok((Reply::Permit(at), vec![event]))
-}
-
 /// Off counts when every device of the level was read Off twice in separate sessions. Everything else is a failed
 /// attempt: neither a timeout nor an accepted order is a proof (rules 1 to 4).
 pub(super) fn result(
@@ -304,7 +246,8 @@ pub(super) fn result(
     };
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
     let given = fence.permits.iter().find(|given| given.at == permit && !given.ended);
-    let &Permit { level, executor, .. } = given.ok_or(Rejected::NoParent(permit))?;
+    let &Permit { level, executor, read_only: Added(read_only), .. } = given.ok_or(Rejected::NoParent(permit))?;
+    let is_paused = state.fence_hold(fence).is_some();
     let complete = outcomes.len() == devices(level) && !outcomes.is_empty();
     // A refusal among doubts decides: a device that refused its password is not asked again.
     let bad: Vec<Outcome<()>> = outcomes.iter().filter_map(not_off).collect();
@@ -312,10 +255,7 @@ pub(super) fn result(
     let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
 
     let fence = open_fence(state, token)?;
-    for given in fence.permits.iter_mut().filter(|given| given.at == permit) {
-        given.ended = true;
-        given.ends = given.ends.min(cluster.clock);
-    }
+    fence.end_permit(permit, cluster.clock);
     if complete && doubt.is_none() && cluster.settings.proofs.contains(&ProofClass::PowerOffVerified) {
         let ordered = outcomes.iter().any(|outcome| matches!(outcome, Outcome::Observed(seen) if seen.ordered));
         let proof = Proof::PowerOffVerified { level, ordered };
@@ -328,7 +268,10 @@ pub(super) fn result(
     };
     let failed = Failed { why: &why, in_doubt: bad.iter().any(is_doubtful), executor };
     let mut events = vec![Event::FenceAttemptFailed { host: host.clone(), token, level, why: why.clone() }];
-    if fence.level == level && fence.attempt_failed(failed, levels, &cluster) {
+    let reads_on = read_only && bad.contains(&Outcome::Observed(()));
+    if reads_on || (is_paused && failed.in_doubt && !failed.is_refusal()) {
+        fence.try_later(levels, &cluster);
+    } else if fence.level == level && fence.attempt_failed(failed, levels, &cluster) {
         events.push(Event::FenceNeedsHuman { host, token });
     }
     Ok((Reply::Done, events))
@@ -346,7 +289,7 @@ fn not_off(outcome: &Outcome<OffSeen>) -> Option<Outcome<()>> {
 
 impl Fence {
     /// Returns whether the host reports another boot, which the settings take for a proof: then no power is cut.
-    fn is_outlived(&self, host: &Host, settings: &Settings) -> bool {
+    pub(super) fn is_outlived(&self, host: &Host, settings: &Settings) -> bool {
         let reported = host.agent.as_ref().map(|agent| agent.boot);
         settings.proofs.contains(&ProofClass::NewBootId) && reported.is_some() && reported != self.boot
     }
@@ -379,12 +322,16 @@ fn open_fence(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
 /// Takes a proof that was made after an entry. A boot that came up by itself and reported before that is over, too; one that
 /// reported since may have come up after the power was read.
 fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: LogIndex) -> Vec<Event> {
+    let clock = state.protects_hosts().then(|| state.clock());
     let Some(fence) = state.fences.get_mut(&token) else { return Vec::new() };
     fence.stage = Stage::Proven { at, proof: proof.clone() };
     fence.executor = None;
     let (name, boot) = (fence.host.clone(), fence.boot);
     if let Some(host) = state.hosts.get_mut(&name) {
         host.state = HostState::Fenced { token };
+        fence.control.proven = clock.unwrap_or_default();
+        fence.control.stays_off = host.life.order.take().is_some() || host.announced_stop() == Some(StopKind::Host);
+        host.life.cancelled = false;
     }
     let facts = state.hosts.get_mut(&name).and_then(|host| host.agent.as_mut());
     let is_over = |facts: &&mut AgentFacts| Some(facts.boot) != boot && facts.boot_at < after;
@@ -398,7 +345,11 @@ fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: Log
 pub(super) fn work(state: &State) -> Vec<Work> {
     let open = state.fences.values().filter(|fence| !matches!(fence.stage, Stage::Proven { .. }));
     let settings = state.settings();
+    // The attempt in flight at a pause goes on to its result: its order may have been sent.
+    let is_in_flight =
+        |fence: &Fence| fence.permits.last().is_some_and(|permit| !permit.ended && state.clock() < permit.ends);
     open.filter(|fence| !fence.refused.contains(&fence.level))
+        .filter(|fence| state.fence_hold(fence).is_none() || is_in_flight(fence))
         .filter_map(|fence| {
             let host = state.hosts.get(&fence.host).filter(|host| !fence.is_outlived(host, &settings))?;
             let level = host.enrolment.as_ref()?.levels.get(usize::from(fence.level))?;

@@ -1,5 +1,6 @@
 //! Hosts: enrolment, agents' facts, admission.
 
+mod enrolment;
 mod group;
 
 use std::borrow::Cow;
@@ -7,15 +8,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+pub(super) use self::enrolment::{Login, change_login, enrol};
 pub(super) use self::group::Group;
 use super::apply::Effect;
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, guest, instance, recovery,
-    segment, service,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, guest, instance, lifecycle,
+    recovery, service,
 };
 use crate::{
-    AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, InstanceId,
-    Label, LogIndex, Reason, Rejected, Reply, SegmentId, Stay, SystemUuid, Token, Verdict,
+    Added, AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, HostLife,
+    InstanceId, Label, LogIndex, Power, Reason, Rejected, Reply, SegmentId, Stay, Token, Verdict,
 };
 
 /// A hypervisor host.
@@ -41,6 +43,9 @@ pub struct Host {
     /// Whether it takes instances.
     #[serde(default)]
     pub service: Availability,
+    /// Planned stops, orders and quarantine.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub life: Added<HostLife>,
 }
 
 /// That a host is in maintenance.
@@ -106,6 +111,7 @@ impl Host {
             votes: BTreeMap::new(),
             label: Label::default(),
             service: Availability::default(),
+            life: Added::default(),
         }
     }
 
@@ -139,99 +145,15 @@ impl Host {
     }
 }
 
-/// Fencing levels of one host, and devices of one level.
-const LEVELS_MAX: usize = 8;
-
-pub(super) fn enrol(state: &mut State, name: &HostId, enrolment: &Enrolment) -> Effect {
-    if !state.segments.contains(&enrolment.segment) {
-        return Err(Rejected::UnknownSegment(enrolment.segment.clone()));
-    }
-    if enrolment.levels.len() > LEVELS_MAX
-        || enrolment.levels.iter().any(|level| level.devices.is_empty() || level.devices.len() > LEVELS_MAX)
-    {
-        return Err(Rejected::Invalid(format!("a host has at most {LEVELS_MAX} levels of 1 to {LEVELS_MAX} devices")));
-    }
-    let known = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    let is_gone = is_gone(state, known);
-    let machine = state.machine(known);
-    for device in enrolment.levels.iter().flat_map(|level| &level.devices) {
-        let taken = state.hosts.values().find(|other| other.id != *name && other.has_device(&device.address));
-        if let Some(other) = taken {
-            return Err(Rejected::DeviceTaken { address: device.address.clone(), host: other.id.clone() });
-        }
-        if device.identity.is_some() && machine.is_some() && device.identity != machine {
-            return Err(Rejected::WrongMachine { address: device.address.clone(), host: name.clone() });
-        }
-    }
-    segment::change_platform(state, name, &enrolment.segment)?;
-    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    host.enrolment = Some(enrolment.clone());
-    if let Some(agent) = host.agent.as_mut().filter(|_| is_gone) {
-        agent.system_uuid = enrolment.levels.iter().flat_map(|level| &level.devices).find_map(|device| device.identity);
-    }
-    let fence = host.fence();
-    Ok((Reply::Done, devices_changed(state, name, enrolment, fence)))
-}
-
-/// A fence that the old devices or accounts could not carry out begins anew with the first level.
-fn devices_changed(state: &mut State, name: &HostId, enrolment: &Enrolment, fence: Option<Token>) -> Vec<Event> {
-    let levels =
-        enrolment.levels.iter().map(|level| level.devices.iter().map(|device| device.driver).collect()).collect();
-    let mut events = vec![Event::HostEnrolled { host: name.clone(), levels }];
-    if let Some(fence) = fence.and_then(|token| state.fences.get_mut(&token))
-        && fence.levels_changed(enrolment.levels.len())
-    {
-        events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
-    }
-    events
-}
-
-/// How to log in to a fencing device.
-pub(super) struct Login<'a> {
-    pub(super) user: &'a str,
-    pub(super) sealed_password: &'a [u8],
-    pub(super) suite: Option<u8>,
-}
-
-/// Changes how one device is logged in to, and nothing else of the host.
-pub(super) fn change_login(state: &mut State, name: &HostId, address: &str, login: &Login<'_>) -> Effect {
-    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    if !host.has_device(address) {
-        return Err(Rejected::Invalid(format!(
-            "host {name} has no fencing device at {address}; 'quorumfence host show {name}' lists those that it has"
-        )));
-    }
-    let fence = host.fence();
-    let enrolment = host.enrolment.as_mut().expect("a host with a device is enrolled");
-    let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
-    for device in devices.filter(|device| device.address == address) {
-        device.user = login.user.into();
-        device.sealed_password = login.sealed_password.into();
-        device.suite = login.suite;
-    }
-    let enrolment = enrolment.clone();
-    Ok((Reply::Done, devices_changed(state, name, &enrolment, fence)))
-}
-
-/// A fenced host may return as another machine: until it does, its devices say which, or its agent says it first.
-fn is_gone(state: &State, host: &Host) -> bool {
-    let is_fenced = matches!(host.state, HostState::Fenced { .. });
-    is_fenced && host.agent.as_ref().is_some_and(|agent| state.is_fenced_boot(&host.id, agent.boot))
-}
-
-impl State {
-    /// Returns the machine that a host's fencing devices must belong to; `None` while any may.
-    pub fn machine(&self, host: &Host) -> Option<SystemUuid> {
-        host.agent.as_ref().filter(|_| !is_gone(self, host)).and_then(|agent| agent.system_uuid)
-    }
-}
-
 pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, reason: Option<&str>) -> Effect {
+    let pauses_fences = state.protects_hosts();
     if reason.is_none() {
         certificates::check_heard(state, name)?;
     }
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    if let (Some(_), None, HostState::Fencing { token }) = (reason, &host.maintenance, host.state) {
+    if let (Some(_), None, HostState::Fencing { token }) = (reason, &host.maintenance, host.state)
+        && !pauses_fences
+    {
         return Err(Rejected::Invalid(format!(
             "host {name} is being fenced (token {token}); a fence that is decided is carried out. Start maintenance when 'quorumfence host show {name}' says fenced"
         )));
@@ -298,6 +220,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     {
         host.state = HostState::Lost { boot, at };
         events.push(Event::HostRebooted { host: name.clone(), boot: report.boot });
+        events.extend(lifecycle::lost(state, name));
     } else if boot_before != Some(report.boot) {
         events.push(Event::HostBooted { host: name.clone(), boot: report.boot });
     }
@@ -387,6 +310,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     if let Some(facts) = &mut host.agent {
         facts.keep_of_earlier_boots(|_| false);
     }
+    lifecycle::returned(state, at, name);
     recovery::end_where_evacuation_is_off(state, at, name);
     certificates::heard(state, name);
     let mut events = vec![Event::HostAdmitted { host: name.clone(), boot }];
@@ -420,7 +344,8 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
             if !proven || fence.boot == Some(agent.boot) || agent.earlier.contains(&agent.boot) {
                 reasons.push(Reason::WaitsForNewBoot);
             }
-            if !fence.quiet(clock, &settings) {
+            let is_going_off = host.life.power.is_some_and(|job| job.by_operator && job.power == Power::Off);
+            if is_going_off || !fence.quiet(clock, &settings) {
                 reasons.push(Reason::WaitsForPermits);
             }
             reasons.extend(instances_left(state, host, fence));
@@ -471,14 +396,4 @@ fn heartbeats_missing(state: &State, host: &Host, boot: BootId) -> Option<Reason
         heard: u32::try_from(heard).unwrap_or(u32::MAX),
         needed: u32::try_from(cluster.majority()).unwrap_or(u32::MAX),
     })
-}
-
-impl Host {
-    fn has_device(&self, address: &str) -> bool {
-        self.enrolment
-            .iter()
-            .flat_map(|enrolment| &enrolment.levels)
-            .flat_map(|level| &level.devices)
-            .any(|device| device.address == address)
-    }
 }

@@ -219,7 +219,7 @@ impl State {
         let Some((host, segment)) = host.and_then(|host| Some((host, self.segment(host.segment()?)?))) else {
             return Some(Finding::NotWatched);
         };
-        if !segment.evacuation_enabled {
+        if !segment.evacuation_enabled || !segment.policy.enabled {
             return Some(Finding::EvacuationDisabled);
         }
         if let Some(fence) = self.fence_behind(row) {

@@ -105,17 +105,8 @@ impl State {
 
     /// Returns the copies of an instance that are to be stopped.
     pub fn strays(&self, id: &InstanceId) -> Vec<Stray> {
-        let copies = strays(self).filter_map(|work| match work {
-            Work::Stop(stop) if stop.instance == *id => Some(Stray { host: stop.host, boot: stop.boot }),
-            Work::Stop(_)
-            | Work::Start(_)
-            | Work::Fence(_)
-            | Work::Survey(_)
-            | Work::Tags(_)
-            | Work::Evacuate(_)
-            | Work::Service(_)
-            | Work::Restart(_) => None,
-        });
+        let copies =
+            strays(self).filter(|stop| stop.instance == *id).map(|stop| Stray { host: stop.host, boot: stop.boot });
         copies.collect()
     }
 }
@@ -273,7 +264,11 @@ fn is_over(state: &State, host: &Host, boot: BootId) -> bool {
     match host.state {
         HostState::Fenced { token } => {
             let is_over = host.agent.as_ref().is_some_and(|facts| facts.earlier.contains(&boot));
-            is_over || state.fences.get(&token).is_none_or(|fence| fence.boot == Some(boot))
+            is_over
+                || state
+                    .fences
+                    .get(&token)
+                    .is_none_or(|fence| fence.boot == Some(boot) && fence.control.heard_again.is_none())
         }
         HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => false,
     }
@@ -433,11 +428,11 @@ pub(super) fn work(state: &State) -> Vec<Work> {
             })
         })
     });
-    starts.chain(strays(state)).collect()
+    starts.chain(strays(state).map(Work::Stop)).collect()
 }
 
-/// A copy is stray on a host that came back in another boot while the log gives the instance to somebody else.
-fn strays(state: &State) -> impl Iterator<Item = Work> {
+/// A copy is stray on a host that came back in another boot, or survived its fence, while the log gives the instance to somebody else.
+fn strays(state: &State) -> impl Iterator<Item = StopWork> {
     state.hosts_in_question().flat_map(move |host| {
         let returned = match host.state {
             HostState::Fenced { token } | HostState::Fencing { token } => {
@@ -445,7 +440,9 @@ fn strays(state: &State) -> impl Iterator<Item = Work> {
             }
             HostState::New | HostState::Up { .. } | HostState::Lost { .. } => None,
         };
-        let agent = host.agent.as_ref().filter(|agent| returned.is_some_and(|boot| boot != Some(agent.boot)));
+        let survived = state.fenced_but_alive(host).is_some();
+        let agent =
+            host.agent.as_ref().filter(|agent| survived || returned.is_some_and(|boot| boot != Some(agent.boot)));
         agent.into_iter().flat_map(move |agent| {
             agent.running.iter().filter_map(move |id| {
                 let row = state.instances.get(id).filter(|row| guest::is_second_copy(state, row, host))?;
@@ -454,7 +451,7 @@ fn strays(state: &State) -> impl Iterator<Item = Work> {
                     (None, Some(recovery)) => recovery.fence,
                     (None, None) => return None,
                 };
-                Some(Work::Stop(StopWork { token, instance: *id, host: host.id.clone(), boot: agent.boot }))
+                Some(StopWork { token, instance: *id, host: host.id.clone(), boot: agent.boot })
             })
         })
     })

@@ -116,7 +116,10 @@ impl State {
 /// Returns the rules for restarts on a host, unless a brake holds. One that is lost may be heard again, so its restarts wait.
 fn rules_in_force<'a>(state: &'a State, name: &HostId) -> Option<&'a Rules> {
     let (host, segment) = (state.host(name)?, state.segment_of(name)?);
-    let is_on = state.cluster()?.armed && segment.evacuation_enabled && segment.rules.restart_instances;
+    let is_on = state.cluster()?.armed
+        && segment.policy.enabled
+        && segment.evacuation_enabled
+        && segment.rules.restart_instances;
     (is_on && host.maintenance.is_none() && host.fence().is_none()).then_some(&segment.rules)
 }
 

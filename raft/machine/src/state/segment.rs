@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::apply::Effect;
-use super::{AgentFacts, Host, HostState, State, certificates, evacuation, reserve, waits_for_lists};
+use super::{AgentFacts, Host, HostState, State, certificates, evacuation, location, reserve, waits_for_lists};
 use crate::{
-    Enrolment, Event, HostId, InstanceId, Label, LogIndex, Placement, RecoveryMethod, Rejected, Reply, Rules, Segment,
-    SegmentId, Stay,
+    Added, Enrolment, Event, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField, RecoveryMethod,
+    Rejected, Reply, Rules, Segment, SegmentId, Stay,
 };
 
 /// A page of text fits in; more is a wrong file.
@@ -25,6 +25,8 @@ const OVERCOMMIT_PERCENT: RangeInclusive<u32> = 10..=1000;
 /// Every file of a guest is compared with each declared path.
 const SHARED_PATHS_MAX: usize = 64;
 
+/// An agent restart needs seconds, and after a day nobody expects the host back.
+const STOP_GRACE: RangeInclusive<Millis> = Millis(10_000)..=Millis(86_400_000);
 /// `PATH_MAX` of Linux.
 const PATH_BYTES_MAX: usize = 4096;
 
@@ -32,16 +34,20 @@ pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     if state.segments.contains(&segment.id) {
         return Err(Rejected::SegmentExists(segment.id.clone()));
     }
-    check(segment)?;
+    let segment = location::inherited(state, segment.clone())?;
+    check(&segment)?;
     state.segments.insert(segment.id.clone(), segment.clone());
     Ok((Reply::Done, vec![Event::SegmentCreated { segment: segment.id.clone() }]))
 }
 
-fn check(segment: &Segment) -> Result<(), Rejected> {
+pub(super) fn check(segment: &Segment) -> Result<(), Rejected> {
     if segment.failure_threshold == 0 || segment.check_interval.0 < 50 {
         return Err(Rejected::Invalid(
             "a segment needs a failure threshold of at least 1 and a check interval of at least 50 ms".into(),
         ));
+    }
+    if !STOP_GRACE.contains(&segment.policy.stop_grace) {
+        return Err(Rejected::Invalid("the stop grace is a time from 10 s to 24 h".into()));
     }
     if segment.minimum_healthy_percent > 100 {
         return Err(Rejected::Invalid("the minimum healthy share is a percentage from 0 to 100".into()));
@@ -120,6 +126,9 @@ pub(super) fn change(state: &mut State, id: &SegmentId, evacuation_enabled: Opti
     check_label(label)?;
     let segment = state.segments.get_mut(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
     segment.evacuation_enabled = evacuation_enabled.unwrap_or(segment.evacuation_enabled);
+    if evacuation_enabled.is_some() && segment.policy.location.is_some() {
+        segment.policy.own.insert(PolicyField::Evacuation);
+    }
     segment.label = label.clone();
     let evacuation_enabled = segment.evacuation_enabled;
     Ok((Reply::Done, vec![Event::SegmentChanged { segment: id.clone(), evacuation_enabled }]))
@@ -167,7 +176,13 @@ pub(super) fn place(state: &mut State, name: &HostId, segment: &SegmentId, label
     if host.enrolment.is_some() {
         return Ok((Reply::Done, Vec::new()));
     }
-    host.enrolment = Some(Enrolment { segment: segment.clone(), ping: None, health: None, levels: Vec::new() });
+    host.enrolment = Some(Enrolment {
+        segment: segment.clone(),
+        ping: None,
+        health: None,
+        levels: Vec::new(),
+        more_probes: Added::default(),
+    });
     Ok((Reply::Done, vec![Event::HostEnrolled { host: name.clone(), levels: Vec::new() }]))
 }
 
@@ -222,7 +237,7 @@ pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect 
     }
     let may_end_maintenance = certificates::check_heard(state, name).is_ok();
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    (host.enrolment, host.label) = (None, Label::default());
+    (host.enrolment, host.label, host.life.power) = (None, Label::default(), None);
     let mut events = vec![Event::HostReleased { host: name.clone() }];
     let ended = host.maintenance.take_if(|_| may_end_maintenance);
     events.extend(ended.map(|_| Event::MaintenanceEnded { host: name.clone() }));
@@ -231,7 +246,7 @@ pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect 
     Ok((Reply::Done, events))
 }
 
-fn is_needed(state: &State, host: &Host) -> bool {
+pub(super) fn is_needed(state: &State, host: &Host) -> bool {
     let is_lost = match host.state {
         HostState::Lost { .. } | HostState::Fencing { .. } => true,
         HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => false,
@@ -244,9 +259,10 @@ fn is_needed(state: &State, host: &Host) -> bool {
     is_lost || is_awaited || evacuation::is_under_way(state, &host.id) || state.instances.values().any(moves)
 }
 
-/// Returns a lost host beside one that is fenced or in maintenance. The brake that keeps enough of a segment healthy counts both.
+/// Returns a lost host beside one that is fenced or in maintenance. Minimum-healthy counts the latter before cluster version 4.
 fn lost_beside<'a>(state: &'a State, host: &Host) -> Option<&'a HostId> {
     let is_lost = |other: &&Host| other.segment() == host.segment() && matches!(other.state, HostState::Lost { .. });
     let is_unhealthy = matches!(host.state, HostState::Fenced { .. }) || host.maintenance.is_some();
+    let is_unhealthy = is_unhealthy && !(state.protects_hosts() && host.maintenance.is_some());
     state.hosts.values().filter(|_| is_unhealthy).find(is_lost).map(|other| &other.id)
 }

@@ -84,7 +84,7 @@ pub(super) fn admitted(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Ev
 /// Returns whether a report is about a `nova-compute` that Nova is to be told of.
 pub(super) fn acts_on(state: &State, notice: &Notice) -> bool {
     is_of_compute(notice)
-        && state.cluster().is_some_and(|cluster| cluster.armed)
+        && state.is_armed_for(&notice.host)
         && state.host(&notice.host).is_some_and(Host::is_at_hand)
         && state.segment_of(&notice.host).is_some_and(|segment| segment.rules.disable_stopped_compute)
 }
@@ -193,6 +193,9 @@ pub(super) fn work(state: &State) -> impl Iterator<Item = Work> {
 fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     let service = &host.service;
     let errand = service.errand.as_ref().filter(|_| host.is_at_hand())?;
+    if service.returns && host.life.quarantined_until.is_some() {
+        return None;
+    }
     let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
     let duty = match &service.reserve {
         _ if service.is_stopped => Duty::Stopped,
@@ -204,6 +207,6 @@ fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     };
     let not_before =
         if errand.intent.is_some() { errand.not_before } else { errand.not_before.max(service.quiet_from) };
-    let returns = service.returns && rules.return_hosts && state.cluster()?.armed;
+    let returns = service.returns && rules.return_hosts && state.is_armed_for(&host.id);
     Some(ServiceWork { host: host.id.clone(), errand: errand.since, returns, duty, not_before })
 }

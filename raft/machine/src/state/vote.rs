@@ -1,7 +1,7 @@
 //! Quorum liveness: votes of the current voters make a host lost.
 
 use super::apply::Effect;
-use super::{CastVote, Cluster, Host, HostState, State, certificates, instance};
+use super::{CastVote, Cluster, Host, HostState, State, certificates, instance, lifecycle};
 use crate::policy::CAST_AGAIN;
 use crate::{BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
 
@@ -18,6 +18,7 @@ pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, vo
     for vote in votes {
         let Some(host) = state.hosts.get_mut(&vote.host) else { continue };
         let cast = CastVote { verdict: vote.verdict, at, clock, evidence: vote.evidence.clone() };
+        events.extend(vote.evidence.announcement.as_deref().and_then(|new| host.take_announcement(*new, clock)));
         let before = host.votes.insert(controller, cast);
         if before.is_none_or(|before| before.verdict != vote.verdict) {
             events.push(Event::VoteCast { controller, host: vote.host.clone(), verdict: vote.verdict });
@@ -59,6 +60,8 @@ fn count_cast(state: &State, host: &HostId, counts: impl Fn(&CastVote) -> bool) 
 fn condemning(state: &State, name: &HostId) -> usize {
     let admitted = state.hosts.get(name).and_then(Host::admitted_boot);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    // After a planned stop another boot is expected, and its report ends the admitted one.
+    let admitted = admitted.filter(|_| state.host(name).is_some_and(|host| state.planned_stop(host, clock).is_none()));
     count_cast(state, name, |vote| {
         let condemns = match vote.verdict {
             Verdict::Alive { boot } => {
@@ -112,36 +115,38 @@ pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Eve
         return Vec::new();
     };
     let Some(host) = state.hosts.get(name) else { return Vec::new() };
-    let (next, event) = match host.state {
-        HostState::Up { boot } if condemned >= majority => (
-            HostState::Lost { boot, at },
-            Event::HostLost { host: name.clone(), votes: small(condemned), voters: small(voters) },
-        ),
+    match host.state {
+        HostState::Up { boot } if condemned >= majority => {
+            if let Some(host) = state.hosts.get_mut(name) {
+                host.state = HostState::Lost { boot, at };
+            }
+            let lost = Event::HostLost { host: name.clone(), votes: small(condemned), voters: small(voters) };
+            [lost].into_iter().chain(lifecycle::lost(state, name)).collect()
+        }
         HostState::Lost { boot, at: lost_at }
             if count_cast(state, name, |vote| vote.verdict == Verdict::Alive { boot } && vote.at > lost_at)
                 >= majority
-                && host.agent.as_ref().is_some_and(|agent| agent.boot == boot) =>
+                && host.life.order.is_none_or(|order| !order.force) =>
         {
-            (HostState::Up { boot }, Event::HostRegained { host: name.clone() })
+            regain(state, at, name)
         }
-        HostState::New
-        | HostState::Up { .. }
-        | HostState::Lost { .. }
-        | HostState::Fencing { .. }
-        | HostState::Fenced { .. } => return Vec::new(),
-    };
-    if let Some(host) = state.hosts.get_mut(name) {
-        host.state = next;
-        if let Some(facts) = host.agent.as_mut().filter(|_| matches!(next, HostState::Up { .. })) {
-            facts.heard_again_at = at;
-        }
+        HostState::Fenced { .. } => lifecycle::power::check_proof(state, at, name).unwrap_or_default(),
+        HostState::New | HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } => Vec::new(),
     }
-    let mut events = vec![event];
-    if matches!(next, HostState::Up { .. }) {
-        certificates::heard(state, name);
-        // With a list that says how old it is nothing is settled yet: the next one does. A log of old is applied as it was.
-        events.extend(instance::settle(state, at, name));
-    }
+}
+
+/// Makes a lost host up again, unless it has reported another boot.
+pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
+    let Some(host) = state.hosts.get_mut(name) else { return Vec::new() };
+    let HostState::Lost { boot, .. } = host.state else { return Vec::new() };
+    let Some(facts) = host.agent.as_mut().filter(|agent| agent.boot == boot) else { return Vec::new() };
+    facts.heard_again_at = at;
+    host.state = HostState::Up { boot };
+    certificates::heard(state, name);
+    lifecycle::returned(state, at, name);
+    let mut events = vec![Event::HostRegained { host: name.clone() }];
+    // With a list that says how old it is nothing is settled yet: the next one does. A log of old is applied as it was.
+    events.extend(instance::settle(state, at, name));
     events
 }
 

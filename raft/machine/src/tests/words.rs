@@ -184,7 +184,13 @@ fn a_change_is_told_without_what_is_sealed_or_hashed() {
         identity: None,
     };
     let levels = vec![Level { devices: vec![device] }];
-    let enrolment = Enrolment { segment: "rack-1".parse().expect("a name"), ping: None, health: None, levels };
+    let enrolment = Enrolment {
+        segment: "rack-1".parse().expect("a name"),
+        ping: None,
+        health: None,
+        levels,
+        more_probes: Default::default(),
+    };
     check(Change::HostEnrol { host: host(), enrolment }, "enrol host host1 in segment rack-1 with 1 fencing level(s)");
     let (address, user) = ("192.0.2.7:623".into(), "fencer".into());
     let login =

@@ -70,7 +70,13 @@ impl Cluster {
             identity: None,
         };
         let levels = vec![Level { devices: vec![device] }];
-        let enrolment = Enrolment { segment: Segment::default().id, ping: None, health: None, levels };
+        let enrolment = Enrolment {
+            segment: Segment::default().id,
+            ping: None,
+            health: None,
+            levels,
+            more_probes: Default::default(),
+        };
         Change::HostEnrol { host: host.clone(), enrolment }
     }
 

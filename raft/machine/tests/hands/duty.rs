@@ -79,7 +79,12 @@ impl Life {
                 Work::Start(work) => self.start(&work),
                 Work::Stop(work) => self.stop(&work),
                 // Here the instances are the agents'.
-                Work::Survey(_) | Work::Tags(_) | Work::Evacuate(_) | Work::Service(_) | Work::Restart(_) => {}
+                Work::Survey(_)
+                | Work::Tags(_)
+                | Work::Evacuate(_)
+                | Work::Service(_)
+                | Work::Power(_)
+                | Work::Restart(_) => {}
             }
         }
     }
@@ -104,12 +109,14 @@ impl Life {
         }
         let (executor, life) = (work.executor.unwrap_or(VOTERS[0]), self.cluster.state.settings().permit_life);
         let permit = self.apply(Change::PermitGrant { token, executor, level, life });
-        let Some(Reply::Permit(permit)) = permit else { return };
+        let Some(reply @ (Reply::Permit(permit) | Reply::ReadPermit(permit))) = permit else { return };
+let ordered = reply == Reply::Permit(permit);
         let is_answered = self.is_calm || !self.chance.one_in(4);
-        if is_answered || self.chance.one_in(2) {
+        if (is_answered || self.chance.one_in(2)) && ordered {
             self.power_off(at);
         }
-        let off = OffSeen { reads: 2, sessions: 2, ordered: true };
+        let reads = if self.machines[at].boot.is_none() { 2 } else { 0 };
+let off = OffSeen { reads, sessions: reads, ordered };
         let outcome = if is_answered { Outcome::Observed(off) } else { Outcome::Unknown(Doubt::Timeout) };
         self.proposed.push_back(Change::FenceResult { token, permit, outcomes: vec![outcome] });
     }

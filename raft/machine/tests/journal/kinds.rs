@@ -23,7 +23,7 @@ kinds! {
     ReasonGive SegmentSwitch DisarmFor Rearm
 ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
     SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
-    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart InstanceRequest InstanceForget SegmentPlacement
+    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart InstanceRequest InstanceForget SegmentPlacement Host Policy
 }
 
 kinds! {
@@ -35,14 +35,14 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged
+    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged HostChanged PolicyChanged
 }
 
 kinds! {
     REASONS, reason, Reason:
     Disarmed Maintenance NotEnrolled NoFencingLevel FencesInFlight StormBrake MinimumHealthy WaitsForNewBoot
     WaitsForPermits WaitsForInstances WaitsForHeartbeats WaitsForCopies NobodyCanTell NeedsHuman ProofNotEnough
-    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService
+    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService Host
 }
 
 kinds! {

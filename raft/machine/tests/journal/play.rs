@@ -162,6 +162,9 @@ fn task(work: &Work) -> String {
                 devices.join(", ")
             )
         }
+        Work::Power(work) => {
+            format!("power {} {}, job {}, not before {}", work.host, work.power, work.job, work.not_before.0)
+        }
         Work::Start(work) => format!(
             "start {} on {} in boot {}, token {}, from {:?}",
             work.instance, work.host, work.boot, work.token, work.definition
@@ -232,6 +235,7 @@ fn row_change(key: &RecordKey, row: Option<&Record>) -> String {
         RecordKey::Request(id) => format!("request {id}"),
         RecordKey::Event(number) => format!("event {number}"),
         RecordKey::Certificates(of) => format!("certificates of {of}"),
+        RecordKey::Location(id) => format!("location {id}"),
         RecordKey::Authority => "authority".into(),
         RecordKey::Notification(at) => format!("notification {at}"),
         RecordKey::Evacuation(fence) => format!("evacuation {fence}"),

@@ -28,15 +28,17 @@ impl IpmiCommand for ChassisStatus {
     }
 }
 
-/// Chassis Control (IPMI 2.0, section 28.3). Power up, cycle, reset and soft shutdown are deliberately absent.
+/// Chassis Control (IPMI 2.0, section 28.3). Cycle, reset and soft shutdown are deliberately absent.
 pub(super) enum ChassisControl {
     PowerDown,
+    PowerUp,
 }
 
 impl From<ChassisControl> for Message {
     fn from(control: ChassisControl) -> Self {
         let order = match control {
             ChassisControl::PowerDown => 0x00,
+            ChassisControl::PowerUp => 0x01,
         };
         Self::new_request(NetFn::Chassis, 0x02, vec![order])
     }

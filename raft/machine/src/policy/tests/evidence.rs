@@ -52,10 +52,14 @@ fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
             boot: boot(2),
             steady_since: Millis(0),
             next_within: Millis(0),
+            sent: Default::default(),
+            stop: None,
         }),
         ping: Some(NOW - Millis(200)),
         health: Some(NOW - Millis(300)),
         power: Some(PowerReading { at: NOW, power: Power::On }),
+        powered_on: None,
+        probe_failed: None,
     };
     view.hosts.insert(host(2), sight);
     view.since = NOW;
@@ -64,6 +68,7 @@ fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
         ping_age: Some(Millis(200)),
         health_age: Some(Millis(300)),
         power: Some(Power::On),
+        announcement: Default::default(),
     };
     assert_eq!(judge(&Rig::green().state, &view, NOW), [Vote { host: host(2), verdict: alive(2), evidence }]);
 }
@@ -238,7 +243,14 @@ fn heartbeats_are_steady_while_one_boot_sends_them_without_a_gap() {
         view.hosts[&host(1)].heartbeat
     };
     let beat = |boot_number, at, since| {
-        Some(Heartbeat { at: Millis(at), boot: boot(boot_number), steady_since: Millis(since), next_within: Millis(0) })
+        Some(Heartbeat {
+            at: Millis(at),
+            boot: boot(boot_number),
+            steady_since: Millis(since),
+            next_within: Millis(0),
+            sent: Default::default(),
+            stop: None,
+        })
     };
     assert_eq!(steady_since(1, 10_000), beat(1, 10_000, 10_000));
     assert_eq!(steady_since(1, 12_500), beat(1, 12_500, 10_000));

@@ -21,7 +21,26 @@ pub(super) struct Failed<'a> {
     pub(super) executor: ControllerId,
 }
 
+impl Failed<'_> {
+    /// Returns whether a device refused, so that it must not be asked again.
+    pub(super) fn is_refusal(&self) -> bool {
+        matches!(self.why, Outcome::Refused(refusal) if *refusal != Refusal::PermitEnded)
+    }
+}
+
 impl Fence {
+    /// Moves on after an attempt that was not allowed to order. That is no failure of a device, and calls no person.
+    pub(super) fn try_later(&mut self, levels: usize, cluster: &Cluster) {
+        let pause = cluster.settings.retry_pause.times(1 << self.attempt.min(10));
+        self.not_before = cluster.clock.after(pause.min(cluster.settings.human_retry_pause));
+        self.attempt += 1;
+        if self.control.read_only {
+            // The voters may have read Off at another level.
+            let first = (0..small(levels)).find(|level| !self.refused.contains(level));
+            self.level = self.next_level(levels).or(first).unwrap_or(0);
+        }
+    }
+
     /// Moves on after a failed attempt. Returns whether a person has become needed.
     pub(super) fn attempt_failed(&mut self, failed: Failed<'_>, levels: usize, cluster: &Cluster) -> bool {
         let Cluster { clock, settings, voters, .. } = cluster;
@@ -30,8 +49,7 @@ impl Fence {
         let is_working = self.stage == Stage::Working;
         self.attempt += 1;
         self.failed += 1;
-        let refused = matches!(failed.why, Outcome::Refused(refusal) if *refusal != Refusal::PermitEnded);
-        if refused {
+        if failed.is_refusal() {
             self.refused.insert(self.level);
         } else if self.failed < settings.attempts_per_level && is_working {
             let doublings = (self.failed - 1).min(10);

@@ -3,7 +3,7 @@
 use super::super::apply::Effect;
 use super::super::vote::CONDEMNS_FOR;
 use super::{open, prove};
-use crate::state::{CastVote, Host, HostState, State};
+use crate::state::{CastVote, Host, HostState, State, lifecycle};
 use crate::{
     Actor, BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Proof, ProofClass, Rejected, Reply,
     Token, Uncertainty, Verdict,
@@ -49,6 +49,7 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
         HostState::Fenced { token } => match returned(state, host, token) {
             // It came back and may run what it listed; nothing fences a boot that was never admitted.
             Some(boot) => Some((boot, at)),
+            None if state.fenced_but_alive(host).is_some() => return confirm_again(state, host.clone()),
             None => return Ok((Reply::Done, Vec::new())),
         },
         HostState::Up { .. } if host.enrolment.is_none() => return Err(unwatched(host)),
@@ -85,6 +86,17 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
     let proof = Proof::Human { operator: operator.clone(), reason: word.reason.into() };
     events.extend(prove(state, at, token, proof, at));
     Ok((Reply::Fence(token), events))
+}
+
+/// Takes the confirmation about a host that was heard after its fence, once a majority has no sign of life from it.
+fn confirm_again(state: &mut State, host: Host) -> Effect {
+    if silent_since(state, &host).is_none() {
+        return Err(Rejected::Invalid(format!(
+            "host {} is still running; power it off by hand, then try again",
+            host.id
+        )));
+    }
+    Ok((Reply::Done, lifecycle::power::proven_again(state, host)))
 }
 
 /// Returns the boot that a fenced host has reported since.
@@ -138,11 +150,19 @@ pub(crate) fn unclear_since(state: &State, host: &Host) -> Option<ClusterTime> {
         HostState::Fenced { token } => returned(state, host, token).is_some(),
         HostState::Lost { .. } | HostState::Fencing { .. } => false,
     };
-    if !is_in_question {
-        return None;
-    }
+    if is_in_question { silent_since(state, host) } else { None }
+}
+
+fn silent_since(state: &State, host: &Host) -> Option<ClusterTime> {
     let is_unclear = |verdict| match verdict {
-        Verdict::CannotTell(Uncertainty::NeverSeen | Uncertainty::CutOff)
+        Verdict::CannotTell(
+            Uncertainty::NeverSeen
+            | Uncertainty::CutOff
+            | Uncertainty::Waiting
+            | Uncertainty::Stopping
+            | Uncertainty::Booting
+            | Uncertainty::ProbeFailed,
+        )
         | Verdict::Unreachable
         | Verdict::PoweredOff => true,
         Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere) | Verdict::Alive { .. } => false,

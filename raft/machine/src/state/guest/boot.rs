@@ -3,14 +3,22 @@
 use std::sync::Arc;
 
 use crate::policy::guard::needs_power;
-use crate::state::{Cluster, Host, Instance, State, recovery};
+use crate::state::{Cluster, Host, Instance, State, evacuation, recovery};
 use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};
 
-/// Returns whether a host that rebooted is admitted without a fence and keeps its guests, because no fence may be decided.
+/// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or no fence
+/// may be decided.
 pub(crate) fn is_readmitted_in_place(state: &State, host: &Host) -> bool {
     let takes_requests = host.agent.as_ref().is_some_and(|agent| agent.details.is_some());
-    let is_held = host.enrolment.is_none() || state.cluster().is_some_and(|cluster| !cluster.armed);
-    takes_requests && is_held && !needs_power(state, host) && !state.platform(&host.id).is_nova()
+    let is_held = host.enrolment.is_none() || !state.is_armed_for(&host.id);
+    let is_planned = host.announced_stop().is_some() && host.life.order.is_none();
+    let keeps_guests = if state.platform(&host.id).is_nova() {
+        // An evacuation that is under way may have the ended boot as its target, which only a fence resolves.
+        is_planned && state.evacuations.values().all(|row| !evacuation::is_under_way(state, &row.host))
+    } else {
+        takes_requests && (is_held || is_planned)
+    };
+    keeps_guests && !needs_power(state, host)
 }
 
 /// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, one that was to stop is not.

@@ -32,7 +32,9 @@ pub(in crate::state) fn is_adopted(state: &State, row: &Instance) -> bool {
 
 /// Returns the copies that a boot of a host is being ordered to stop.
 pub(in crate::state) fn second_copies(state: &State, host: &HostId, boot: BootId) -> Vec<InstanceId> {
-    let has_returned = |row: &&Host| row.fence().is_some() && !state.is_fenced_boot(host, boot);
+    let has_returned = |row: &&Host| {
+        row.fence().is_some() && (!state.is_fenced_boot(host, boot) || state.fenced_but_alive(row).is_some())
+    };
     let Some(host) = state.host(host).filter(|_| state.guards_guests()).filter(has_returned) else { return Vec::new() };
     let listed = host.agent.iter().filter(|agent| agent.boot == boot).flat_map(|agent| &agent.running);
     listed.filter(|id| state.instance(id).is_some_and(|row| is_second_copy(state, row, host))).copied().collect()

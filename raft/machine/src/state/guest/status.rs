@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::state::{Host, HostState, Instance, RecoveryStage, State, recovery};
-use crate::{HostId, InstanceId, InstanceState, Verdict, pinned};
+use crate::{HostId, InstanceId, InstanceState, StopKind, Verdict, pinned};
 
 /// How far the stored state of a guest, which is its owner's last report, still holds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -106,6 +106,12 @@ impl State {
 
     fn why_down(&self, row: &Instance) -> Option<String> {
         let host = &row.owner;
+        let is_rebooting =
+            |owner: &Host| owner.fence().is_none() && self.planned_stop(owner, self.clock()) == Some(StopKind::Host);
+        if row.recovery.is_none() && self.host(host).is_some_and(is_rebooting) {
+            return None;
+        }
+
         let start = row.tracking.requests.iter().find(|request| request.action.power() == Some(true));
         let why = match (row.recovery.as_ref().map(|recovery| &recovery.stage), row.state) {
             (Some(RecoveryStage::Parked(why)), _) => format!("it is parked: {why}"),

@@ -7,7 +7,7 @@ use crate::{HostId, Reserve, Verdict};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
-    /// Not up, or a vote does not say that it lives.
+    /// Not up, a vote does not say that it lives, or it has a planned stop, a power job or a quarantine.
     InQuestion,
     /// Lost, and not proven unable to run yet.
     Falling,
@@ -22,7 +22,9 @@ pub(in crate::state) enum Group {
 impl Grouped<Group> for Host {
     fn groups(&self) -> impl Iterator<Item = Group> {
         let is_heard = self.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
-        let in_question = (self.up_boot().is_none() || !is_heard).then_some(Group::InQuestion);
+        let is_busy =
+            self.announced_stop().is_some() || self.life.power.is_some() || self.life.quarantined_until.is_some();
+        let in_question = (self.up_boot().is_none() || !is_heard || is_busy).then_some(Group::InQuestion);
         let down = match self.state {
             HostState::New | HostState::Up { .. } => None,
             HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::Falling),
@@ -37,7 +39,7 @@ impl Grouped<Group> for Host {
 }
 
 impl State {
-    /// Returns all hosts by name, but those that are up and of which every vote says that they live.
+    /// Returns the hosts about which something may have to be decided, by name.
     pub(crate) fn hosts_in_question(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::InQuestion)
     }

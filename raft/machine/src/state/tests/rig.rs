@@ -66,7 +66,9 @@ impl Rig {
         });
         rig.index += 1;
         rig.state.apply_voters(LogIndex(rig.index), &BTreeSet::from([1, 2, 3].map(ControllerId)));
-        rig.ok(Change::SegmentCreate { segment: Segment { minimum_healthy_percent: 30, ..Segment::default() } });
+        rig.ok(Change::SegmentCreate {
+            segment: Segment { minimum_healthy_percent: 30, check_interval: Millis(1000), ..Segment::default() },
+        });
         for number in 1..=3 {
             rig.join(number);
             rig.ok(rig.enrolment(number, 1));
@@ -106,6 +108,7 @@ impl Rig {
             ping: None,
             health: None,
             levels: (0..levels).map(level).collect(),
+            more_probes: Default::default(),
         };
         Change::HostEnrol { host: host(number), enrolment }
     }

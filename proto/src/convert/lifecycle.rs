@@ -1,0 +1,217 @@
+//! Host lifecycle: its records, steps and events.
+
+use quorumfence_machine::{
+    Announcement, BootId, ClusterTime, ControllerId, FenceControl, FenceOrder, HostEvent, HostLife, HostStep, LogIndex,
+    Millis, PowerJob, Token,
+};
+
+use super::{Error, byte, missing, number, optional, optional_uuid, plain_enum, required, uuid};
+use crate::pb;
+
+plain_enum!(StopKind { Agent, Host });
+
+impl From<Announcement> for pb::Announcement {
+    fn from(Announcement { boot, sent, stop }: Announcement) -> Self {
+        Self { boot: boot.0.into(), sent_ms: sent.0, stop: stop.map(|stop| pb::StopKind::from(stop).into()) }
+    }
+}
+
+impl TryFrom<pb::Announcement> for Announcement {
+    type Error = Error;
+
+    fn try_from(pb::Announcement { boot, sent_ms, stop }: pb::Announcement) -> Result<Self, Error> {
+        let stop = stop.map(|stop| number::<pb::StopKind, _>(stop, "stop")).transpose()?;
+        Ok(Self { boot: BootId(uuid(boot, "boot")?), sent: Millis(sent_ms), stop })
+    }
+}
+
+impl From<HostLife> for pb::HostLife {
+    fn from(life: HostLife) -> Self {
+        let order =
+            |FenceOrder { at, given, force, was_up }| pb::FenceOrder { at: at.0, given_ms: given.0, force, was_up };
+        Self {
+            announcement: life.announcement.map(Into::into),
+            announced_ms: life.announced.0,
+            order: life.order.map(order),
+            cancelled: life.cancelled,
+            power: life.power.map(Into::into),
+            losses_ms: life.losses.iter().map(|loss| loss.0).collect(),
+            quarantined_until_ms: life.quarantined_until.map(|until| until.0),
+            returned_ms: life.returned.0,
+            returned_at: life.returned_at.0,
+        }
+    }
+}
+
+impl TryFrom<pb::HostLife> for HostLife {
+    type Error = Error;
+
+    fn try_from(life: pb::HostLife) -> Result<Self, Error> {
+        let order = |pb::FenceOrder { at, given_ms, force, was_up }| FenceOrder {
+            at: LogIndex(at),
+            given: ClusterTime(given_ms),
+            force,
+            was_up,
+        };
+        Ok(Self {
+            announcement: optional(life.announcement, "announcement")?,
+            announced: ClusterTime(life.announced_ms),
+            order: life.order.map(order),
+            cancelled: life.cancelled,
+            power: optional(life.power, "power")?,
+            losses: life.losses_ms.into_iter().map(ClusterTime).collect(),
+            quarantined_until: life.quarantined_until_ms.map(ClusterTime),
+            returned: ClusterTime(life.returned_ms),
+            returned_at: LogIndex(life.returned_at),
+        })
+    }
+}
+
+impl From<PowerJob> for pb::PowerJob {
+    fn from(job: PowerJob) -> Self {
+        Self {
+            at: job.at.0,
+            opened_ms: job.opened.0,
+            power: pb::Power::from(job.power).into(),
+            by_operator: job.by_operator,
+            level: job.level.into(),
+            failed: job.failed,
+            refused: job.refused,
+            not_before_ms: job.not_before.0,
+            permit: job.permit.map(|permit| permit.0),
+        }
+    }
+}
+
+impl TryFrom<pb::PowerJob> for PowerJob {
+    type Error = Error;
+
+    fn try_from(job: pb::PowerJob) -> Result<Self, Error> {
+        Ok(Self {
+            at: LogIndex(job.at),
+            opened: ClusterTime(job.opened_ms),
+            power: number::<pb::Power, _>(job.power, "power")?,
+            by_operator: job.by_operator,
+            level: byte(job.level, "level")?,
+            failed: job.failed,
+            refused: job.refused,
+            not_before: ClusterTime(job.not_before_ms),
+            permit: job.permit.map(LogIndex),
+        })
+    }
+}
+
+impl From<FenceControl> for pb::FenceControl {
+    fn from(FenceControl { read_only, proven, heard_again, stays_off }: FenceControl) -> Self {
+        Self { read_only, proven_ms: proven.0, heard_again_ms: heard_again.map(|since| since.0), stays_off }
+    }
+}
+
+impl From<pb::FenceControl> for FenceControl {
+    fn from(pb::FenceControl { read_only, proven_ms, heard_again_ms, stays_off }: pb::FenceControl) -> Self {
+        Self { read_only, proven: ClusterTime(proven_ms), heard_again: heard_again_ms.map(ClusterTime), stays_off }
+    }
+}
+
+impl From<HostStep> for pb::HostStep {
+    fn from(step: HostStep) -> Self {
+        use pb::host_step::{Fence, Kind, PowerPermit, PowerResult};
+        let kind = match step {
+            HostStep::Fence { reason, boot, force } => {
+                Kind::Fence(Fence { reason, boot: boot.map(|boot| boot.0.into()), force })
+            }
+            HostStep::Cancel { reason } => Kind::Cancel(reason),
+            HostStep::PowerOn => Kind::PowerOn(pb::Unit {}),
+            HostStep::EndQuarantine => Kind::EndQuarantine(pb::Unit {}),
+            HostStep::Remove => Kind::Remove(pb::Unit {}),
+            HostStep::Withdraw => Kind::Withdraw(pb::Unit {}),
+            HostStep::PowerPermit { job, executor, life } => {
+                Kind::PowerPermit(PowerPermit { job: job.0, executor: executor.0, life_ms: life.0 })
+            }
+            HostStep::PowerResult { permit, outcome } => {
+                Kind::PowerResult(PowerResult { permit: permit.0, outcome: Some(outcome.into()) })
+            }
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::HostStep> for HostStep {
+    type Error = Error;
+
+    fn try_from(message: pb::HostStep) -> Result<Self, Error> {
+        use pb::host_step::{Fence, Kind, PowerPermit, PowerResult};
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::Fence(Fence { reason, boot, force }) => {
+                Self::Fence { reason, boot: optional_uuid(boot, "fence.boot")?.map(BootId), force }
+            }
+            Kind::Cancel(reason) => Self::Cancel { reason },
+            Kind::PowerOn(pb::Unit {}) => Self::PowerOn,
+            Kind::EndQuarantine(pb::Unit {}) => Self::EndQuarantine,
+            Kind::Remove(pb::Unit {}) => Self::Remove,
+            Kind::Withdraw(pb::Unit {}) => Self::Withdraw,
+            Kind::PowerPermit(PowerPermit { job, executor, life_ms }) => {
+                Self::PowerPermit { job: LogIndex(job), executor: ControllerId(executor), life: Millis(life_ms) }
+            }
+            Kind::PowerResult(PowerResult { permit, outcome }) => {
+                Self::PowerResult { permit: LogIndex(permit), outcome: required(outcome, "power_result.outcome")? }
+            }
+        })
+    }
+}
+
+impl From<HostEvent> for pb::HostEvent {
+    fn from(event: HostEvent) -> Self {
+        use pb::host_event::{FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        let kind = match event {
+            HostEvent::StopAnnounced(stop) => Kind::StopAnnounced(pb::StopKind::from(stop).into()),
+            HostEvent::FenceOrdered { reason, force } => Kind::FenceOrdered(FenceOrdered { reason, force }),
+            HostEvent::FenceCancelled { reason } => Kind::FenceCancelled(reason),
+            HostEvent::FenceWithdrawn { token, why } => {
+                Kind::FenceWithdrawn(FenceWithdrawn { token: token.0.0, why: Some(why.into()) })
+            }
+            HostEvent::PowerRequested(power) => Kind::PowerRequested(pb::Power::from(power).into()),
+            HostEvent::PowerChanged(power) => Kind::PowerChanged(pb::Power::from(power).into()),
+            HostEvent::PowerFailed { power, why } => {
+                Kind::PowerFailed(PowerFailed { power: pb::Power::from(power).into(), why: Some(why.into()) })
+            }
+            HostEvent::AgentResumed => Kind::AgentResumed(pb::Unit {}),
+            HostEvent::OrderLapsed => Kind::OrderLapsed(pb::Unit {}),
+            HostEvent::ReadsOff => Kind::ReadsOff(pb::Unit {}),
+            HostEvent::FencedBootHeard => Kind::FencedBootHeard(pb::Unit {}),
+            HostEvent::Quarantined => Kind::Quarantined(pb::Unit {}),
+            HostEvent::QuarantineEnded => Kind::QuarantineEnded(pb::Unit {}),
+            HostEvent::Removed => Kind::Removed(pb::Unit {}),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::HostEvent> for HostEvent {
+    type Error = Error;
+
+    fn try_from(message: pb::HostEvent) -> Result<Self, Error> {
+        use pb::host_event::{FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::StopAnnounced(stop) => Self::StopAnnounced(number::<pb::StopKind, _>(stop, "stop_announced")?),
+            Kind::FenceOrdered(FenceOrdered { reason, force }) => Self::FenceOrdered { reason, force },
+            Kind::FenceCancelled(reason) => Self::FenceCancelled { reason },
+            Kind::FenceWithdrawn(FenceWithdrawn { token, why }) => {
+                Self::FenceWithdrawn { token: Token(LogIndex(token)), why: required(why, "fence_withdrawn.why")? }
+            }
+            Kind::PowerRequested(power) => Self::PowerRequested(number::<pb::Power, _>(power, "power_requested")?),
+            Kind::PowerChanged(power) => Self::PowerChanged(number::<pb::Power, _>(power, "power_changed")?),
+            Kind::PowerFailed(PowerFailed { power, why }) => Self::PowerFailed {
+                power: number::<pb::Power, _>(power, "power_failed.power")?,
+                why: required(why, "power_failed.why")?,
+            },
+            Kind::AgentResumed(pb::Unit {}) => Self::AgentResumed,
+            Kind::OrderLapsed(pb::Unit {}) => Self::OrderLapsed,
+            Kind::ReadsOff(pb::Unit {}) => Self::ReadsOff,
+            Kind::FencedBootHeard(pb::Unit {}) => Self::FencedBootHeard,
+            Kind::Quarantined(pb::Unit {}) => Self::Quarantined,
+            Kind::QuarantineEnded(pb::Unit {}) => Self::QuarantineEnded,
+            Kind::Removed(pb::Unit {}) => Self::Removed,
+        })
+    }
+}

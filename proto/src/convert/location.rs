@@ -1,0 +1,171 @@
+//! Segment policy and locations.
+
+use std::collections::BTreeSet;
+
+use quorumfence_machine::{
+    Inheritable, LocationPolicy, Millis, PolicyChange, PolicyEvent, PolicyField, SegmentPatch, SegmentPolicy,
+};
+
+use super::segment::platform;
+use super::{Error, byte, each, missing, name, number, plain_enum, required, sorted};
+use crate::pb;
+
+plain_enum!(PolicyField { Enabled, FailureThreshold, Evacuation });
+
+fn numbers(fields: BTreeSet<PolicyField>) -> Vec<i32> {
+    fields.into_iter().map(|field| pb::PolicyField::from(field).into()).collect()
+}
+
+fn fields(numbers: Vec<i32>, field: &str) -> Result<BTreeSet<PolicyField>, Error> {
+    let fields = each(numbers, field, |value| number::<pb::PolicyField, _>(value, ""))?;
+    Ok(BTreeSet::from_iter(sorted(fields, field)?))
+}
+
+impl From<SegmentPolicy> for pb::SegmentPolicy {
+    fn from(SegmentPolicy { enabled, location, own, power_on, stop_grace }: SegmentPolicy) -> Self {
+        Self {
+            disabled: !enabled,
+            location: location.map(Into::into),
+            own: numbers(own),
+            power_on,
+            stop_grace_ms: stop_grace.0,
+        }
+    }
+}
+
+impl TryFrom<pb::SegmentPolicy> for SegmentPolicy {
+    type Error = Error;
+
+    fn try_from(policy: pb::SegmentPolicy) -> Result<Self, Error> {
+        Ok(Self {
+            enabled: !policy.disabled,
+            location: policy.location.map(|id| name(id, "location")).transpose()?,
+            own: fields(policy.own, "own")?,
+            power_on: policy.power_on,
+            stop_grace: Millis(policy.stop_grace_ms),
+        })
+    }
+}
+
+impl From<LocationPolicy> for pb::LocationPolicy {
+    fn from(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }: LocationPolicy) -> Self {
+        Self { id: id.into(), enabled, failure_threshold, evacuation_enabled }
+    }
+}
+
+impl TryFrom<pb::LocationPolicy> for LocationPolicy {
+    type Error = Error;
+
+    fn try_from(message: pb::LocationPolicy) -> Result<Self, Error> {
+        let pb::LocationPolicy { id, enabled, failure_threshold, evacuation_enabled } = message;
+        Ok(Self { id: name(id, "id")?, enabled, failure_threshold, evacuation_enabled })
+    }
+}
+
+impl From<Inheritable> for pb::Inheritable {
+    fn from(Inheritable { enabled, failure_threshold, evacuation_enabled }: Inheritable) -> Self {
+        Self { enabled, failure_threshold, evacuation_enabled }
+    }
+}
+
+impl From<pb::Inheritable> for Inheritable {
+    fn from(pb::Inheritable { enabled, failure_threshold, evacuation_enabled }: pb::Inheritable) -> Self {
+        Self { enabled, failure_threshold, evacuation_enabled }
+    }
+}
+
+impl From<SegmentPatch> for pb::SegmentPatch {
+    fn from(patch: SegmentPatch) -> Self {
+        Self {
+            own: Some(patch.own.into()),
+            inherit: numbers(patch.inherit),
+            location: patch.location.map(Into::into),
+            leave_location: patch.leave_location,
+            check_interval_ms: patch.check_interval.map(|time| time.0),
+            minimum_healthy_percent: patch.minimum_healthy_percent.map(Into::into),
+            power_on: patch.power_on,
+            stop_grace_ms: patch.stop_grace.map(|time| time.0),
+            platform: patch.platform.map(|platform| pb::Platform::from(platform).into()),
+        }
+    }
+}
+
+impl TryFrom<pb::SegmentPatch> for SegmentPatch {
+    type Error = Error;
+
+    fn try_from(patch: pb::SegmentPatch) -> Result<Self, Error> {
+        let percent = patch.minimum_healthy_percent.map(|percent| byte(percent, "minimum_healthy_percent"));
+        Ok(Self {
+            own: patch.own.unwrap_or_default().into(),
+            inherit: fields(patch.inherit, "inherit")?,
+            location: patch.location.map(|id| name(id, "location")).transpose()?,
+            leave_location: patch.leave_location,
+            check_interval: patch.check_interval_ms.map(Millis),
+            minimum_healthy_percent: percent.transpose()?,
+            power_on: patch.power_on,
+            stop_grace: patch.stop_grace_ms.map(Millis),
+            platform: patch.platform.map(platform).transpose()?,
+        })
+    }
+}
+
+impl From<PolicyChange> for pb::PolicyChange {
+    fn from(change: PolicyChange) -> Self {
+        use pb::policy_change::{Kind, OfLocation, OfSegment};
+        let kind = match change {
+            PolicyChange::Segment { segment, patch } => {
+                Kind::Segment(OfSegment { segment: segment.into(), patch: Some(patch.into()) })
+            }
+            PolicyChange::LocationCreate(location) => Kind::LocationCreate(location.into()),
+            PolicyChange::Location { location, patch } => {
+                Kind::Location(OfLocation { location: location.into(), patch: Some(patch.into()) })
+            }
+            PolicyChange::LocationDelete(location) => Kind::LocationDelete(location.into()),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::PolicyChange> for PolicyChange {
+    type Error = Error;
+
+    fn try_from(message: pb::PolicyChange) -> Result<Self, Error> {
+        use pb::policy_change::{Kind, OfLocation, OfSegment};
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::Segment(OfSegment { segment, patch }) => {
+                Self::Segment { segment: name(segment, "segment.segment")?, patch: required(patch, "segment.patch")? }
+            }
+            Kind::LocationCreate(location) => Self::LocationCreate(required(Some(location), "location_create")?),
+            Kind::Location(OfLocation { location, patch }) => Self::Location {
+                location: name(location, "location.location")?,
+                patch: patch.ok_or_else(|| missing("location.patch"))?.into(),
+            },
+            Kind::LocationDelete(location) => Self::LocationDelete(name(location, "location_delete")?),
+        })
+    }
+}
+
+impl From<PolicyEvent> for pb::PolicyEvent {
+    fn from(event: PolicyEvent) -> Self {
+        use pb::policy_event::Kind;
+        let kind = match event {
+            PolicyEvent::Segment(segment) => Kind::Segment((*segment).into()),
+            PolicyEvent::Location(location) => Kind::Location(location.into()),
+            PolicyEvent::LocationDeleted(location) => Kind::LocationDeleted(location.into()),
+        };
+        Self { kind: Some(kind) }
+    }
+}
+
+impl TryFrom<pb::PolicyEvent> for PolicyEvent {
+    type Error = Error;
+
+    fn try_from(message: pb::PolicyEvent) -> Result<Self, Error> {
+        use pb::policy_event::Kind;
+        Ok(match message.kind.ok_or_else(|| missing("kind"))? {
+            Kind::Segment(segment) => Self::Segment(Box::new(required(Some(segment), "segment")?)),
+            Kind::Location(location) => Self::Location(required(Some(location), "location")?),
+            Kind::LocationDeleted(location) => Self::LocationDeleted(name(location, "location_deleted")?),
+        })
+    }
+}

@@ -1,0 +1,249 @@
+//! Host lifecycle from cluster version 4 on: planned stops, operators' orders, power jobs and quarantine.
+//!
+//! `deploy/docs/hosts.md` has the state diagram.
+
+mod text;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BootId, ClusterTime, ControllerId, LogIndex, Millis, Outcome, Power, Reason, Token};
+
+/// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
+pub const ORDER_LIFE: Millis = Millis(120_000);
+
+/// What an agent stops for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum StopKind {
+    /// Only the agent stops, as far as it knows.
+    Agent,
+    /// The host shuts down or reboots.
+    Host,
+}
+
+/// A heartbeat that begins or ends a planned stop.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Announcement {
+    /// The boot that sent it.
+    pub boot: BootId,
+    /// When it was sent, on the host's clock. It orders announcements that reach the log through different controllers.
+    pub sent: Millis,
+    /// `None` if the agent is running again.
+    pub stop: Option<StopKind>,
+}
+
+/// The part of a host's record that is about its lifecycle.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct HostLife {
+    /// The agent's latest announcement.
+    pub announcement: Option<Announcement>,
+    /// When that reached the log.
+    pub announced: ClusterTime,
+    /// An operator's order to fence it, until the fence is proven or withdrawn.
+    pub order: Option<FenceOrder>,
+    /// An operator cancelled its fence. That holds until the host is up again or an operator fences it.
+    pub cancelled: bool,
+    /// The open change of its power, other than a fence.
+    pub power: Option<PowerJob>,
+    /// When it was lost recently, oldest first.
+    pub losses: Vec<ClusterTime>,
+    /// Until then it is a target of last resort, and is not powered on automatically.
+    pub quarantined_until: Option<ClusterTime>,
+    /// When it was last up again after a loss.
+    pub returned: ClusterTime,
+    /// The entry that did that.
+    pub returned_at: LogIndex,
+}
+
+/// An operator's order to fence a host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FenceOrder {
+    /// The entry that gave it.
+    pub at: LogIndex,
+    /// When it was given.
+    pub given: ClusterTime,
+    /// Whether it also applies while a majority hears the host.
+    pub force: bool,
+    /// Whether the host is lost by this order alone, and not by votes.
+    pub was_up: bool,
+}
+
+/// A power-on, or the power-off of a host that is fenced already.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct PowerJob {
+    /// The entry that opened it.
+    pub at: LogIndex,
+    /// When it was opened.
+    pub opened: ClusterTime,
+    /// The state to reach.
+    pub power: Power,
+    /// Whether an operator asked for it.
+    pub by_operator: bool,
+    /// The fencing level in use, from 0.
+    pub level: u8,
+    /// Failed attempts at this level.
+    pub failed: u32,
+    /// Whether a device refused. Such a job gets no second round, because BMCs lock accounts.
+    pub refused: bool,
+    /// The next attempt waits for this.
+    pub not_before: ClusterTime,
+    /// The permit of the attempt in flight.
+    pub permit: Option<LogIndex>,
+}
+
+/// The part of a fence's record that cluster version 4 added.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct FenceControl {
+    /// The host read Off at the decision. The fence only confirms that, and never sends an order.
+    pub read_only: bool,
+    /// When the host was last proven off.
+    pub proven: ClusterTime,
+    /// Since when the proof is known to be wrong: a majority heard the fenced boot after it.
+    pub heard_again: Option<ClusterTime>,
+    /// The segment's policy does not power the host on: it has done so already, or a person meant it to be off.
+    pub stays_off: bool,
+}
+
+/// A change to one host's lifecycle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum HostStep {
+    /// An operator orders a fence. `boot` is the one that the operator saw; `force` is needed while a majority hears the host.
+    Fence { reason: String, boot: Option<BootId>, force: bool },
+    /// An operator stops a fence that is due or under way.
+    Cancel { reason: String },
+    /// An operator, or the segment's policy, has the host powered on.
+    PowerOn,
+    /// Ends a quarantine: an operator at any time, the leader when it is over.
+    EndQuarantine,
+    /// An operator deletes the host and revokes its agent's certificates.
+    Remove,
+    /// The leader ends a paused fence that can have no further effect, or an order that has lapsed.
+    Withdraw,
+    /// Lets an executor make one attempt at a power job.
+    PowerPermit { job: LogIndex, executor: ControllerId, life: Millis },
+    /// The result of that attempt. `Observed` means that every device of the level was read in the wanted state.
+    PowerResult { permit: LogIndex, outcome: Outcome<()> },
+}
+
+impl HostStep {
+    /// Returns whether an operator may ask for it.
+    pub fn is_for_operators(&self) -> bool {
+        match self {
+            Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
+            Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
+        }
+    }
+}
+
+/// What happened in a host's lifecycle.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum HostEvent {
+    /// Its agent announced a stop.
+    StopAnnounced(StopKind),
+    /// Its agent is running again in the same boot.
+    AgentResumed,
+    /// An operator ordered its fence.
+    FenceOrdered { reason: String, force: bool },
+    /// An operator cancelled its fence.
+    FenceCancelled { reason: String },
+    /// An operator's order was not carried out within [`ORDER_LIFE`].
+    OrderLapsed,
+    /// The fence that this entry decides is read-only.
+    ReadsOff,
+    /// A fence ended without a proof, and nothing was moved.
+    FenceWithdrawn { token: Token, why: Reason },
+    /// A majority hears the boot that was declared fenced.
+    FencedBootHeard,
+    /// A power job was opened.
+    PowerRequested(Power),
+    /// A power job succeeded.
+    PowerChanged(Power),
+    /// Every level was tried for a power job, without success.
+    PowerFailed { power: Power, why: Outcome<()> },
+    /// It was lost too often.
+    Quarantined,
+    /// Its quarantine ended.
+    QuarantineEnded,
+    /// It was deleted.
+    Removed,
+}
+
+/// Why a host is not powered off, beside the limits.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Hold {
+    /// HA is switched off for its segment.
+    SegmentOff,
+    /// An operator cancelled its fence.
+    Cancelled,
+    /// Controllers receive its heartbeats.
+    Heard,
+    /// Its agent is silent, but the host answers a probe or runs a controller.
+    Answers,
+    /// It has not been silent for the segment's threshold.
+    Waiting,
+    /// It announced a stop, and its grace lasts.
+    PlannedStop,
+    /// It was read Off, and is on again.
+    Booting,
+    /// Its probes cannot be sent.
+    ProbeFailed,
+    /// Other hosts of its segment have just come back, so it may be about to.
+    PeersReturning,
+    /// Its fence was decided on a reading of Off that does not hold any more.
+    NotOff,
+}
+
+/// What the log knows about a host that is not simply up.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HostCondition {
+    /// What is the matter.
+    pub kind: ConditionKind,
+    /// Since when.
+    pub since: ClusterTime,
+    /// Whether the cluster will not resolve it by itself.
+    pub needs_person: bool,
+}
+
+/// The kind of a [`HostCondition`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ConditionKind {
+    /// It was declared fenced, and is running.
+    FencedButAlive,
+    /// No majority hears it, and no probe answers.
+    Silent,
+    /// It reads Off, and is not fenced yet.
+    Off,
+    /// It is running, but its agent is silent or cannot report.
+    Degraded,
+    /// It announced a shutdown, or was powered on again.
+    Rebooting,
+    /// Its agent announced a stop, and its grace lasts.
+    AgentStopped,
+    /// It is up, and was lost too often.
+    Quarantined,
+}
+
+impl ConditionKind {
+    /// All kinds, worst first.
+    pub const ALL: [Self; 7] = [
+        Self::FencedButAlive,
+        Self::Silent,
+        Self::Off,
+        Self::Degraded,
+        Self::Rebooting,
+        Self::AgentStopped,
+        Self::Quarantined,
+    ];
+
+    /// Returns its name in metrics and in JSON.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::FencedButAlive => "fenced_but_alive",
+            Self::Silent => "silent",
+            Self::Off => "off",
+            Self::Degraded => "degraded",
+            Self::Rebooting => "rebooting",
+            Self::AgentStopped => "agent_stopped",
+            Self::Quarantined => "quarantined",
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Messages about a host's lifecycle.
+
+use std::fmt;
+
+use super::{Hold, HostEvent, HostStep, StopKind};
+use crate::event::shortfall;
+
+impl fmt::Display for HostStep {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fence { reason, force: false, .. } => write!(f, "fence it: {reason}"),
+            Self::Fence { reason, force: true, .. } => write!(f, "fence it, even if it is heard: {reason}"),
+            Self::Cancel { reason } => write!(f, "cancel its fence: {reason}"),
+            Self::PowerOn => f.write_str("power it on"),
+            Self::EndQuarantine => f.write_str("end its quarantine"),
+            Self::Remove => f.write_str("remove it from the cluster"),
+            Self::Withdraw => f.write_str("withdraw its fence"),
+            Self::PowerPermit { executor, .. } => write!(f, "let {executor} switch its power"),
+            Self::PowerResult { .. } => f.write_str("result of switching its power"),
+        }
+    }
+}
+
+/// The rest of a sentence that begins with the host's name.
+impl fmt::Display for HostEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::StopAnnounced(StopKind::Agent) => f.write_str("announced that its agent is stopping"),
+            Self::StopAnnounced(StopKind::Host) => f.write_str("announced a shutdown or reboot"),
+            Self::AgentResumed => f.write_str("has its agent running again"),
+            Self::FenceOrdered { reason, force } => {
+                write!(f, "is to be fenced by an operator's {}order: {reason}", if *force { "forced " } else { "" })
+            }
+            Self::FenceCancelled { reason } => write!(f, "had its fence cancelled: {reason}"),
+            Self::OrderLapsed => f.write_str("was not powered off: the operator's order was held back, and has lapsed"),
+            Self::ReadsOff => f.write_str("reads off, so its fence sends no power-off"),
+            Self::FenceWithdrawn { token, why } => write!(f, "had its fence withdrawn, token {token}: {why}"),
+            Self::FencedBootHeard => f.write_str("was declared fenced but is still running; its guests may run twice"),
+            Self::PowerRequested(power) => write!(f, "is to be powered {power}"),
+            Self::PowerChanged(power) => write!(f, "is powered {power}"),
+            Self::PowerFailed { power, why } => write!(f, "could not be powered {power}: {}", shortfall(why)),
+            Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
+            Self::QuarantineEnded => f.write_str("is out of quarantine"),
+            Self::Removed => f.write_str("was removed from the cluster"),
+        }
+    }
+}
+
+impl fmt::Display for Hold {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::SegmentOff => "HA is switched off for its segment",
+            Self::Cancelled => {
+                "an operator cancelled its fence; only 'host fence' starts another before it is up again"
+            }
+            Self::Heard => "controllers receive its heartbeats, so it is not powered off",
+            Self::Answers => {
+                "its agent is silent but the host answers; restart the agent, or use 'host fence' if the host hangs"
+            }
+            Self::Waiting => "it has not been silent for its segment's threshold yet; 'host fence' does not wait",
+            Self::PlannedStop => "it announced a stop, and is given time to come back; 'host fence' does not wait",
+            Self::Booting => "it was off and is on again, and is given time to boot; 'host fence' does not wait",
+            Self::ProbeFailed => "its probes cannot be sent, so it may be running; 'quorumfence doctor' says why",
+            Self::NotOff => "it does not read off any more, so its fence is decided again under the limits",
+            Self::PeersReturning => "other hosts of its segment have just come back, and it is given time to follow",
+        })
+    }
+}

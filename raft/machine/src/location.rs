@@ -1,0 +1,152 @@
+//! Segment policy from cluster version 4 on, and the locations that segments inherit it from.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{LocationId, Millis, Platform, Segment, SegmentId};
+
+/// A value that a segment can inherit from its location.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum PolicyField {
+    /// Whether HA is on.
+    Enabled,
+    /// The failure threshold.
+    FailureThreshold,
+    /// Whether instances are moved after a fence.
+    Evacuation,
+}
+
+/// The part of a segment's record that cluster version 4 added.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct SegmentPolicy {
+    /// Whether HA is on. While it is off, the segment's hosts are treated as in a disarmed cluster.
+    pub enabled: bool,
+    /// The location that it inherits from.
+    pub location: Option<LocationId>,
+    /// The values that it does not inherit.
+    pub own: BTreeSet<PolicyField>,
+    /// Whether a fenced host is powered on again after its recovery.
+    pub power_on: bool,
+    /// How long a host may take to come back after it announced a stop or was powered on.
+    pub stop_grace: Millis,
+}
+
+impl Default for SegmentPolicy {
+    fn default() -> Self {
+        // libvirt-guests allows five minutes for shutting guests down, and a large server takes as long to boot.
+        Self { enabled: true, location: None, own: BTreeSet::new(), power_on: false, stop_grace: Millis(900_000) }
+    }
+}
+
+/// A location: a group of segments, such as a data centre, and the values that they inherit.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct LocationPolicy {
+    /// Its name.
+    pub id: LocationId,
+    /// Whether HA is on.
+    pub enabled: bool,
+    /// Checks in a row that must fail, each segment's at its own interval.
+    pub failure_threshold: u32,
+    /// Whether instances are moved after a fence.
+    pub evacuation_enabled: bool,
+}
+
+/// New values of what a location passes on; `None` leaves a value as it is.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inheritable {
+    /// Whether HA is on.
+    pub enabled: Option<bool>,
+    /// The failure threshold.
+    pub failure_threshold: Option<u32>,
+    /// Whether instances are moved after a fence.
+    pub evacuation_enabled: Option<bool>,
+}
+
+/// A change of a segment; `None` leaves a value as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SegmentPatch {
+    /// Values that become the segment's own.
+    pub own: Inheritable,
+    /// Values that it inherits again.
+    pub inherit: BTreeSet<PolicyField>,
+    /// The location that it joins. Values that differ from the defaults stay its own, unless `inherit` names them.
+    pub location: Option<LocationId>,
+    /// It leaves its location, and keeps the values in force.
+    pub leave_location: bool,
+    /// Time between two checks.
+    pub check_interval: Option<Millis>,
+    /// The share of its hosts that must stay healthy.
+    pub minimum_healthy_percent: Option<u8>,
+    /// Whether fenced hosts are powered on again.
+    pub power_on: Option<bool>,
+    /// The grace of a planned stop.
+    pub stop_grace: Option<Millis>,
+    /// Who runs its instances. Between libvirt and Nova only while it has no hosts.
+    pub platform: Option<Platform>,
+}
+
+/// A change of a segment or a location.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PolicyChange {
+    /// Changes a segment.
+    Segment { segment: SegmentId, patch: SegmentPatch },
+    /// Creates a location.
+    LocationCreate(LocationPolicy),
+    /// Changes a location, and the segments that inherit from it.
+    Location { location: LocationId, patch: Inheritable },
+    /// Deletes a location that has no segment.
+    LocationDelete(LocationId),
+}
+
+/// What a [`PolicyChange`] did.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum PolicyEvent {
+    /// A segment has these values in force.
+    Segment(Box<Segment>),
+    /// A location was created with these values, or changed to them.
+    Location(LocationPolicy),
+    /// A location was deleted.
+    LocationDeleted(LocationId),
+}
+
+impl fmt::Display for PolicyChange {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Segment { segment, .. } => write!(f, "change segment {segment}"),
+            Self::LocationCreate(location) => write!(f, "create location {}", location.id),
+            Self::Location { location, .. } => write!(f, "change location {location}"),
+            Self::LocationDelete(location) => write!(f, "delete location {location}"),
+        }
+    }
+}
+
+impl fmt::Display for PolicyEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let switch = |on| if on { "on" } else { "off" };
+        match self {
+            Self::Segment(segment) => {
+                let policy = &segment.policy;
+                write!(
+                    f,
+                    "segment {} changed: HA {}, {} checks of {}, evacuation {}, minimum healthy {} %, power-on {}, stop grace {}",
+                    segment.id,
+                    switch(policy.enabled),
+                    segment.failure_threshold,
+                    segment.check_interval,
+                    switch(segment.evacuation_enabled),
+                    segment.minimum_healthy_percent,
+                    switch(policy.power_on),
+                    policy.stop_grace,
+                )?;
+                policy.location.iter().try_for_each(|location| write!(f, ", location {location}"))
+            }
+            Self::Location(LocationPolicy { id, enabled, failure_threshold, evacuation_enabled }) => {
+                let (ha, evacuation) = (switch(*enabled), switch(*evacuation_enabled));
+                write!(f, "location {id} has HA {ha}, failure threshold {failure_threshold}, evacuation {evacuation}")
+            }
+            Self::LocationDeleted(location) => write!(f, "location {location} deleted"),
+        }
+    }
+}

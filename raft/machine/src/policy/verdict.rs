@@ -1,0 +1,128 @@
+//! One controller's verdict on one host. How long it waits depends on the evidence (`deploy/docs/hosts.md`).
+
+use super::liveness::{silence_max, silence_min};
+use super::quorum::boot_of;
+use crate::{
+    Added, Evidence, Heartbeat, Host, Millis, Power, Settings, Sight, State, StopKind, Uncertainty, Verdict, Version,
+    View, Vote,
+};
+
+/// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
+const ANSWER_FRESH: Millis = Millis(10_000);
+
+/// Returns the heartbeat by which a host counts as alive.
+pub(super) fn fresh(sight: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
+    let beat = sight.heartbeat.filter(|beat| beat.stop.is_none());
+    beat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
+}
+
+/// Returns the vote on one host; `None` while its heartbeats are only a little late.
+pub(super) fn judge_host(
+    state: &State,
+    host: &Host,
+    sight: &Sight,
+    settings: &Settings,
+    view: &View,
+    now: Millis,
+) -> Option<Vote> {
+    state.segment(host.segment()?)?;
+    let announcement = sight.heartbeat.map(|beat| beat.announcement());
+    let evidence = Evidence {
+        heartbeat_age: sight.heartbeat.map(|beat| now - beat.at),
+        ping_age: sight.ping.map(|at| now - at),
+        health_age: sight.health.map(|at| now - at),
+        power: sight.power.map(|reading| reading.power),
+        announcement: Added(
+            announcement.filter(|new| state.protects_hosts() && host.is_changed_by(*new)).map(Box::new),
+        ),
+    };
+    let verdict = Case { state, host, sight, settings, view, now }.verdict()?;
+    // Older cluster versions know fewer reasons. This one never makes a host lost either.
+    let verdict =
+        if verdict.since() > state.version() { Verdict::CannotTell(Uncertainty::AgentSilent) } else { verdict };
+    Some(Vote { host: host.id.clone(), verdict, evidence })
+}
+
+/// Everything that a verdict depends on.
+struct Case<'a> {
+    state: &'a State,
+    host: &'a Host,
+    sight: &'a Sight,
+    settings: &'a Settings,
+    view: &'a View,
+    now: Millis,
+}
+
+impl Case<'_> {
+    fn verdict(&self) -> Option<Verdict> {
+        let &Self { state, host, sight, settings, view, now } = self;
+        // A controller never votes to fence the machine it runs on; the others must form the majority.
+        let runs_here = view.boot.is_some() && boot_of(state, host) == view.boot;
+        if let Some(beat) = fresh(sight, settings, now) {
+            // A host that is heard is powered off only by an order or after a wrong proof. The leader must know who goes with it.
+            let is_at_stake =
+                host.life.order.is_some() || (state.protects_hosts() && state.proven_fence(host).is_some());
+            let goes_with_it = runs_here && is_at_stake && view.boot == Some(beat.boot);
+            return Some(if goes_with_it {
+                Verdict::CannotTell(Uncertainty::RunsThere)
+            } else {
+                Verdict::Alive { boot: beat.boot }
+            });
+        }
+        let (stop, last) = (self.planned_stop(), sight.heartbeat.map_or(view.since, |beat| beat.at));
+        let reads_off = sight.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
+        if reads_off && !runs_here && stop != Some(StopKind::Host) {
+            return Some(Verdict::PoweredOff);
+        }
+        let threshold = silence_max(state, view, &host.id, settings);
+        let first_vote = if state.protects_hosts() {
+            silence_min(settings) + view.slack(&host.id, settings.heartbeat_interval)
+        } else {
+            threshold
+        };
+        if stop.is_none() && now - view.last_heard(sight) <= first_vote {
+            return None;
+        }
+        let doubt = if runs_here { Some(Uncertainty::RunsThere) } else { self.doubt(threshold) };
+        Some(doubt.map_or(Verdict::Unreachable, Verdict::CannotTell))
+    }
+
+    /// Returns why a silent host is not voted dead.
+    fn doubt(&self, threshold: Millis) -> Option<Uncertainty> {
+        let &Self { state, host, sight, view, now, .. } = self;
+        let enrolment = host.enrolment.as_ref()?;
+        let heard = sight.heartbeat.map(|beat| beat.at);
+        let answered =
+            sight.ping.filter(|_| enrolment.ping.is_some()).max(sight.health.filter(|_| enrolment.health.is_some()));
+        let is_recent = |moment: Option<Millis>, within| moment > heard && moment.is_some_and(|at| now - at <= within);
+        // The silence of a boot that was fenced says nothing about a later one, which was never seen here.
+        let is_seen = sight.heartbeat.is_some_and(|beat| {
+            host.admitted_boot().is_none_or(|admitted| admitted == beat.boot)
+                || !state.is_fenced_boot(&host.id, beat.boot)
+        });
+        let is_detailed = state.version() >= Version::PROTECTS_HOSTS;
+        if is_detailed && is_recent(sight.powered_on, state.stop_grace(host)) {
+            Some(Uncertainty::Booting)
+        } else if is_detailed && is_recent(answered, threshold.min(ANSWER_FRESH)) {
+            Some(Uncertainty::AgentSilent)
+        } else if self.planned_stop().is_some() {
+            Some(Uncertainty::Stopping)
+        } else if !is_seen {
+            Some(Uncertainty::NeverSeen)
+        } else if now - view.last_heard(sight).max(answered.unwrap_or_default()) <= threshold {
+            Some(Uncertainty::Waiting)
+        } else {
+            is_recent(sight.probe_failed, ANSWER_FRESH).then_some(Uncertainty::ProbeFailed)
+        }
+    }
+
+    /// Returns the stop that the last heartbeat announced, while its grace lasts and the log knows of nothing later.
+    fn planned_stop(&self) -> Option<StopKind> {
+        let beat = self.sight.heartbeat?;
+        let stop = beat.stop?;
+        let is_over = self.host.agent.as_ref().is_some_and(|agent| agent.earlier.contains(&beat.boot))
+            && self.host.admitted_boot() != Some(beat.boot);
+        let has_resumed = self.host.supersedes(beat.announcement()) && self.host.announced_stop().is_none();
+        (!is_over && !has_resumed && self.now - beat.at <= self.state.stop_grace(self.host)).then_some(stop)
+    }
+}

@@ -1,0 +1,116 @@
+//! Permits: which executor may act on a fence, and until when its orders may arrive.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Fence, open_fence};
+use crate::policy::access::{self, Access};
+use crate::state::State;
+use crate::state::apply::Effect;
+use crate::{Added, ClusterTime, ControllerId, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};
+
+/// Permits remembered per fence; the oldest go first.
+const PERMITS_MAX: usize = 64;
+
+/// Leave to act, for one executor and a bounded time.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Permit {
+    /// The entry that gave it; its name.
+    pub at: LogIndex,
+    /// Who may act.
+    pub executor: ControllerId,
+    /// The level that it covers.
+    pub level: u8,
+    /// When it has ended for sure: at the end of its life, or earlier when its executor said that it stopped.
+    pub ends: ClusterTime,
+    /// How long after that a late order may still arrive, as it was when the permit was given.
+    pub late_delivery: Millis,
+    /// Whether its executor said that it stopped.
+    pub ended: bool,
+    /// Whether it allows no order.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub read_only: Added<bool>,
+}
+
+/// What an executor asks a permit for.
+pub(in crate::state) struct Request {
+    pub(in crate::state) executor: ControllerId,
+    pub(in crate::state) level: u8,
+    pub(in crate::state) life: Millis,
+}
+
+impl Request {
+    pub(in crate::state) fn check(&self, state: &State) -> Result<(), Rejected> {
+        let cluster = state.cluster().ok_or(Rejected::NoCluster)?;
+        if !cluster.voters.contains(&self.executor) {
+            return Err(Rejected::NotAVoter(self.executor));
+        }
+        if self.life > cluster.settings.permit_life {
+            return Err(Rejected::Invalid("the permit asks for a longer life than the settings allow".into()));
+        }
+        Ok(())
+    }
+
+    pub(in crate::state) fn permit(&self, at: LogIndex, clock: ClusterTime, settings: &Settings) -> Permit {
+        Permit {
+            at,
+            executor: self.executor,
+            level: self.level,
+            ends: clock.after(self.life),
+            late_delivery: settings.late_delivery,
+            ended: false,
+            read_only: Added(false),
+        }
+    }
+}
+
+impl Fence {
+    /// Returns whether no permit of this fence can still cause anything at `clock`.
+    pub fn quiet(&self, clock: ClusterTime, settings: &Settings) -> bool {
+        clock >= self.quiet_from(settings)
+    }
+
+    /// Returns from when on no order of this fence can arrive.
+    pub fn quiet_from(&self, settings: &Settings) -> ClusterTime {
+        let late = |permit: &Permit| permit.late_delivery.max(settings.late_delivery);
+        let ordering = self.permits.iter().filter(|permit| !*permit.read_only);
+        ordering.map(|permit| permit.ends.after(late(permit))).max().unwrap_or_default()
+    }
+
+    pub(in crate::state) fn add_permit(&mut self, permit: Permit) -> Event {
+        if self.permits.len() >= PERMITS_MAX {
+            // What it may still cause is waited for with the next one.
+            let oldest = self.permits.remove(0);
+            if let Some(next) = self.permits.first_mut() {
+                let quiet = oldest.ends.after(oldest.late_delivery);
+                next.late_delivery = next.late_delivery.max(quiet.since(next.ends));
+                *next.read_only &= *oldest.read_only;
+            }
+        }
+        let Permit { executor, level, .. } = permit;
+        self.permits.push(permit);
+        Event::PermitGranted { host: self.host.clone(), token: self.token, executor, level, attempt: self.attempt }
+    }
+
+    /// Records that the executor of a permit has stopped.
+    pub(in crate::state) fn end_permit(&mut self, permit: LogIndex, clock: ClusterTime) {
+        for given in self.permits.iter_mut().filter(|given| given.at == permit) {
+            given.ended = true;
+            given.ends = given.ends.min(clock);
+        }
+    }
+}
+
+pub(in crate::state) fn grant(state: &mut State, at: LogIndex, token: Token, request: Request) -> Effect {
+    request.check(state)?;
+    let (clock, settings) = (state.clock(), state.settings());
+    let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
+    let outlived = state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings));
+    let access = access::of_fence(state, fence);
+    let fence = open_fence(state, token)?;
+    if fence.level != request.level || outlived {
+        return Err(Rejected::NoParent(token.0));
+    }
+    let read_only = access.map_err(Rejected::Held)? == Access::Read;
+    let event = fence.add_permit(Permit { read_only: Added(read_only), ..request.permit(at, clock, &settings) });
+    Ok((if read_only { Reply::ReadPermit(at) } else { Reply::Permit(at) }, vec![event]))
+}

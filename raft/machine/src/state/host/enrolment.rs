@@ -1,0 +1,121 @@
+//! Enrolment: a host's segment, probes and fencing devices.
+
+use super::{Host, HostState};
+use crate::state::apply::Effect;
+use crate::state::{State, lifecycle, segment};
+use crate::{Enrolment, Event, HostId, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
+
+/// Fencing levels of one host, and devices of one level.
+const LEVELS_MAX: usize = 8;
+
+pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, enrolment: &Enrolment) -> Effect {
+    if !state.segments.contains(&enrolment.segment) {
+        return Err(Rejected::UnknownSegment(enrolment.segment.clone()));
+    }
+    if enrolment.levels.len() > LEVELS_MAX
+        || enrolment.levels.iter().any(|level| level.devices.is_empty() || level.devices.len() > LEVELS_MAX)
+    {
+        return Err(Rejected::Invalid(format!("a host has at most {LEVELS_MAX} levels of 1 to {LEVELS_MAX} devices")));
+    }
+    if enrolment.pings().count().max(enrolment.health_checks().count()) > PROBES_MAX {
+        return Err(Rejected::Invalid(format!(
+            "a host has at most {PROBES_MAX} ping addresses and as many health endpoints"
+        )));
+    }
+    let known = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    let is_gone = is_gone(state, known);
+    let machine = state.machine(known);
+    for device in enrolment.levels.iter().flat_map(|level| &level.devices) {
+        let taken = state.hosts.values().find(|other| other.id != *name && other.has_device(&device.address));
+        if let Some(other) = taken {
+            return Err(Rejected::DeviceTaken { address: device.address.clone(), host: other.id.clone() });
+        }
+        if device.identity.is_some() && machine.is_some() && device.identity != machine {
+            return Err(Rejected::WrongMachine { address: device.address.clone(), host: name.clone() });
+        }
+    }
+    segment::change_platform(state, name, &enrolment.segment)?;
+    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    host.enrolment = Some(enrolment.clone());
+    if let Some(agent) = host.agent.as_mut().filter(|_| is_gone) {
+        agent.system_uuid = enrolment.levels.iter().flat_map(|level| &level.devices).find_map(|device| device.identity);
+    }
+    let fence = host.fence();
+    Ok((Reply::Done, devices_changed(state, at, name, enrolment, fence)))
+}
+
+/// A fence that the old devices or accounts could not carry out begins anew with the first level.
+fn devices_changed(
+    state: &mut State,
+    at: LogIndex,
+    name: &HostId,
+    enrolment: &Enrolment,
+    fence: Option<Token>,
+) -> Vec<Event> {
+    let levels =
+        enrolment.levels.iter().map(|level| level.devices.iter().map(|device| device.driver).collect()).collect();
+    let mut events = vec![Event::HostEnrolled { host: name.clone(), levels }];
+    if let Some(fence) = fence.and_then(|token| state.fences.get_mut(&token))
+        && fence.levels_changed(enrolment.levels.len())
+    {
+        events.push(Event::FenceNeedsHuman { host: name.clone(), token: fence.token });
+    }
+    events.extend(lifecycle::power::devices_changed(state, at, name));
+    events
+}
+
+/// How to log in to a fencing device.
+pub(in crate::state) struct Login<'a> {
+    pub(in crate::state) user: &'a str,
+    pub(in crate::state) sealed_password: &'a [u8],
+    pub(in crate::state) suite: Option<u8>,
+}
+
+/// Changes how one device is logged in to, and nothing else of the host.
+pub(in crate::state) fn change_login(
+    state: &mut State,
+    at: LogIndex,
+    name: &HostId,
+    address: &str,
+    login: &Login<'_>,
+) -> Effect {
+    let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    if !host.has_device(address) {
+        return Err(Rejected::Invalid(format!(
+            "host {name} has no fencing device at {address}; 'quorumfence host show {name}' lists those that it has"
+        )));
+    }
+    let fence = host.fence();
+    let enrolment = host.enrolment.as_mut().expect("a host with a device is enrolled");
+    let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
+    for device in devices.filter(|device| device.address == address) {
+        device.user = login.user.into();
+        device.sealed_password = login.sealed_password.into();
+        device.suite = login.suite;
+    }
+    let enrolment = enrolment.clone();
+    Ok((Reply::Done, devices_changed(state, at, name, &enrolment, fence)))
+}
+
+/// A fenced host may return as another machine: until it does, its devices say which, or its agent says it first.
+fn is_gone(state: &State, host: &Host) -> bool {
+    let is_fenced = matches!(host.state, HostState::Fenced { .. });
+    is_fenced && host.agent.as_ref().is_some_and(|agent| state.is_fenced_boot(&host.id, agent.boot))
+}
+
+impl State {
+    /// Returns the machine that a host's fencing devices must belong to; `None` while any may.
+    pub fn machine(&self, host: &Host) -> Option<SystemUuid> {
+        host.agent.as_ref().filter(|_| !is_gone(self, host)).and_then(|agent| agent.system_uuid)
+    }
+}
+
+impl Host {
+    fn has_device(&self, address: &str) -> bool {
+        self.enrolment
+            .iter()
+            .flat_map(|enrolment| &enrolment.levels)
+            .flat_map(|level| &level.devices)
+            .any(|device| device.address == address)
+    }
+}

@@ -1,0 +1,71 @@
+//! Host conditions for operators: what is the matter with a host, since when, and whether a person is needed (L4).
+
+use super::QUARANTINE;
+use crate::policy::access::Tally;
+use crate::policy::guard::{self, Brakes};
+use crate::state::{Host, HostState, Stage, State};
+use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, silence_that_condemns};
+
+/// Agents reconnect, and a new boot reports, well within this time.
+const SETTLE: Millis = Millis(30_000);
+
+impl State {
+    /// Returns the condition of an enrolled host; `None` if it is well, or fenced and off.
+    pub fn host_condition(&self, host: &Host, clock: ClusterTime) -> Option<HostCondition> {
+        self.condition(host, clock, &mut Brakes::at(clock))
+    }
+
+    /// Returns every host that has a condition. It counts each segment once, however many of its hosts are lost.
+    pub fn host_conditions(&self, clock: ClusterTime) -> Vec<(&Host, HostCondition)> {
+        let mut brakes = Brakes::at(clock);
+        self.hosts_in_question().filter_map(|host| Some((host, self.condition(host, clock, &mut brakes)?))).collect()
+    }
+
+    fn condition(&self, host: &Host, clock: ClusterTime, brakes: &mut Brakes) -> Option<HostCondition> {
+        host.enrolment.as_ref()?;
+        let condition = |kind, since, needs_person| Some(HostCondition { kind, since, needs_person });
+        if matches!(host.state, HostState::Fenced { .. }) {
+            return condition(ConditionKind::FencedButAlive, self.fenced_but_alive(host)?, true);
+        }
+        let tally = Tally::of(self, host, clock);
+        match self.planned_stop(host, clock).filter(|_| host.life.order.is_none()) {
+            Some(StopKind::Host) => return condition(ConditionKind::Rebooting, host.life.announced, false),
+            Some(StopKind::Agent) if !tally.reads_off() => {
+                return condition(ConditionKind::AgentStopped, host.life.announced, false);
+            }
+            Some(StopKind::Agent) | None => {}
+        }
+        let Some(since) = tally.missed_since(host) else {
+            let since = ClusterTime(host.life.quarantined_until?.0.saturating_sub(QUARANTINE.0));
+            return condition(ConditionKind::Quarantined, since, false);
+        };
+        let is_overdue = clock.since(since) > silence_that_condemns(self, host) + SETTLE;
+        let kind = match tally.objection() {
+            Some(Hold::Booting) => return condition(ConditionKind::Rebooting, since, false),
+            _ if tally.reads_off() => ConditionKind::Off,
+            Some(Hold::Heard) if !is_overdue => ConditionKind::Rebooting,
+            Some(Hold::Heard | Hold::Answers) => ConditionKind::Degraded,
+            Some(_) | None => ConditionKind::Silent,
+        };
+        let is_stuck = match host.state {
+            HostState::Lost { .. } => guard::holds(self, host, brakes).is_some_and(|reason| !passes_by_itself(&reason)),
+            HostState::Fencing { token } => self.fence(&token).is_some_and(|fence| fence.stage == Stage::NeedsHuman),
+            HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => {
+                kind == ConditionKind::Degraded && clock.since(since) > SETTLE
+            }
+        };
+        condition(
+            kind,
+            since,
+            host.maintenance.is_none() && (is_overdue || (is_stuck && kind != ConditionKind::Rebooting)),
+        )
+    }
+}
+
+fn passes_by_itself(reason: &Reason) -> bool {
+    matches!(
+        reason,
+        Reason::FencesInFlight { .. }
+            | Reason::Host(Hold::Waiting | Hold::PeersReturning | Hold::PlannedStop | Hold::Heard)
+    )
+}

@@ -1,0 +1,229 @@
+//! Power jobs: powering a host on, and powering a fenced host off again.
+//!
+//! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on wait
+//! for late orders as they do after any fence.
+
+use super::store;
+use crate::state::apply::Effect;
+use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, evacuation, fence, recovery, vote};
+use crate::{
+    ClusterTime, ControllerId, Event, HostEvent, HostId, LogIndex, Millis, Outcome, Power, PowerJob, PowerWork, Reason,
+    Refusal, Rejected, Reply, Verdict, Work,
+};
+
+/// A heartbeat that arrives this long after a proof was not merely on its way.
+const IN_TRANSIT_MAX: Millis = Millis(2000);
+
+impl State {
+    /// Returns the proven fence that a host is in.
+    pub(crate) fn proven_fence(&self, host: &Host) -> Option<&Fence> {
+        let HostState::Fenced { token } = host.state else { return None };
+        self.fence(&token)
+    }
+
+    /// Returns since when a fenced host is known to be still running in the boot that was fenced.
+    pub fn fenced_but_alive(&self, host: &Host) -> Option<ClusterTime> {
+        let fence = self.proven_fence(host)?;
+        fence.control.heard_again.filter(|_| host.agent.as_ref().map(|agent| agent.boot) == fence.boot)
+    }
+
+    /// Returns the next attempt at a host's power job, unless something holds it back.
+    pub fn power_work(&self, host: &Host) -> Option<PowerWork> {
+        let job = host.life.power?;
+        let is_automatic = self.is_armed_for(&host.id) && host.maintenance.is_none();
+        let (may_act, not_before) = match job.power {
+            Power::On => (job.by_operator || is_automatic, job.not_before.max(quiet_from(self, host))),
+            Power::Off if job.by_operator => (self.is_armed_for(&host.id), job.not_before),
+            Power::Off => {
+                let has_rebooted = vote::another_boot_is_heard(self, &host.id, host.agent.as_ref()?.boot);
+                (is_automatic && self.fenced_but_alive(host).is_some() && !has_rebooted, job.not_before)
+            }
+        };
+        let level = host.enrolment.as_ref()?.levels.get(usize::from(job.level)).filter(|_| may_act)?;
+        Some(PowerWork {
+            host: host.id.clone(),
+            job: job.at,
+            power: job.power,
+            not_before,
+            identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
+            devices: level.devices.clone(),
+        })
+    }
+}
+
+impl Fence {
+    /// Returns whether a vote rests on a heartbeat that the fenced boot sent after the proof.
+    pub(crate) fn is_refuted_by(&self, vote: &CastVote) -> bool {
+        let after_proof = vote.clock.since(self.control.proven) - vote.evidence.heartbeat_age.unwrap_or_default();
+        matches!(self.stage, Stage::Proven { at, .. } if vote.at > at)
+            && self.boot.is_some_and(|boot| vote.verdict == Verdict::Alive { boot })
+            && after_proof > IN_TRANSIT_MAX
+    }
+}
+
+pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
+    state.hosts_in_question().filter_map(|host| state.power_work(host)).map(Work::Power)
+}
+
+/// Returns from when on no power-off order can reach a host any more.
+pub(super) fn quiet_from(state: &State, host: &Host) -> ClusterTime {
+    state.proven_fence(host).map(|fence| fence.quiet_from(&state.settings())).unwrap_or_default()
+}
+
+/// Returns how many fencing levels a host has, if it has any.
+pub(super) fn levels(host: &Host) -> Result<usize, Rejected> {
+    let levels = host.enrolment.as_ref().ok_or(Rejected::Held(Reason::NotEnrolled))?.levels.len();
+    if levels == 0 { Err(Rejected::Held(Reason::NoFencingLevel)) } else { Ok(levels) }
+}
+
+/// Opens a job in place of the one that the host has.
+pub(super) fn open(state: &mut State, at: LogIndex, name: &HostId, power: Power, by_operator: bool) -> Option<Event> {
+    let opened = state.clock();
+    let host = state.hosts.get_mut(name).filter(|host| levels(host).is_ok())?;
+    host.life.power = Some(PowerJob {
+        at,
+        opened,
+        power,
+        by_operator,
+        level: 0,
+        failed: 0,
+        refused: false,
+        not_before: opened,
+        permit: None,
+    });
+    if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
+        fence.control.stays_off = true;
+    }
+    Some(host.event(HostEvent::PowerRequested(power)))
+}
+
+/// Has a fenced host powered off again if a majority hears the boot that was fenced.
+pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &HostId) -> Option<Vec<Event>> {
+    let host = state.host(name).filter(|_| state.protects_hosts())?;
+    let fence = state.proven_fence(host).filter(|fence| fence.control.heard_again.is_none())?;
+    let refuting = host.votes.values().filter(|vote| fence.is_refuted_by(vote)).count();
+    if refuting < state.cluster()?.majority() || Some(host.agent.as_ref()?.boot) != fence.boot {
+        return None;
+    }
+    let (token, clock, heard) = (fence.token, state.clock(), host.event(HostEvent::FencedBootHeard));
+    state.fences.get_mut(&token)?.control.heard_again = Some(clock);
+    Some([heard].into_iter().chain(open(state, at, name, Power::Off, false)).collect())
+}
+
+/// Records that a fenced host is proven off once more, by a device or by a person.
+pub(in crate::state) fn proven_again(state: &mut State, mut host: Host) -> Vec<Event> {
+    let clock = state.clock();
+    if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
+        (fence.control.heard_again, fence.control.proven) = (None, clock);
+    }
+    host.life.power = None;
+    store(state, host, HostEvent::PowerChanged(Power::Off))
+}
+
+/// Returns whether the segment's policy wants a fenced host powered on now.
+pub(crate) fn is_due_on(state: &State, host: &Host, clock: ClusterTime) -> bool {
+    let Some(fence) = state.proven_fence(host).filter(|fence| !fence.control.stays_off) else { return false };
+    state.segment_of(&host.id).is_some_and(|segment| segment.policy.power_on)
+        && matches!(fence.stage, Stage::Proven { proof: Proof::PowerOffVerified { .. }, .. })
+        && state.is_armed_for(&host.id)
+        && host.maintenance.is_none()
+        && host.life.quarantined_until.is_none()
+        && levels(host).is_ok()
+        && !vote::is_back(state, &host.id)
+        && recovery::moved_by(state, fence).is_some()
+        && evacuation::awaited(state, &host.id, clock).is_none()
+}
+
+pub(super) fn request_on(
+    state: &mut State,
+    at: LogIndex,
+    host: &Host,
+    by_operator: bool,
+) -> Result<Vec<Event>, Rejected> {
+    let name = &host.id;
+    if !by_operator && !is_due_on(state, host, state.clock()) {
+        return Ok(Vec::new());
+    }
+    levels(host)?;
+    let is_going_off = host.life.power.is_some_and(|job| job.power == Power::Off) || host.life.order.is_some();
+    if is_going_off || matches!(host.state, HostState::Fencing { .. }) {
+        return Err(Rejected::Conflict(format!(
+            "host {name} is being fenced; wait until that has ended, or stop it with 'fence cancel'"
+        )));
+    }
+    Ok(open(state, at, name, Power::On, by_operator).into_iter().collect())
+}
+
+pub(super) fn grant(
+    state: &mut State,
+    at: LogIndex,
+    mut host: Host,
+    job: LogIndex,
+    executor: ControllerId,
+    life: Millis,
+) -> Effect {
+    let work = state.power_work(&host).filter(|work| work.job == job).ok_or(Rejected::NoParent(job))?;
+    let (clock, settings, token) = (state.clock(), state.settings(), host.fence());
+    if clock < work.not_before {
+        return Err(Rejected::Held(Reason::WaitsForPermits));
+    }
+    let open = host.life.power.as_mut().ok_or(Rejected::NoParent(job))?;
+    let request = fence::Request { executor, level: open.level, life };
+    request.check(state)?;
+    open.permit = Some(at);
+    let mut events = Vec::new();
+    if open.power == Power::Off {
+        let fence = token.and_then(|token| state.fences.get_mut(&token)).ok_or(Rejected::NoParent(job))?;
+        fence.attempt += 1;
+        events.push(fence.add_permit(request.permit(at, clock, &settings)));
+    }
+    state.hosts.insert(host.id.clone(), host);
+    Ok((Reply::Permit(at), events))
+}
+
+pub(super) fn result(
+    state: &mut State,
+    mut host: Host,
+    permit: LogIndex,
+    outcome: &Outcome<()>,
+) -> Result<Vec<Event>, Rejected> {
+    let mut job = host.life.power.take().filter(|job| job.permit == Some(permit)).ok_or(Rejected::NoParent(permit))?;
+    let (clock, settings) = (state.clock(), state.settings());
+    if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
+        fence.end_permit(permit, clock);
+    }
+    let refused = match (outcome, job.power) {
+        (Outcome::Observed(()), Power::Off) => return Ok(proven_again(state, host)),
+        (Outcome::Observed(()), Power::On) => return Ok(store(state, host, HostEvent::PowerChanged(Power::On))),
+        (Outcome::Refused(refusal), _) => *refusal != Refusal::PermitEnded,
+        (Outcome::Unknown(_), _) => false,
+    };
+    job = PowerJob {
+        failed: job.failed + 1,
+        refused: job.refused || refused,
+        not_before: clock.after(settings.retry_pause),
+        permit: None,
+        ..job
+    };
+    if refused || job.failed >= settings.attempts_per_level {
+        (job.level, job.failed) = (job.level.saturating_add(1), 0);
+    }
+    if usize::from(job.level) < levels(&host).unwrap_or(0) {
+        host.life.power = Some(job);
+        state.hosts.insert(host.id.clone(), host);
+        return Ok(Vec::new());
+    }
+    if job.power == Power::Off && !job.refused && state.fenced_but_alive(&host).is_some() {
+        host.life.power =
+            Some(PowerJob { level: 0, by_operator: false, not_before: clock.after(settings.human_retry_pause), ..job });
+    }
+    Ok(store(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
+}
+
+/// Restarts a host's power job on its new devices. A host that still runs after its fence gets another job.
+pub(in crate::state) fn devices_changed(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
+    let again = state.fenced_but_alive(state.host(name)?).map(|_| (Power::Off, false));
+    let job = state.hosts.get_mut(name)?.life.power.take();
+    let (power, by_operator) = job.map(|job| (job.power, job.by_operator)).or(again)?;
+    open(state, at, name, power, by_operator)
+}

@@ -1,0 +1,146 @@
+//! Locations and segment policy. A segment's record always holds the values in force: a location's are copied into it.
+
+use super::apply::Effect;
+use super::{State, segment};
+use crate::{
+    Event, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Rejected, Reply, Segment,
+    SegmentId, SegmentPatch,
+};
+
+impl State {
+    /// Returns the locations, by name.
+    pub fn locations(&self) -> impl Iterator<Item = &LocationPolicy> {
+        self.locations.values()
+    }
+}
+
+pub(super) fn change(state: &mut State, change: &PolicyChange) -> Effect {
+    let events = match change {
+        PolicyChange::Segment { segment, patch } => vec![change_segment(state, segment, patch)?],
+        PolicyChange::LocationCreate(location) => {
+            if state.locations.contains(&location.id) {
+                return Err(Rejected::Conflict(format!("location {} exists already", location.id)));
+            }
+            store(state, location.clone())?
+        }
+        PolicyChange::Location { location, patch } => {
+            let known = find(state, location)?;
+            let changed = LocationPolicy {
+                id: location.clone(),
+                enabled: patch.enabled.unwrap_or(known.enabled),
+                failure_threshold: patch.failure_threshold.unwrap_or(known.failure_threshold),
+                evacuation_enabled: patch.evacuation_enabled.unwrap_or(known.evacuation_enabled),
+            };
+            store(state, changed)?
+        }
+        PolicyChange::LocationDelete(id) => {
+            find(state, id)?;
+            if let Some(member) = members(state, id).next() {
+                return Err(Rejected::Conflict(format!(
+                    "segment {} is in location {id}; take it out first",
+                    member.id
+                )));
+            }
+            state.locations.remove(id);
+            vec![PolicyEvent::LocationDeleted(id.clone())]
+        }
+    };
+    Ok((Reply::Done, events.into_iter().map(Event::PolicyChanged).collect()))
+}
+
+fn find<'a>(state: &'a State, id: &LocationId) -> Result<&'a LocationPolicy, Rejected> {
+    let unknown = || format!("location {id} is not known; create it with 'quorumfence location create {id}'");
+    state.locations.get(id).ok_or_else(|| Rejected::Invalid(unknown()))
+}
+
+fn members<'a>(state: &'a State, id: &'a LocationId) -> impl Iterator<Item = &'a Segment> {
+    state.segments().filter(move |segment| segment.policy.location.as_ref() == Some(id))
+}
+
+fn store(state: &mut State, location: LocationPolicy) -> Result<Vec<PolicyEvent>, Rejected> {
+    if location.failure_threshold == 0 {
+        return Err(Rejected::Invalid("a location needs a failure threshold of at least 1".into()));
+    }
+    state.locations.insert(location.id.clone(), location.clone());
+    let mut events = vec![PolicyEvent::Location(location.clone())];
+    for before in members(state, &location.id).cloned().collect::<Vec<_>>() {
+        let after = inherited(state, before.clone())?;
+        if after != before {
+            state.segments.insert(after.id.clone(), after.clone());
+            events.push(PolicyEvent::Segment(Box::new(after)));
+        }
+    }
+    Ok(events)
+}
+
+/// Returns a segment with its location's values wherever it has none of its own.
+pub(super) fn inherited(state: &State, mut segment: Segment) -> Result<Segment, Rejected> {
+    let Some(id) = &segment.policy.location else { return Ok(segment) };
+    let location = find(state, id)?;
+    if !segment.policy.own.contains(&PolicyField::Enabled) {
+        segment.policy.enabled = location.enabled;
+    }
+    if !segment.policy.own.contains(&PolicyField::FailureThreshold) {
+        segment.failure_threshold = location.failure_threshold;
+    }
+    if !segment.policy.own.contains(&PolicyField::Evacuation) {
+        segment.evacuation_enabled = location.evacuation_enabled;
+    }
+    Ok(segment)
+}
+
+fn change_segment(state: &mut State, id: &SegmentId, patch: &SegmentPatch) -> Result<PolicyEvent, Rejected> {
+    let mut segment = state.segment(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?.clone();
+    let changes_platform = patch.platform.is_some_and(|platform| platform.is_nova() != segment.platform.is_nova());
+    if changes_platform && state.hosts().any(|host| host.segment() == Some(id)) {
+        return Err(Rejected::Conflict(format!(
+            "segment {id} has hosts, so it cannot change between libvirt and Nova; move them to a new segment instead"
+        )));
+    }
+    relocate(&mut segment, patch)?;
+    segment.policy.enabled = patch.own.enabled.unwrap_or(segment.policy.enabled);
+    segment.failure_threshold = patch.own.failure_threshold.unwrap_or(segment.failure_threshold);
+    segment.evacuation_enabled = patch.own.evacuation_enabled.unwrap_or(segment.evacuation_enabled);
+    segment.check_interval = patch.check_interval.unwrap_or(segment.check_interval);
+    segment.minimum_healthy_percent = patch.minimum_healthy_percent.unwrap_or(segment.minimum_healthy_percent);
+    segment.policy.power_on = patch.power_on.unwrap_or(segment.policy.power_on);
+    segment.policy.stop_grace = patch.stop_grace.unwrap_or(segment.policy.stop_grace);
+    segment.platform = patch.platform.unwrap_or(segment.platform);
+    let segment = inherited(state, segment)?;
+    segment::check(&segment)?;
+    state.segments.insert(id.clone(), segment.clone());
+    Ok(PolicyEvent::Segment(Box::new(segment)))
+}
+
+/// Updates a segment's location, and which of its values are its own.
+fn relocate(segment: &mut Segment, patch: &SegmentPatch) -> Result<(), Rejected> {
+    let joins = segment.policy.location.is_none();
+    let location = patch.location.clone().or(segment.policy.location.take()).filter(|_| !patch.leave_location);
+    if location.is_none() {
+        if !patch.inherit.is_empty() {
+            return Err(Rejected::Invalid(format!("segment {} has no location to inherit from", segment.id)));
+        }
+        segment.policy.own.clear();
+        return Ok(());
+    }
+    let (usual, Inheritable { enabled, failure_threshold, evacuation_enabled }) = (Segment::default(), patch.own);
+    for (field, is_given, is_unusual) in [
+        (PolicyField::Enabled, enabled.is_some(), !segment.policy.enabled),
+        (
+            PolicyField::FailureThreshold,
+            failure_threshold.is_some(),
+            segment.failure_threshold != usual.failure_threshold,
+        ),
+        (PolicyField::Evacuation, evacuation_enabled.is_some(), !segment.evacuation_enabled),
+    ] {
+        if is_given && patch.inherit.contains(&field) {
+            return Err(Rejected::Invalid("a value is either set or inherited; ask for one of the two".into()));
+        } else if patch.inherit.contains(&field) {
+            segment.policy.own.remove(&field);
+        } else if is_given || (joins && is_unusual) {
+            segment.policy.own.insert(field);
+        }
+    }
+    segment.policy.location = location;
+    Ok(())
+}

@@ -1,0 +1,210 @@
+use super::rig::{OFF, Rig, boot, host, instance};
+use crate::{
+    Actor, Added, Announcement, Change, ClusterTime, ConditionKind, ControllerId, Doubt, Evidence, Hold, Host,
+    HostState, HostStep, LogIndex, Millis, Outcome, PolicyChange, Power, Reason, Rejected, Reply, Segment,
+    SegmentPatch, Settings, StopKind, Token, Uncertainty, Verdict, View, Vote, Work, decide,
+};
+
+fn rig() -> Rig {
+    Rig::green().upgraded()
+}
+
+fn step(step: HostStep) -> Change {
+    Change::Host { host: host(1), step }
+}
+
+fn order(force: bool) -> Change {
+    step(HostStep::Fence { reason: "it hangs".into(), boot: None, force })
+}
+
+fn patch(patch: SegmentPatch) -> Change {
+    Change::Policy(PolicyChange::Segment { segment: Segment::default().id, patch })
+}
+
+fn grant(token: Token) -> Change {
+    Change::PermitGrant { token, executor: ControllerId(1), level: 0, life: Millis(20_000) }
+}
+
+fn held(hold: Hold) -> Rejected {
+    Rejected::Held(Reason::Host(hold))
+}
+
+fn first(rig: &Rig) -> &Host {
+    rig.state.host(&host(1)).unwrap()
+}
+
+fn decision(rig: &Rig, number: u8) -> Change {
+    let lost_at = rig.state.lost_at(rig.state.host(&host(number)).unwrap()).unwrap();
+    Change::FenceDecide { host: host(number), lost_at }
+}
+
+/// Applies what a leader would propose at this time.
+fn lead(rig: &mut Rig, clock: u64) {
+    rig.clock = clock;
+    let view = View { leading: Some((Millis::ZERO, ClusterTime(clock))), ..View::default() };
+    let operator = std::mem::replace(&mut rig.by, Actor::Controller(ControllerId(1)));
+    for change in decide(&rig.state, &view, Millis::ZERO).changes {
+        rig.ok(change);
+    }
+    rig.by = operator;
+}
+
+fn announce(rig: &mut Rig, sent: u64, stop: Option<StopKind>) {
+    let announcement = Added(Some(Box::new(Announcement { boot: boot(1), sent: Millis(sent), stop })));
+    let vote = Vote {
+        host: host(1),
+        verdict: Verdict::CannotTell(Uncertainty::Stopping),
+        evidence: Evidence { announcement, ..Evidence::default() },
+    };
+    rig.ok(Change::Votes { controller: ControllerId(3), votes: vec![vote] });
+}
+
+#[test]
+fn a_fence_of_a_host_that_is_heard_again_is_withdrawn_after_the_last_possible_order() {
+    let mut rig = rig();
+    let token = rig.decide(1);
+    rig.permit(token);
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    assert!(!rig.state.may_power_off(token));
+    assert_eq!(rig.refused(grant(token)), held(Hold::Heard));
+    lead(&mut rig, 49_999);
+    assert_eq!(first(&rig).state, HostState::Fencing { token });
+    lead(&mut rig, 50_000);
+    assert_eq!(
+        (first(&rig).state, rig.state.fence(&token), rig.state.work()),
+        (HostState::Up { boot: boot(1) }, None, vec![])
+    );
+}
+
+#[test]
+fn a_paused_fence_is_still_proven_when_an_earlier_order_took_effect() {
+    let pauses = [
+        Change::Disarm { reason: "work".into() },
+        step(HostStep::Cancel { reason: "work".into() }),
+        Change::HostMaintenance { host: host(1), reason: Some("work".into()) },
+    ];
+    for pause in pauses {
+        let mut rig = rig();
+        let token = rig.decide(1);
+        let permit = rig.permit(token);
+        rig.ok(Change::FenceResult { token, permit, outcomes: vec![Outcome::Unknown(Doubt::Timeout)] });
+        rig.ok(pause);
+        assert!(matches!(rig.refused(grant(token)), Rejected::Held(_)));
+        rig.vote_all(1, Verdict::PoweredOff);
+        let Reply::ReadPermit(permit) = rig.ok(grant(token)) else { panic!("it must allow no order") };
+        rig.ok(Change::FenceResult { token, permit, outcomes: vec![OFF] });
+        assert_eq!(first(&rig).state, HostState::Fenced { token });
+    }
+}
+
+#[test]
+fn a_host_that_reads_off_passes_the_limits_and_cannot_be_powered_off_past_them() {
+    let mut rig = rig();
+    rig.ok(Change::SettingsSet {
+        settings: Settings { fences_in_flight_max: 1, storm_fences_max: 1, ..Settings::default() },
+    });
+    rig.decide(2);
+    rig.vote_all(1, Verdict::PoweredOff);
+    let Reply::Fence(token) = rig.ok(decision(&rig, 1)) else { panic!("no fence") };
+    rig.vote_all(1, Verdict::Unreachable);
+    assert_eq!(rig.refused(grant(token)), held(Hold::NotOff));
+    lead(&mut rig, 1);
+    assert_eq!(rig.refused(decision(&rig, 1)), Rejected::Held(Reason::FencesInFlight { in_flight: 1, max: 1 }));
+}
+
+#[test]
+fn the_first_host_to_return_does_not_get_the_others_powered_off() {
+    let mut rig = rig();
+    for number in 1..=3 {
+        rig.lose(number);
+    }
+    rig.vote_all(2, Verdict::Alive { boot: boot(2) });
+    assert_eq!(rig.refused(decision(&rig, 1)), held(Hold::PeersReturning));
+    rig.clock = 10_000;
+    rig.ok(decision(&rig, 1));
+}
+
+#[test]
+fn one_controller_that_got_an_announcement_protects_the_host_for_its_grace() {
+    let mut rig = rig();
+    announce(&mut rig, 5, Some(StopKind::Host));
+    rig.lose(1);
+    rig.clock = 899_999;
+    assert_eq!(rig.refused(decision(&rig, 1)), held(Hold::PlannedStop));
+    rig.clock = 900_000;
+    rig.ok(decision(&rig, 1));
+}
+
+#[test]
+fn an_announcement_that_arrives_after_the_agent_has_resumed_is_ignored() {
+    let mut rig = rig();
+    announce(&mut rig, 5, Some(StopKind::Agent));
+    announce(&mut rig, 9, None);
+    announce(&mut rig, 6, Some(StopKind::Agent));
+    assert_eq!(first(&rig).announced_stop(), None);
+}
+
+#[test]
+fn an_order_needs_force_while_the_host_is_heard_and_lapses_when_it_is_held() {
+    let mut rig = rig();
+    assert!(matches!(rig.refused(order(false)), Rejected::Conflict(_)));
+    rig.ok(order(true));
+    rig.ok(Change::Disarm { reason: "work".into() });
+    assert_eq!(rig.refused(order(true)), Rejected::Held(Reason::Disarmed));
+    lead(&mut rig, 120_000);
+    assert_eq!((first(&rig).state, first(&rig).life.order), (HostState::Up { boot: boot(1) }, None));
+}
+
+#[test]
+fn a_fenced_boot_that_is_heard_again_is_shown_and_powered_off_again() {
+    let mut rig = rig();
+    rig.vote_all(1, Verdict::CannotTell(Uncertainty::Waiting));
+    rig.ok(Change::HostConfirmDead { host: host(1), reason: "it looks dark".into(), boot: None });
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    assert_eq!(first(&rig).life.power, None, "these heartbeats may have been on their way");
+    rig.clock = 3000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    let kind = |rig: &Rig| rig.state.host_condition(first(rig), ClusterTime(3000)).map(|condition| condition.kind);
+    assert_eq!(kind(&rig), Some(ConditionKind::FencedButAlive));
+    let job = first(&rig).life.power.unwrap().at;
+    rig.ok(step(HostStep::PowerPermit { job, executor: ControllerId(1), life: Millis(20_000) }));
+    rig.ok(step(HostStep::PowerResult { permit: LogIndex(rig.index), outcome: Outcome::Observed(()) }));
+    assert_eq!((kind(&rig), rig.state.work()), (None, vec![]));
+}
+
+#[test]
+fn a_segment_powers_a_host_on_after_its_recovery_and_after_the_last_possible_order() {
+    let mut rig = rig();
+    rig.ok(patch(SegmentPatch { power_on: Some(true), ..SegmentPatch::default() }));
+    rig.fence(1);
+    lead(&mut rig, 1);
+    assert_eq!(first(&rig).life.power, None, "its guest was waiting for a plan");
+    lead(&mut rig, 2);
+    let [Work::Power(work)] = &rig.state.work()[..] else { panic!("no power job") };
+    assert_eq!((work.power, work.not_before), (Power::On, ClusterTime(30_000)));
+    let early = HostStep::PowerPermit { job: work.job, executor: ControllerId(1), life: Millis(1000) };
+    assert_eq!(rig.refused(step(early)), Rejected::Held(Reason::WaitsForPermits));
+}
+
+#[test]
+fn three_losses_within_an_hour_quarantine_a_host_for_two() {
+    let mut rig = rig();
+    for (minute, until) in [(0, None), (30, None), (60, None), (89, Some(209))] {
+        rig.clock = minute * 60_000;
+        rig.lose(1);
+        rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+        assert_eq!(first(&rig).life.quarantined_until, until.map(|minute| ClusterTime(minute * 60_000)));
+    }
+    lead(&mut rig, 209 * 60_000);
+    assert_eq!(first(&rig).life.quarantined_until, None);
+}
+
+#[test]
+fn a_host_is_removed_only_without_running_protected_guests_and_its_agent_is_shut_out() {
+    let mut rig = rig();
+    assert!(rig.refused(step(HostStep::Remove)).to_string().contains("host drain host1"));
+    rig.report(1, 1, &[]);
+    rig.ok(step(HostStep::Remove));
+    assert_eq!((rig.state.host(&host(1)), rig.state.instance(&instance(1))), (None, None));
+    assert_eq!(rig.state.certificates_of(&Actor::Agent(host(1))).unwrap().refused, Some(LogIndex(rig.index)));
+}
