@@ -54,6 +54,14 @@ tests:
         values: 0x300
       - series: quorumfence_capacity_host_failures_tolerated{job="lab", instance="c1", segment="default"}
         values: 1x300
+      - series: quorumfence_fences_paused{job="lab", instance="c1"}
+        values: 0x300
+      - series: quorumfence_segment_enabled{job="lab", instance="c1", segment="default"}
+        values: 1x300
+      - series: quorumfence_segment_losses_allowed{job="lab", instance="c1", segment="default"}
+        values: 1x300
+      - series: quorumfence_boot_id_known{job="lab", instance="c1"}
+        values: 1x300
       # Thirty days after the beginning of this test.
       - series: quorumfence_certificate_expiry_timestamp_seconds{job="lab", instance="c1"}
         values: 2592000x300
@@ -201,4 +209,105 @@ tests:
           - labels: '{alertname="QuorumfenceGuestStateLeftBehind"}'
             value: 1
           - labels: '{alertname="QuorumfenceStartGuardMissing"}'
+            value: 1
+
+  - name: a planned stop raises no alert within its grace, and one after it
+    interval: 1m
+    input_series:
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host1", problem="rebooting"}
+        values: 1x14 stale
+      - series: quorumfence_host_state{job="lab", instance="c1", host="host1", state="lost"}
+        values: 1x30
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host1", problem="silent"}
+        values: _x15 1x15
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host2", problem="agent_stopped"}
+        values: 1x14 stale
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host2", problem="silent"}
+        values: _x15 1x15
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host3", problem="silent"}
+        values: 1x30
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host3", problem="no_fencing_device"}
+        values: 1x30
+      - series: quorumfence_host_state{job="lab", instance="c1", host="host3", state="lost"}
+        values: 1x30
+      - series: quorumfence_host_maintenance{job="lab", instance="c1", host="host3"}
+        values: 1x30
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 14m
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 21m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceHostLost", host="host1"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostSilent", host="host2"}'
+            value: 1
+
+  - name: each host problem has its alert, and a fenced host that runs has it at once
+    interval: 1m
+    input_series:
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host1", problem="fenced_but_alive"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host2", problem="silent"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host3", problem="off"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host4", problem="degraded"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host5", problem="hypervisor_down"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host6", problem="fenced"}
+        values: 1x300
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host7", problem="quarantined"}
+        values: 1x300
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host8", problem="no_fencing_device"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host8", problem="probes_not_sent"}
+        values: 1x300
+      - series: quorumfence_host_needs_person{job="lab", instance="c1", host="host9", problem="probes_not_sent"}
+        values: 1x300
+      - series: quorumfence_fences_paused{job="lab", instance="c1"}
+        values: 1x300
+      - series: quorumfence_segment_enabled{job="lab", instance="c1", segment="default"}
+        values: 0x300
+      - series: quorumfence_segment_losses_allowed{job="lab", instance="c1", segment="default"}
+        values: 0x300
+      - series: quorumfence_boot_id_known{job="lab", instance="c1"}
+        values: 0x300
+    promql_expr_test:
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 0m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceFencedHostAlive", host="host1"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostQuarantined", host="host7"}'
+            value: 1
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 4h
+        exp_samples:
+          - labels: '{alertname="QuorumfenceFencedHostAlive", host="host1"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostSilent", host="host2"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostSilent", host="host3"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostDegraded", host="host4"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostHypervisorDown", host="host5"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostStaysFenced", host="host6"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostQuarantined", host="host7"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceHostWithoutFencingDevice", host="host8"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceProbesNotSent"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceFencePaused"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceSegmentOff"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceSegmentAtMinimumHealthy"}'
+            value: 1
+          - labels: '{alertname="QuorumfenceBootIdUnknown"}'
             value: 1

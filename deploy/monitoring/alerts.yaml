@@ -39,16 +39,130 @@ groups:
           severity: critical
         annotations:
           summary: A dead host cannot be proven off, so its instances stay down.
-          action: Find it with 'quorumfence fence status', switch it off by hand, then 'quorumfence host confirm-dead'.
+          action: Find it with 'quorumfence fence status', switch it off by hand, then 'quorumfence host confirm-dead HOST --reason TEXT'.
 
       - alert: QuorumfenceHostLost
-        expr: max by (job, host) (quorumfence_host_state{state="lost"}) == 1
+        expr: >-
+          max by (job, host) (quorumfence_host_state{state="lost"}) == 1
+          unless on (job, host) quorumfence_host_problem{problem=~"rebooting|agent_stopped"}
+          unless on (job, host) quorumfence_host_maintenance
         for: 5m
         labels:
           severity: critical
         annotations:
           summary: "Host {{ $labels.host }} is dead to a majority, and something holds its fence back."
           action: "'quorumfence explain host {{ $labels.host }}' says what, and what to do about it."
+
+      - alert: QuorumfenceFencedHostAlive
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced_but_alive"})
+        labels:
+          severity: critical
+        annotations:
+          summary: "Host {{ $labels.host }} was declared fenced but is running; its guests may be running twice."
+          action: "Power it off now, then check the disks of its guests. See 'quorumfence explain host {{ $labels.host }}'."
+
+      # A host that is lost raises QuorumfenceHostLost instead.
+      - alert: QuorumfenceHostSilent
+        expr: >-
+          max by (job, host) (quorumfence_host_needs_person{problem=~"silent|off"})
+          unless on (job, host) quorumfence_host_state{state="lost"} == 1
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Host {{ $labels.host }} is silent or off, and the cluster will not recover its guests by itself."
+          action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
+
+      - alert: QuorumfenceHostDegraded
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="degraded"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Host {{ $labels.host }} is running but its agent does not report; its guests may be hung."
+          action: "Restart its agent. If the host hangs, run 'quorumfence host fence {{ $labels.host }} --reason TEXT'."
+
+      - alert: QuorumfenceHostHypervisorDown
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="hypervisor_down"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The hypervisor of host {{ $labels.host }} does not answer, so no guest is recovered there."
+          action: "Run 'virsh list' there, and restart libvirtd if that fails."
+
+      - alert: QuorumfenceHostStaysFenced
+        expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced"})
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Host {{ $labels.host }} was fenced and has not rejoined."
+          action: "Repair it and run 'quorumfence host power on {{ $labels.host }}', or put it in maintenance."
+
+      - alert: QuorumfenceHostQuarantined
+        expr: max by (job, host) (quorumfence_host_problem{problem="quarantined"})
+        labels:
+          severity: warning
+        annotations:
+          summary: "Host {{ $labels.host }} was lost three times in an hour, and gets guests only as a last resort."
+          action: "Find the cause, then run 'quorumfence host set {{ $labels.host }} --end-quarantine'."
+
+      - alert: QuorumfenceHostWithoutFencingDevice
+        expr: >-
+          max by (job, host) (quorumfence_host_problem{problem="no_fencing_device"})
+          unless on (job, host) quorumfence_host_maintenance
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Host {{ $labels.host }} has no fencing device; if it dies, its guests wait for a person."
+          action: "Run 'quorumfence host enrol {{ $labels.host }} --bmc ADDRESS --user USER --password-file FILE'."
+
+      - alert: QuorumfenceProbesNotSent
+        expr: count by (job, instance) (quorumfence_host_needs_person{problem="probes_not_sent"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot send probes to {{ $value }} host(s), so it never counts them as silent."
+          action: "'quorumfence doctor' names the hosts and the cause."
+
+      - alert: QuorumfenceFencePaused
+        expr: max by (job) (quorumfence_fences_paused) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} fence(s) are paused, and have not been withdrawn."
+          action: "'quorumfence fence status' says why."
+
+      - alert: QuorumfenceSegmentOff
+        expr: max by (job, segment) (quorumfence_segment_enabled) == 0
+        for: 4h
+        labels:
+          severity: warning
+        annotations:
+          summary: "HA has been switched off for segment {{ $labels.segment }} for four hours."
+          action: "If the work is over, run 'quorumfence segment set {{ $labels.segment }} --ha on'."
+
+      - alert: QuorumfenceSegmentAtMinimumHealthy
+        expr: max by (job, segment) (quorumfence_segment_losses_allowed) == 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Segment {{ $labels.segment }} is at its minimum healthy share; its next dead host is not recovered."
+          action: "Bring a host back, or run 'quorumfence segment set {{ $labels.segment }} --minimum-healthy PERCENT'."
+
+      - alert: QuorumfenceBootIdUnknown
+        expr: quorumfence_boot_id_known == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} cannot read its boot id, and may vote to power off the host that it runs on."
+          action: "Let it read /proc/sys/kernel/random/boot_id (remove ProcSubset=pid from its unit), then restart it."
 
       - alert: QuorumfenceBmcUnreachable
         expr: max by (job, host) (quorumfence_bmc_reachable) == 0 unless on (job, host) quorumfence_host_maintenance
@@ -66,7 +180,7 @@ groups:
           severity: warning
         annotations:
           summary: The cluster has been disarmed for four hours; it watches and fences nothing.
-          action: "'quorumfence status' shows the reason that was given. If it is over, 'quorumfence arm'."
+          action: "'quorumfence status' shows the reason that was given. If it is over, 'quorumfence arm --reason TEXT'."
 
       - alert: QuorumfenceStormBrakeClosed
         expr: max by (job) (quorumfence_storm_brake_closed) == 1
@@ -74,7 +188,7 @@ groups:
           severity: critical
         annotations:
           summary: Too many hosts were fenced in a short time, and no more are until a person allows it.
-          action: Look for the common cause first (power, network, a bad change), then 'quorumfence arm'.
+          action: Look for the common cause first (power, network, a bad change), then 'quorumfence arm --reason TEXT'.
 
       - alert: QuorumfenceInstancesParked
         expr: max by (job) (quorumfence_instances_parked) > 0
@@ -180,7 +294,7 @@ groups:
           severity: critical
         annotations:
           summary: "Instances of dead hosts have been on their way for ten minutes; {{ $value }} are still down."
-          action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host' says what they wait for."
+          action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host HOST' says what they wait for."
 
       - alert: QuorumfenceInstancesStay
         expr: max by (job) (quorumfence_recovery_vms{result="stays"}) > 0

@@ -5,6 +5,7 @@ pub mod health;
 pub(crate) mod line;
 pub mod masakari;
 mod metrics;
+mod problems;
 pub mod rounds;
 
 use std::fmt;

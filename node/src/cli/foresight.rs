@@ -1,6 +1,6 @@
 //! `--dry-run`: what a change would do, as the state machine and the leader say themselves.
 
-use quorumfence_machine::{Change, Event};
+use quorumfence_machine::{Change, Event, Version};
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::pb::member_wish;
 use quorumfence_proto::{convert, pb};
@@ -50,13 +50,22 @@ pub(super) async fn foreseen_member(globals: &Globals, wish: member_wish::Wish) 
 
 /// Returns what a wish would do if it were granted at this moment, or fails as it would.
 pub(super) async fn foreseen(client: &mut Client, wish: Wish) -> Result<Foreseen, Failure> {
-    let request = pb::ForeseeRequest { wish: Some(wish) };
+    Ok(foreseen_with_effects(client, wish).await?.0)
+}
+
+/// As [`foreseen`], with what arming would set off.
+pub(super) async fn foreseen_with_effects(
+    client: &mut Client,
+    wish: Wish,
+) -> Result<(Foreseen, Vec<pb::ArmEffect>), Failure> {
+    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
     let reply = client.read(request, |mut client, request| async move { client.foresee(request).await }).await?;
     let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let events: Vec<Event> = convert::list(reply.events, "events").map_err(odd)?;
     let next: Vec<Event> = convert::list(reply.next, "next").map_err(odd)?;
     let words = |events: Vec<Event>| events.into_iter().map(|event| event.to_string());
-    Ok(Foreseen { events: reply.steps.into_iter().chain(words(events)).collect(), next: words(next).collect() })
+    let events = reply.steps.into_iter().chain(words(events)).collect();
+    Ok((Foreseen { events, next: words(next).collect() }, reply.arm_effects))
 }
 
 impl Foreseen {
@@ -66,7 +75,7 @@ impl Foreseen {
     }
 }
 
-fn text(foreseen: &Foreseen) -> String {
+pub(super) fn text(foreseen: &Foreseen) -> String {
     let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
     let Foreseen { events, next } = foreseen;
     if events.is_empty() {

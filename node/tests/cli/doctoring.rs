@@ -39,11 +39,17 @@ fn a_controller_that_is_away_keeps_a_new_cluster_from_being_armed() {
     let refused = lab.run(&["arm", "--reason", "ready"]);
     assert_eq!((refused.code, refused.out.as_str()), (4, ""), "{refused:?}");
     assert!(refused.err.ends_with(&format!("\n  because: {objection}\n")), "{refused:?}");
+    lab.must(&["disarm", "--reason", "to be sure"]);
+    assert_eq!(lab.run(&["arm", "--reason", "ready"]), refused, "it is still the first arming");
     assert_eq!(lab.items(&["status"])[0]["armed"], false);
 
     lab.must(&["arm", "--reason", "ready", "--despite", "it comes back tomorrow"]);
     let reason = format!("ready (despite '{objection}': it comes back tomorrow)");
     assert_eq!(lab.items(&["status"])[0]["armedReason"], json!(reason));
     lab.must(&["disarm", "--reason", "a storm"]);
-    lab.must(&["arm", "--reason", "nobody is kept from it later on"]);
+    let again = lab.run(&["arm", "--reason", "nobody is kept from it later on"]);
+    assert!(again.code == 0 && again.err.starts_with(&format!("The doctor objects: {objection}.\n")), "{again:?}");
+    let checked = lab.run(&["status", "--check"]);
+    let cause = "error: the cluster needs a person\n  because: controller-3 does not answer the leader\n";
+    assert_eq!((checked.code, checked.err.as_str()), (4, cause));
 }

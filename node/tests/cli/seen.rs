@@ -22,10 +22,19 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 12] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 16] = [
     ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
+    (
+        "host drain",
+        LIBVIRT,
+        "guests/drain",
+        "a_guest_on_shared_storage_moves_there_and_back_with_its_tpm_and_uefi_variables",
+    ),
+    ("host fence", POWER, "cli/powering", "a_working_host_is_fenced_only_by_force_while_armed"),
+    ("host power off", POWER, "cli/powering", "an_empty_host_is_powered_off_and_on_and_rejoins"),
+    ("fence cancel", POWER, "cli/powering", "orders_that_the_bmc_does_not_answer_say_so_and_a_fence_can_be_cancelled"),
     ("agent run", NO_END, "cli/watching", "an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer"),
     ("controller run", NO_END, "cli/logging", "each_change_is_one_line_of_json_with_its_host_and_token_in_fields"),
     ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
@@ -42,6 +51,7 @@ const ELSEWHERE: [(&str, &str, &str, &str); 12] = [
     ),
 ];
 
+const POWER: &str = "it needs a host whose power may be cut";
 const NO_END: &str = "it never ends";
 const FIGURES: &str = "it tells what it measured, which differs from run to run";
 const LIBVIRT: &str = "it needs a host with a libvirt of its own";

@@ -11,7 +11,7 @@ use super::open_metrics;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What a controller tells. Alerts and dashboards of other people rest on these names.
-pub(crate) const CONTROLLER: [&str; 43] = [
+pub(crate) const CONTROLLER: [&str; 50] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -49,6 +49,13 @@ pub(crate) const CONTROLLER: [&str; 43] = [
     "quorumfence_guest_copies_stopped_total",
     "quorumfence_guest_state_left_behind_total",
     "quorumfence_hosts_without_start_guard",
+    "quorumfence_host_problem",
+    "quorumfence_host_problem_seconds",
+    "quorumfence_host_needs_person",
+    "quorumfence_fences_paused",
+    "quorumfence_segment_enabled",
+    "quorumfence_segment_losses_allowed",
+    "quorumfence_boot_id_known",
     "quorumfence_vms_unprotected",
     "quorumfence_capacity_host_failures_tolerated",
     "quorumfence_hosts_blocked",

@@ -48,7 +48,7 @@ fn a_host_whose_libvirtd_is_down_is_shown_and_is_no_target() {
     site.start(3, "ballast", &guest("ballast", ""));
     site.stop_libvirtd(2);
     site.says("host list", "up (hypervisor down)");
-    site.says("status", "the hypervisor does not answer on host2");
+    site.says("status", "host2 has been degraded (the hypervisor does not answer) for ");
     site.kill(1);
     site.runs_on("web", &[3]);
 }

@@ -25,6 +25,7 @@ pub(super) async fn reply<E: Environment>(node: &Node<E>) -> pb::ExamineReply {
         controller: raft.id.0,
         received_ms: received.0,
         members,
+        knows_boot: Some(node.controller.knows_boot()),
         hosts: hosts::list(node),
         answered_ms: node.clock.wall().0,
     }

@@ -1,6 +1,6 @@
 //! What a change would do: applied to a copy of the state, and then judged as a leader judges.
 
-use quorumfence_machine::{Actor, Change, Rejected, RequestId};
+use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::{convert, pb, status};
 use quorumfence_raft::Runtime;
@@ -17,7 +17,17 @@ pub(super) async fn reply<E: Environment>(
     by: Actor,
     request: pb::ForeseeRequest,
 ) -> Result<pb::ForeseeReply, Status> {
-    let change: Change = match request.wish {
+    let known = Version(request.known_version);
+    let mut reply = of_wish(node, by, request.wish).await?;
+    // An older client fails on an event that it cannot read.
+    let is_known = |event: &pb::Event| Event::try_from(event.clone()).is_ok_and(|event| event.is_known_in(known));
+    reply.events.retain(is_known);
+    reply.next.retain(is_known);
+    Ok(reply)
+}
+
+async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Status> {
+    let change: Change = match wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
         Some(Wish::Request(name)) => return unanswered(node, RequestId(convert::uuid(name, "request")?)),
@@ -43,7 +53,10 @@ pub(super) async fn reply<E: Environment>(
     {
         checked_reason(reason)?;
     }
-    told(node, Vec::new(), move |controller| controller.foresee(by, change)).await
+    if let Change::Host { step, .. } = &change {
+        super::lifecycle::check_step(step)?;
+    }
+    told(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
 }
 
 /// Refuses a request that was answered before, and says how.
@@ -73,5 +86,6 @@ pub(super) async fn told<E: Environment>(
         events: foresight.events.into_iter().map(Into::into).collect(),
         next: foresight.next.into_iter().map(Into::into).collect(),
         steps,
+        arm_effects: foresight.arm_effects,
     })
 }

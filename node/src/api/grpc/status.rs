@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Host, HostState, NEVER_ARMED, RecoveryStage, Stage, State};
+use quorumfence_machine::{Fence, Host, HostState, RecoveryStage, Stage, State};
 use quorumfence_proto::pb;
 
 use super::super::Node;
+use super::super::problems::{self, Now};
 use super::{members, refusal};
 use crate::environment::Environment;
 
@@ -20,6 +21,9 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     // What a linearizable read waits for. Consensus hears of it later, and a leader's first entry leaves no trace in the state.
     let applied = *replica.applied().borrow();
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
+    let (sights, clocks) = (node.controller.sights(), Now::at(node));
+    let found = replica.read(|state| problems::of_all(state, &sights, clocks));
+    let host_problems = problems::grouped(&found);
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
@@ -46,12 +50,24 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
         version: env!("CARGO_PKG_VERSION").into(),
         digest: state.digest().to_string(),
         hypervisors_down,
+        host_problems,
+        segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
+        paused_fences: state.fences().filter_map(|fence| paused(state, fence)).collect(),
         guest_problems: state.guest_problems().into_iter().map(Into::into).collect(),
         members_changing: raft.changing,
-        never_armed: state.cluster().is_none_or(|cluster| !cluster.armed && cluster.armed_reason == NEVER_ARMED),
+        never_armed: state.cluster().is_none_or(|cluster| !cluster.was_armed()),
         rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),
         lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
     })
+}
+
+/// Returns which of these fences are paused, and why.
+pub(super) fn paused_fences<E: Environment>(node: &Node<E>, fences: &[Fence]) -> Vec<pb::PausedFence> {
+    node.controller.replica().read(|state| fences.iter().filter_map(|fence| paused(state, fence)).collect())
+}
+
+pub(super) fn paused(state: &State, fence: &Fence) -> Option<pb::PausedFence> {
+    state.fence_hold(fence).map(|why| pb::PausedFence { token: fence.token.0.0, why: why.to_string() })
 }
 
 fn counts(state: &State) -> pb::HostCounts {

@@ -5,6 +5,7 @@
 mod cloud;
 mod cover;
 mod guests;
+mod hosts;
 mod phases;
 
 use std::collections::BTreeMap;
@@ -20,6 +21,7 @@ use quorumfence_raft::Status;
 use self::cover::Cover;
 use super::{Kind, Metric, Samples, expiry, seconds};
 use crate::api::Node;
+use crate::api::problems::{self, Now, Problems};
 use crate::cluster::validity::Validity;
 use crate::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally, newly_blocked};
 use crate::environment::Environment;
@@ -39,6 +41,8 @@ struct Reading {
     quorum_silence: Option<Duration>,
     facts: Facts,
     sights: BTreeMap<HostId, Glimpse>,
+    problems: Problems,
+    knows_boot: bool,
     report: Arc<Report>,
     tally: Tally,
     noticed: Noticed,
@@ -58,6 +62,7 @@ struct Facts {
     instances_parked: usize,
     cover: Cover,
     guests: guests::GuestCounts,
+    holds: hosts::Holds,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -75,13 +80,16 @@ impl Reading {
         let answers = replica.answering();
         let votes = |id: &ControllerId| *id == raft.id || answers.contains(id);
         let answering = raft.leads.then(|| raft.voters.iter().filter(|voter| votes(&voter.id)).count());
+        let (sights, now) = (node.controller.sights(), Now::at(node));
         Self {
             laboratory: node.laboratory,
             certificate: node.identity.get().validity(),
             answering,
             quorum_silence: replica.quorum_silence(),
             facts: replica.read(Facts::of),
-            sights: node.controller.sights(),
+            problems: replica.read(|state| problems::of_all(state, &sights, now)),
+            knows_boot: node.controller.knows_boot(),
+            sights,
             report: Arc::clone(&node.controller.report().borrow()),
             tally: node.controller.tally(),
             noticed: node.controller.noticed(),
@@ -106,6 +114,7 @@ impl Facts {
             hosts: hosts.collect(),
             cover: Cover::of(state),
             guests: guests::GuestCounts::of(state),
+            holds: hosts::Holds::of(state),
             ..Self::default()
         };
         for fence in state.fences() {
@@ -415,6 +424,13 @@ const METRICS: &[Metric<Reading>] = &[
     guests::COPIES_STOPPED,
     guests::STATE_LEFT,
     guests::WITHOUT_GUARD,
+    hosts::PROBLEM,
+    hosts::PROBLEM_DURATION,
+    hosts::NEEDS_PERSON,
+    hosts::FENCES_PAUSED,
+    hosts::SEGMENT_ENABLED,
+    hosts::LOSSES_ALLOWED,
+    hosts::BOOT_ID_KNOWN,
     Metric {
         name: "quorumfence_vms_unprotected",
         kind: Kind::Gauge,

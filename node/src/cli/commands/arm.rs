@@ -1,13 +1,28 @@
 //! `quorumfence arm`
 
-use quorumfence_machine::Change;
+mod preview;
 
+use std::io::{IsTerminal, Write, stderr, stdin, stdout};
+use std::time::Duration;
+
+use quorumfence_machine::{Change, LogIndex};
+use quorumfence_proto::pb::foresee_request::Wish;
+use serde::Serialize;
+use tokio::time::timeout;
+
+use self::preview::Preview;
 use super::super::client::Client;
-use super::super::foresight::{DryRun, foresee};
+use super::super::confirm::typed_name;
+use super::super::foresight::{self, DryRun, Foreseen, foreseen_with_effects};
 use super::super::once::Once;
-use super::super::view::print_change;
-use super::super::{Exit, Failure, Globals};
-use super::{doctor, status};
+use super::super::output::{self, Format, Printed};
+use super::super::progress::Pause;
+use super::super::{Exit, Failure, Globals, view};
+use super::doctor::{self, Devices};
+use super::status;
+
+/// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
+const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// So much of a finding stands in the history: a reason has a limit.
 const FINDING_CHARS_MAX: usize = 200;
@@ -27,33 +42,103 @@ pub struct Args {
     dry_run: DryRun,
 }
 
+/// The usual document of a change or a dry run, with the preview's keys added.
+#[derive(Serialize)]
+struct WithPreview<'a, T> {
+    #[serde(flatten)]
+    document: T,
+    #[serde(flatten)]
+    preview: &'a Preview,
+}
+
+impl<T: Printed> Printed for WithPreview<'_, T> {
+    const KIND: &'static str = T::KIND;
+}
+
+/// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while much is broken.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    let reason = reason(&args, &mut client).await?;
+    let status = status::glance(&mut client, false).await?;
+    let mut preview = consult_doctor(&mut client, status.never_armed).await;
+    let reason = if status.never_armed { first_reason(&args, &preview.objections)? } else { args.reason.clone() };
+    let foreseen = foresee(&mut client, &reason, &mut preview).await;
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::Arm { reason }).await;
+        let document = foreseen?;
+        let text = foresight::text(&document) + &preview.text(globals.output);
+        return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
     }
     // What the doctor finds may be another thing the next time.
     let request = args.once.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
+    // A dry run that fails does not stop the command. If the change is refused too, that is the only error.
+    if foreseen.is_ok() {
+        show(&preview, globals);
+        confirm(&preview, &status.cluster.unwrap_or_default().name, globals)?;
+    }
     let reply = client.change(request, |mut client, request| async move { client.arm(request).await }).await?;
-    print_change(globals.output, reply.at, "the cluster may fence")
+    if foreseen.is_err() {
+        show(&preview, globals);
+    }
+    let document = view::Change { log_index: reply.at, message: "the cluster may fence".into() };
+    let text = format!("{} (log {})\n", document.message, LogIndex(reply.at));
+    output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text)
+}
+
+async fn consult_doctor(client: &mut Client, is_first: bool) -> Preview {
+    let examined = if is_first {
+        doctor::examine(client, Devices::TestDoubtful).await
+    } else {
+        let examined = timeout(DOCTOR_TIMEOUT, doctor::examine(client, Devices::LastReadings)).await;
+        examined.unwrap_or_else(|_| Err(Failure::new(Exit::TimedOut, "the controllers did not answer in time")))
+    };
+    match examined {
+        Ok(diagnosis) => Preview { objections: diagnosis.stops(), warnings: diagnosis.warnings(), sets_off: None },
+        // `--despite` overrules this, too.
+        Err(failure) => Preview {
+            objections: vec![format!("the doctor could not look: {}", failure.message)],
+            ..Preview::default()
+        },
+    }
+}
+
+async fn foresee(client: &mut Client, reason: &str, preview: &mut Preview) -> Result<Foreseen, Failure> {
+    let wish = Wish::Change(Change::Arm { reason: reason.into() }.into());
+    let (foreseen, effects) = foreseen_with_effects(client, wish).await?;
+    // A leader of release 0.1.0 lists its next decisions, but no effects.
+    if !effects.is_empty() || foreseen.next.is_empty() {
+        preview.sets_off = Some(effects.into_iter().map(Into::into).collect());
+    }
+    Ok(foreseen)
+}
+
+fn is_for_people(globals: &Globals) -> bool {
+    matches!(globals.output, Format::Table | Format::Wide)
+}
+
+/// Writes the preview to standard error, so that standard output stays the one line that scripts read.
+fn show(preview: &Preview, globals: &Globals) {
+    let _pause = Pause::begin();
+    if is_for_people(globals)
+        && let Err(error) = stderr().write_all(preview.text(globals.output).as_bytes())
+    {
+        tracing::debug!(%error, "the preview cannot be written");
+    }
+}
+
+/// Lets a person at a terminal back out of a power-off. A command with any stream redirected is taken for a script.
+fn confirm(preview: &Preview, cluster: &str, globals: &Globals) -> Result<(), Failure> {
+    let is_interactive = stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
+    match preview.power_offs() {
+        hosts @ 1.. if is_interactive && is_for_people(globals) => {
+            typed_name(globals, cluster, &format!("Arming cuts the power of {hosts} host(s)."))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Returns the reason for the history, once the doctor has nothing against a first arming or was overruled.
-///
-/// Later on nobody is kept from arming: a storm brake may have to be opened while much is broken. The brakes in the log hold
-/// whoever asks, and in whatever way.
-async fn reason(args: &Args, client: &mut Client) -> Result<String, Failure> {
-    if !status::glance(client, false).await?.never_armed {
-        return Ok(args.reason.clone());
-    }
-    let stops: Vec<String> = match doctor::examine(client).await {
-        Ok(diagnosis) => diagnosis.stops().map(Into::into).collect(),
-        // Whoever must arm now can overrule this, too.
-        Err(failure) => vec![format!("the doctor could not look: {}", failure.message)],
-    };
+fn first_reason(args: &Args, stops: &[String]) -> Result<String, Failure> {
     let (Some(first), Some(why)) = (stops.first(), &args.despite) else {
-        return if stops.is_empty() { Ok(args.reason.clone()) } else { Err(objection(&stops)) };
+        return if stops.is_empty() { Ok(args.reason.clone()) } else { Err(objection(stops)) };
     };
     let first: String = first.chars().take(FINDING_CHARS_MAX).collect();
     let more = if stops.len() > 1 { format!(" and {} more", stops.len() - 1) } else { String::new() };

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Change, Millis};
+use quorumfence_machine::{Change, Millis, Version};
 use quorumfence_proto::pb;
 
 use super::super::foresight::{DryRun, foresee};
 use super::super::once::Once;
 use super::super::view::print_change;
 use super::super::{Failure, Globals, duration};
+use super::status;
 
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]
@@ -45,6 +46,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         None => client.change(mutation, |mut client, request| async move { client.disarm(request).await }).await?,
     };
     let lasts = lasts_ms.map_or_else(String::new, |lasts| format!(" for {}", duration::written(lasts)));
-    let message = format!("the cluster starts no new fence{lasts}; those that are decided are carried out");
+    // Asked afterwards, so that nothing delays the disarm or makes it look failed.
+    let decided = match status::cluster(&mut client).await {
+        Ok(cluster) if cluster.version >= Version::PROTECTS_HOSTS => {
+            "are paused, but a power-off already sent may still arrive"
+        }
+        Ok(_) => "are carried out, because pausing them needs cluster version 4",
+        Err(_) => "are paused from cluster version 4 on; check with 'quorumfence fence status'",
+    };
+    let message = format!("the cluster starts no new fence{lasts}; those that are decided {decided}");
     print_change(globals.output, reply.at, message)
 }

@@ -6,10 +6,12 @@ mod capacity;
 mod clocks;
 mod controllers;
 mod fencing;
+mod grouping;
 mod guests;
 mod hosts;
 mod look;
 mod openstack;
+mod probes;
 #[cfg(test)]
 mod sample;
 mod times;
@@ -18,18 +20,21 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 use quorumfence_machine::{
-    ControllerId, GuestProblem, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings,
+    ControllerId, GuestProblem, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings, Version,
 };
+use quorumfence_proto::pb;
 use serde::Serialize;
 
+use self::grouping::{Likeness, grouped};
 use super::super::client::Client;
 use super::super::listing::Look;
 use super::super::output::{Format, Printed, table};
 use super::super::view::age;
+use super::super::view::problem::{HostProblemView, named};
 use super::super::view::targets::TargetsView;
 use super::super::{Exit, Failure, Globals};
 
-/// Hosts whose rows are shown although all is well with them, unless every row is asked for.
+/// Rows of a table of hosts, unless it is wide. With more hosts than this, those that are well are left out.
 const HOSTS_SHOWN: usize = 20;
 
 /// Arguments of `doctor`.
@@ -51,9 +56,19 @@ enum Subject {
     OpenStack(openstack::Args),
 }
 
+/// How an examination learns whether fencing devices work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Devices {
+    /// It logs in to those that look doubtful. Each that does not answer costs its deadline.
+    TestDoubtful,
+    /// It takes the controllers' last readings.
+    LastReadings,
+}
+
 /// Everything that the checks judge.
 struct Patient {
     settings: Settings,
+    version: Version,
     is_laboratory: bool,
     is_changing_members: bool,
     members: Vec<Member>,
@@ -63,7 +78,8 @@ struct Patient {
     guest_problems: Vec<GuestProblem>,
     /// Of each protected guest.
     targets: Vec<TargetsView>,
-    hypervisors_down: Vec<String>,
+    /// As the leader reports them.
+    host_problems: BTreeMap<HostId, Vec<HostProblemView>>,
     /// What each controller sees, or why it cannot be asked.
     sights: BTreeMap<ControllerId, Result<Sight, String>>,
     /// What the fencing devices of doubtful hosts said when they were asked for this.
@@ -82,6 +98,8 @@ struct Member {
 /// What one controller sees.
 struct Sight {
     clock: Clock,
+    /// Whether it could read its boot id; release 0.1.0 does not say.
+    knows_boot: Option<bool>,
     /// How long each other member takes to answer it, or why it does not.
     members: BTreeMap<ControllerId, Result<Millis, String>>,
     hosts: BTreeMap<HostId, Glance>,
@@ -99,6 +117,7 @@ struct Clock {
 struct Glance {
     heartbeat_age: Option<Millis>,
     readings: Option<Readings>,
+    probes: Vec<pb::ProbeReading>,
     /// Guests that take part and start by themselves when the host boots.
     autostarts: u32,
 }
@@ -133,6 +152,8 @@ struct Finding {
     meaning: String,
     /// What to do.
     advice: String,
+    #[serde(skip)]
+    likeness: Option<Likeness>,
 }
 
 /// One subject, looked at.
@@ -182,6 +203,8 @@ struct Seen {
     heartbeat_age_ms: Option<u64>,
     /// Null where it has not looked yet.
     can_fence: Option<bool>,
+    #[serde(skip)]
+    is_heard: bool,
 }
 
 impl Printed for Diagnosis {
@@ -194,8 +217,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let stops = std::cell::Cell::new(0);
     let ask = async |client: &mut Client| {
-        let diagnosis = examine(client).await?;
-        stops.set(diagnosis.stops().count());
+        let diagnosis = examine(client, Devices::TestDoubtful).await?;
+        stops.set(diagnosis.stops().len());
         Ok(vec![diagnosis])
     };
     args.look.print(globals, ask, |all| all.iter().map(|one| one.text(globals.output)).collect()).await?;
@@ -209,13 +232,19 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 /// Asks every controller what it sees, and judges it.
-pub(super) async fn examine(client: &mut Client) -> Result<Diagnosis, Failure> {
-    Ok(Diagnosis::of(&look::look(client).await?))
+pub(super) async fn examine(client: &mut Client, devices: Devices) -> Result<Diagnosis, Failure> {
+    Ok(Diagnosis::of(&look::look(client, devices).await?))
 }
 
 impl Finding {
     fn warning(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { grade: Grade::Warning, what: what.into(), meaning: meaning.into(), advice: advice.into() }
+        Self {
+            grade: Grade::Warning,
+            what: what.into(),
+            meaning: meaning.into(),
+            advice: advice.into(),
+            likeness: None,
+        }
     }
 
     fn stop(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
@@ -244,6 +273,7 @@ impl Diagnosis {
             times::check(patient),
             guests::check(patient),
             capacity::check(patient),
+            probes::check(patient),
         ];
         let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Grade::Stop);
         let ids: Vec<ControllerId> = patient.members.iter().map(|member| member.id).collect();
@@ -263,9 +293,17 @@ impl Diagnosis {
     }
 
     /// Returns what has to go before the cluster is armed.
-    pub(super) fn stops(&self) -> impl Iterator<Item = &str> {
-        let findings = self.checks.iter().flat_map(|check| &check.findings);
-        findings.filter(|finding| finding.grade == Grade::Stop).map(|finding| finding.what.as_str())
+    pub(super) fn stops(&self) -> Vec<String> {
+        grouped(self.findings(Grade::Stop)).into_iter().map(|finding| finding.what).collect()
+    }
+
+    /// Returns how many warnings the text shows.
+    pub(super) fn warnings(&self) -> usize {
+        grouped(self.findings(Grade::Warning)).len()
+    }
+
+    fn findings(&self, grade: Grade) -> impl Iterator<Item = &Finding> {
+        self.checks.iter().flat_map(|check| &check.findings).filter(move |finding| finding.grade == grade)
     }
 
     fn text(&self, format: Format) -> String {
@@ -274,11 +312,14 @@ impl Diagnosis {
             vec![check.name.to_string(), word(grade).to_string(), check.seen.clone()]
         };
         let mut text = table(&["CHECK", "RESULT", "SEEN"], self.checks.iter().map(row).collect(), "");
-        let mut findings: Vec<&Finding> = self.checks.iter().flat_map(|check| &check.findings).collect();
-        findings.sort_by_key(|finding| std::cmp::Reverse(finding.grade));
-        for Finding { grade, what, meaning, advice } in findings {
+        let all = || self.findings(Grade::Stop).chain(self.findings(Grade::Warning));
+        let findings = if format == Format::Wide { all().cloned().collect() } else { grouped(all()) };
+        for Finding { grade, what, meaning, advice, .. } in &findings {
             let grade = word(Some(*grade));
             write!(text, "\n{grade:<9}{what}.\n{:9}{meaning}\n{:9}{advice}\n", "", "").expect("a text grows as needed");
+        }
+        if findings.len() < all().count() {
+            text += "\nLike findings are grouped; 'quorumfence doctor -o wide' lists each.\n";
         }
         text + "\n" + &self.reach() + "\n" + &self.hearing(format) + &guests::table(&self.guests, format)
     }
@@ -310,7 +351,7 @@ impl Diagnosis {
         let names: Vec<&str> = std::iter::once("HEARD BY").chain(names.iter().map(String::as_str)).collect();
         let rows = self.hosts.iter().filter(|row| all || !row.seen_by.values().all(Seen::is_well)).map(row).collect();
         let none = if self.hosts.is_empty() { "No host is enrolled." } else { "Every controller hears every host." };
-        table(&names, rows, none)
+        short_table(&names, rows, none, format)
     }
 }
 
@@ -321,7 +362,7 @@ impl HostRow {
             let glance = sight.hosts.get(&host.id);
             let heartbeat_age_ms = glance.and_then(|glance| glance.heartbeat_age).map(|age| age.0);
             let can_fence = glance.and_then(|glance| glance.readings.as_ref()).map(|seen| seen.fenceable);
-            (by, Seen { heartbeat_age_ms, can_fence })
+            (by, Seen { heartbeat_age_ms, can_fence, is_heard: hosts::is_heard(patient, sight, host) })
         };
         Some(Self { host: host.id.clone(), seen_by: patient.seen().map(seen).collect() })
     }
@@ -329,7 +370,7 @@ impl HostRow {
 
 impl Seen {
     fn is_well(&self) -> bool {
-        self.heartbeat_age_ms.is_some() && self.can_fence != Some(false)
+        self.is_heard && self.can_fence != Some(false)
     }
 
     fn words(&self) -> String {
@@ -350,12 +391,11 @@ fn word(grade: Option<Grade>) -> &'static str {
     }
 }
 
-/// Returns a few names, and how many more there are.
-fn named(names: &[String]) -> String {
-    const SHOWN: usize = 5;
-    let shown = names.iter().take(SHOWN).cloned().collect::<Vec<_>>().join(", ");
-    match names.len().saturating_sub(SHOWN) {
-        0 => shown,
-        more => format!("{shown} and {more} more"),
+/// Returns a table of the first rows, or of all if it is wide.
+fn short_table(columns: &[&str], mut rows: Vec<Vec<String>>, none: &str, format: Format) -> String {
+    if format == Format::Wide || rows.len() <= HOSTS_SHOWN {
+        return table(columns, rows, none);
     }
+    let more = rows.drain(HOSTS_SHOWN..).len();
+    format!("{}{more} more; '-o wide' lists them.\n", table(columns, rows, none))
 }

@@ -61,10 +61,11 @@ fn explained(reply: pb::ExplainReply) -> Result<Explained, Failure> {
 
     let fences: Vec<Fence> = convert::list(reply.fences, "fences").map_err(odd)?;
     let events: Vec<EventRecord> = convert::list(reply.events, "events").map_err(odd)?;
+    let paused = reply.host.as_ref().and_then(|host| host.paused_fence.clone());
     Ok(Explained {
         host: reply.host.map(HostView::of).transpose()?,
         instance: reply.instance.map(InstanceView::of).transpose()?,
-        fences: fences.into_iter().map(FenceView::from).collect(),
+        fences: fences.into_iter().map(|fence| FenceView::of(fence, paused.as_slice())).collect(),
         events: events.into_iter().map(EventView::from).collect(),
     })
 }

@@ -1,6 +1,8 @@
 //! `quorumfence status`
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, Version};
+use std::cell::Cell;
+
+use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
@@ -10,11 +12,12 @@ use super::super::output::{Format, Printed, facts};
 use super::super::view::dash;
 use super::super::view::fence::FenceView;
 use super::super::view::member::MemberView;
+use super::super::view::problem::{HostProblemGroupView, named};
 use super::super::view::settings::SettingsView;
 use super::super::{Exit, Failure, Globals};
 use super::member::listed;
 
-/// Guests that the table names; `-o wide` names all.
+/// Guests and fences that the table names; `-o wide` names all.
 const PROBLEMS_SHOWN: usize = 10;
 
 /// Arguments of `status`.
@@ -23,6 +26,10 @@ pub struct Args {
     /// Ask one controller for what it has, without a quorum; it may be old.
     #[arg(long)]
     local: bool,
+    /// Exit with code 4 if something needs a person. Planned stops, maintenance, a disarmed cluster and segments that are off do not
+    /// count by themselves.
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
     #[command(flatten)]
     look: Look,
 }
@@ -52,6 +59,10 @@ struct StatusView {
     parked: u32,
     guest_problems: Vec<ProblemView>,
     hypervisors_down: Vec<String>,
+    host_problems: Vec<HostProblemGroupView>,
+    segments_off: Vec<String>,
+    /// What `--check` fails for.
+    needs_person: Vec<String>,
     fences: Vec<FenceView>,
     settings: SettingsView,
 }
@@ -86,8 +97,23 @@ impl Printed for StatusView {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| Ok(vec![view(asked(client, args.local).await?)?]);
-    args.look.print(globals, ask, |status| status.iter().map(|status| text(status, globals.output)).collect()).await
+    let causes = Cell::new(Vec::new());
+    let ask = async |client: &mut Client| {
+        let mut reply = asked(client, args.local).await?;
+        if !args.local && reply.leader.as_ref().is_none_or(|leader| leader.id != reply.controller) {
+            // A follower's cluster clock stands still between entries. By now the client has found the leader.
+            reply.host_problems = glance(client, false).await?.host_problems;
+        }
+        let status = view(reply)?;
+        causes.set(status.needs_person.clone());
+        Ok(vec![status])
+    };
+    args.look.print(globals, ask, |status| status.iter().map(|status| text(status, globals.output)).collect()).await?;
+    let causes = causes.take();
+    if args.check && !causes.is_empty() {
+        return Err(Failure { causes, ..Failure::new(Exit::Held, "the cluster needs a person") });
+    }
+    Ok(())
 }
 
 /// Returns what whoever answers says of the cluster.
@@ -123,7 +149,10 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
     let fences: Vec<Fence> =
         convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
     let hosts = reply.hosts.unwrap_or_default();
-    Ok(StatusView {
+    let absent =
+        reply.members.iter().filter(|member| member.role() == pb::MemberRole::Voter && member.answers == Some(false));
+    let absent: Vec<ControllerId> = absent.filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id))).collect();
+    let status = StatusView {
         cluster: cluster.name,
         cluster_id: cluster.id.to_string(),
         armed: cluster.armed,
@@ -156,9 +185,46 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
             .map(|row| understood::<_, GuestProblem>(row).map(Into::into))
             .collect::<Result<_, _>>()?,
         hypervisors_down: reply.hypervisors_down,
-        fences: fences.into_iter().map(FenceView::from).collect(),
+        host_problems: reply.host_problems.into_iter().map(Into::into).collect(),
+        segments_off: reply.segments_off,
+        needs_person: Vec::new(),
+        fences: fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect(),
         settings: cluster.settings.into(),
-    })
+    };
+    Ok(StatusView { needs_person: needs_person(&status, &absent), ..status })
+}
+
+fn needs_person(status: &StatusView, absent_voters: &[ControllerId]) -> Vec<String> {
+    let hosts = status.host_problems.iter().filter(|group| group.first.needs_person);
+    let mut causes: Vec<String> = hosts.map(HostProblemGroupView::sentence).collect();
+    // A controller of release 0.1.0 reports no problems, only counts.
+    let lost = status.hosts.lost + status.hosts.fencing;
+    causes.extend((lost > 0 && status.host_problems.is_empty()).then(|| format!("{lost} host(s) are lost")));
+    for (kind, what) in [(ProblemKind::RunsTwice, "are running twice"), (ProblemKind::Down, "are down")] {
+        let guests = status.guest_problems.iter().filter(|guest| guest.problem == kind.name());
+        let guests: Vec<String> = guests.map(|guest| guest.name.clone()).collect();
+        causes.extend((!guests.is_empty()).then(|| format!("{} guest(s) {what}: {}", guests.len(), named(&guests))));
+    }
+    causes.extend(status.storm_brake_closed.then(|| "the storm limit has tripped".into()));
+    causes.extend(status.leader.is_none().then(|| "no controller leads".into()));
+    causes.extend(absent_voters.iter().map(|voter| format!("{voter} does not answer the leader")));
+    causes
+}
+
+/// Returns the lines about hosts and segments. Their number does not depend on the size of the cluster.
+fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
+    let mut lines = Vec::new();
+    for group in &status.host_problems {
+        lines.extend([(group.first.label(), group.sentence()), ("", group.advice())]);
+    }
+    if !status.host_problems.iter().all(HostProblemGroupView::names_all) {
+        lines.push(("note", "'quorumfence host list --columns host,problems' lists every host".into()));
+    }
+    if let Some(first) = status.segments_off.first() {
+        lines.push(("note", format!("HA is OFF for segment {}: no host is fenced there", named(&status.segments_off))));
+        lines.push(("", format!("'quorumfence segment set {first} --ha on' switches it on.")));
+    }
+    lines
 }
 
 fn text(status: &StatusView, format: Format) -> String {
@@ -185,16 +251,14 @@ fn text(status: &StatusView, format: Format) -> String {
         let what = "waits: 'quorumfence cluster upgrade' uses what this release brings, once every controller runs it";
         lines.push(("upgrade", what.into()));
     }
-    if !status.hypervisors_down.is_empty() {
-        lines.push(("attention", format!("the hypervisor does not answer on {}", status.hypervisors_down.join(", "))));
-    }
+    lines.extend(host_lines(status));
     let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
     lines.extend(status.guest_problems.iter().take(shown).map(|problem| ("attention", problem.message.clone())));
     if let more @ 1.. = status.guest_problems.len().saturating_sub(shown) {
         lines.push(("attention", format!("{more} more; '-o wide' lists them")));
     }
     if status.storm_brake_closed {
-        lines.insert(2, ("storm brake", "CLOSED: too many fences; 'quorumfence arm' opens it".into()));
+        lines.insert(2, ("storm brake", "CLOSED: too many fences; 'quorumfence arm --reason TEXT' opens it".into()));
     }
     if status.members_changing {
         let what = "CHANGING: until that ends, decisions need a majority of the old voters besides one of the new";
@@ -208,7 +272,10 @@ fn text(status: &StatusView, format: Format) -> String {
     }
     let mut text = facts(&lines) + "\n" + &listing(format, &status.members);
     if !status.fences.is_empty() {
-        text += &("\n".to_string() + &listing(format, &status.fences));
+        text += &("\n".to_string() + &listing(format, &status.fences[..shown.min(status.fences.len())]));
+    }
+    if let more @ 1.. = status.fences.len().saturating_sub(shown) {
+        text += &format!("{more} more; 'quorumfence fence status' lists them\n");
     }
     text
 }

@@ -1,7 +1,8 @@
 //! Hosts as the command line shows them.
 
 use quorumfence_machine::{
-    BootId, CastVote, ControllerId, Driver, Host, HostId, HostState, Power, Reason, Reserve, SystemUuid, WallMillis,
+    BootId, CastVote, ControllerId, Driver, Enrolment, Host, HostId, HostState, Millis, Power, Reason, Reserve,
+    SystemUuid, WallMillis,
 };
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -10,6 +11,7 @@ use super::super::Failure;
 use super::super::client::understood;
 use super::super::listing::{Column, Listed};
 use super::super::output::{Printed, facts};
+use super::problem::{HostProblemView, span};
 use super::{age, carried, dash, instant};
 
 /// One host with what the answering controller knows of it.
@@ -42,12 +44,38 @@ pub(in super::super) struct HostView {
     readiness: Option<ReadinessView>,
     ping: Option<String>,
     health: Option<String>,
+    /// All of them; `ping` and `health` are the first of each kind.
+    probes: Vec<ProbeView>,
     levels: Vec<LevelView>,
     system_uuid: Option<SystemUuid>,
     memory_mib: Option<u64>,
     running: usize,
     pub(in super::super) votes: Vec<VoteView>,
     pub(in super::super) reasons: Vec<String>,
+    problems: Vec<HostProblemView>,
+    bounds: Option<BoundsView>,
+}
+
+/// A probe, with the answering controller's last result.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ProbeView {
+    kind: &'static str,
+    address: String,
+    /// Null until it has been tried.
+    answers: Option<bool>,
+    not_sent: Option<String>,
+}
+
+/// Times from a host's last heartbeat.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BoundsView {
+    suspect_after_ms: u64,
+    lost_after_ms: u64,
+    dead_fenced_within_ms: Option<u64>,
+    silent_fenced_within_ms: Option<u64>,
+    stop_grace_ms: Option<u64>,
 }
 
 /// What the slow look at the fencing devices said.
@@ -126,6 +154,9 @@ impl HostView {
             readiness: report.readiness.map(ReadinessView::from),
             levels: enrolment.iter().flat_map(|enrolment| &enrolment.levels).map(LevelView::of).collect(),
             segment: enrolment.as_ref().map(|enrolment| enrolment.segment.to_string()),
+            probes: enrolment.iter().flat_map(|enrolment| ProbeView::all(enrolment, &report.probes)).collect(),
+            problems: report.problems.into_iter().map(Into::into).collect(),
+            bounds: report.bounds.map(Into::into),
             ping: enrolment.as_ref().and_then(|enrolment| enrolment.ping.clone()),
             health: enrolment.and_then(|enrolment| enrolment.health),
             system_uuid: host.agent.as_ref().and_then(|agent| agent.system_uuid),
@@ -138,6 +169,57 @@ impl HostView {
 
     fn condition(&self) -> String {
         format!("{}{}", self.state, if self.hypervisor_down { " (hypervisor down)" } else { "" })
+    }
+}
+
+impl ProbeView {
+    fn all(enrolment: &Enrolment, readings: &[pb::ProbeReading]) -> Vec<Self> {
+        let view = |kind, address: &String| {
+            let reading = readings.iter().find(|reading| reading.address == *address);
+            let not_sent = reading.and_then(|reading| reading.not_sent.clone());
+            Self { kind, address: address.clone(), answers: reading.map(|reading| reading.answers), not_sent }
+        };
+        let pings = enrolment.pings().map(|address| view("ping", address));
+        pings.chain(enrolment.health_checks().map(|address| view("health", address))).collect()
+    }
+
+    fn words(&self) -> String {
+        let address = &self.address;
+        match (&self.not_sent, self.answers) {
+            (Some(why), _) => format!("{address} CANNOT BE SENT: {why}"),
+            (None, Some(true)) => format!("{address} answers"),
+            (None, Some(false)) => format!("{address} DOES NOT ANSWER"),
+            (None, None) => address.clone(),
+        }
+    }
+}
+
+impl From<pb::FenceBounds> for BoundsView {
+    fn from(bounds: pb::FenceBounds) -> Self {
+        Self {
+            suspect_after_ms: bounds.suspect_ms,
+            lost_after_ms: bounds.silence_ms,
+            dead_fenced_within_ms: bounds.dead_ms,
+            silent_fenced_within_ms: bounds.silent_ms,
+            stop_grace_ms: bounds.stop_grace_ms,
+        }
+    }
+}
+
+impl BoundsView {
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let words = |lost: u64, fenced: Option<u64>| {
+            let lost = if lost.is_multiple_of(1000) { span(lost) } else { Millis(lost).to_string() };
+            match fenced.map(|fenced| span(fenced.next_multiple_of(1000))) {
+                Some(fenced) => format!("lost after {lost}; fenced within {fenced} with all retries, unless held back"),
+                None => format!("lost after {lost}; never fenced by the cluster"),
+            }
+        };
+        let dead = self.dead_fenced_within_ms;
+        let mut lines = Vec::from_iter(dead.map(|_| ("if it reads off", words(self.suspect_after_ms, dead))));
+        lines.push(("if only silent", words(self.lost_after_ms, self.silent_fenced_within_ms)));
+        lines.extend(self.stop_grace_ms.map(|grace| ("stop grace", span(grace))));
+        lines
     }
 }
 
@@ -208,6 +290,10 @@ impl Listed for HostView {
         Column::new("INSTANCES", |host| host.running.to_string()),
         Column::wide("MEMORY MIB", |host| dash(host.memory_mib)),
         Column::wide("MACHINE", |host| dash(host.system_uuid)),
+        Column::new("PROBLEMS", |host| {
+            let cells: Vec<String> = host.problems.iter().map(HostProblemView::cell).collect();
+            dash((!cells.is_empty()).then(|| cells.join(", ")))
+        }),
         Column::new("WAITS FOR", |host| dash(host.reasons.first())),
     ];
     const NONE: &'static str = "No host is known; 'quorumfence token create --role agent' admits one.";
@@ -220,9 +306,11 @@ pub(in super::super) fn host_facts(host: &HostView) -> String {
         (true, false) => "joined, does not attend this controller",
         (false, _) => "not joined",
     };
-    let mut lines = vec![
-        ("host", host.name.to_string()),
-        ("state", host.condition()),
+    let mut lines = vec![("host", host.name.to_string()), ("state", host.condition())];
+    for problem in &host.problems {
+        lines.extend([(problem.label(), problem.sentence(host.name.as_str())), ("", problem.advice.clone())]);
+    }
+    lines.extend([
         ("boot", dash(host.boot)),
         ("fence", dash(host.fence.map(|token| format!("#{token}")))),
         ("segment", dash(host.segment.as_ref())),
@@ -232,9 +320,12 @@ pub(in super::super) fn host_facts(host: &HostView) -> String {
         ("lease left", age(host.lease_left_ms)),
         ("machine", dash(host.system_uuid)),
         ("memory", host.memory_mib.map_or_else(|| "-".into(), |mib| format!("{mib} MiB"))),
-        ("ping", dash(host.ping.as_ref())),
-        ("health", dash(host.health.as_ref())),
-    ];
+    ]);
+    for kind in ["ping", "health"] {
+        let mut probes = host.probes.iter().filter(|probe| probe.kind == kind).map(ProbeView::words);
+        lines.push((kind, dash(probes.next())));
+        lines.extend(probes.map(|words| (kind, words)));
+    }
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
     lines.extend(host.compute_stopped.then(|| ("nova-compute", "has stopped, as a monitor said last".into())));
@@ -256,6 +347,7 @@ pub(in super::super) fn host_facts(host: &HostView) -> String {
     for level in &host.levels {
         lines.extend(level.devices.iter().map(|device| ("fencing", device.words())));
     }
+    lines.extend(host.bounds.iter().flat_map(BoundsView::lines));
     lines.extend(host.reasons.iter().map(|reason| ("waits for", reason.clone())));
     facts(&lines)
 }

@@ -24,6 +24,7 @@ pub(super) struct Cover {
 pub(super) struct Unprotected {
     not_opted_in: usize,
     not_enrolled: usize,
+    segment_off: usize,
     no_evacuation: usize,
     no_fencing_level: usize,
     maintenance: usize,
@@ -140,16 +141,18 @@ impl Unprotected {
         match host.enrolment.as_ref().zip(segment) {
             _ if !row.ha_enabled => self.not_opted_in += 1,
             None => self.not_enrolled += 1,
+            Some((_, segment)) if !segment.policy.enabled => self.segment_off += 1,
             Some((_, segment)) if !segment.evacuation_enabled => self.no_evacuation += 1,
             Some((enrolment, _)) if enrolment.levels.is_empty() => self.no_fencing_level += 1,
             Some(_) => self.maintenance += usize::from(host.maintenance.is_some()),
         }
     }
 
-    pub(super) fn named(&self) -> [(&'static str, usize); 5] {
+    pub(super) fn named(&self) -> [(&'static str, usize); 6] {
         [
             ("not_opted_in", self.not_opted_in),
             ("not_enrolled", self.not_enrolled),
+            ("segment_off", self.segment_off),
             ("no_evacuation", self.no_evacuation),
             ("no_fencing_level", self.no_fencing_level),
             ("maintenance", self.maintenance),

@@ -51,7 +51,7 @@ fn board() -> Board {
         board.view.heard(&name, boot(1), Millis(1000), Millis(1000));
         let outcomes = vec![("192.0.2.1:623".into(), Outcome::Observed(Power::On))];
         let at = WallMillis(1_700_000_000_000);
-        board.readiness.insert(name, Readiness { at, outcomes, fenceable_at: Some(at) });
+        board.readiness.insert(name, Readiness { at, outcomes, fenceable_at: Some(at), unfenceable_since: None });
     }
     board
 }
@@ -101,6 +101,8 @@ fn a_scrape_tells_of_ten_thousand_hosts() {
         answering: Some(2),
         quorum_silence: Some(Duration::from_millis(20)),
         facts,
+        problems: problems::of_all(&log.state, &sights, Now::default()),
+        knows_boot: true,
         sights,
         report: Arc::default(),
         tally: Tally::default(),
@@ -247,6 +249,7 @@ fn an_instance_that_would_stay_down_or_is_down_is_counted_once() {
     );
     check(|fleet| (fleet.instances[0].ha_enabled, fleet.instances[0].state) = (false, InstanceState::Stopped), &[]);
     check(|fleet| (fleet.instances[0].ha_enabled, fleet.segment.platform) = (false, Platform::Nova), &[]);
+    check(|fleet| fleet.segment.policy.enabled = false, &[("segment_off", 2)]);
     check(|fleet| fleet.segment.evacuation_enabled = false, &[("no_evacuation", 2)]);
     check(|fleet| fleet.hosts[0].enrolment.as_mut().unwrap().levels.clear(), &[("no_fencing_level", 2)]);
     check(|fleet| fleet.hosts[0].maintenance = Some(maintenance()), &[("maintenance", 2)]);

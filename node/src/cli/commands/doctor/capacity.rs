@@ -1,36 +1,69 @@
-//! Room: how many hosts may be lost before a guest finds none.
+//! Capacity: how many hosts may be lost before a guest finds no room, or the minimum healthy share holds a fence back.
 
-use quorumfence_machine::{Capacity, LOSSES_MAX, Segment, TooMuch, capacity};
+use quorumfence_machine::{LOSSES_MAX, TooMuch, capacity};
 
-use super::{Check, Finding, Patient, named};
+use super::{Check, Finding, Patient};
 
 pub(super) fn check(patient: &Patient) -> Check {
-    let used = patient.segments.iter().map(|segment| (segment, capacity(segment, &patient.hosts, &patient.instances)));
-    let used: Vec<(&Segment, Capacity)> = used.filter(|(_, capacity)| capacity.protected > 0).collect();
-    let words = |(segment, capacity): &(&Segment, Capacity)| {
-        let or_more = if capacity.losses == LOSSES_MAX { " or more" } else { "" };
-        format!("{} of {} hosts{or_more} may be lost in segment {}", capacity.losses, capacity.hosts, segment.id)
-    };
-    let seen = match used.iter().min_by_key(|(_, capacity)| capacity.losses) {
-        Some(scarcest) => words(scarcest),
-        None => "no guest that takes part runs".into(),
-    };
-    let findings = used.iter().filter_map(|(segment, capacity)| {
-        let TooMuch { lost, parked } = capacity.too_much.as_ref().filter(|loss| loss.lost.len() == 1)?;
-        let lost: Vec<String> = lost.iter().map(ToString::to_string).collect();
-        Some(Finding::warning(
-            format!("segment {} has no room for the loss of {}", segment.id, named(&lost)),
-            format!("{parked} of its guests would wait until a host is back."),
-            "Add a host, or take guests of low priority out.",
-        ))
-    });
-    Check { name: "capacity", seen, findings: findings.collect() }
+    let (mut findings, mut limits) = (Vec::new(), Vec::new());
+    for segment in &patient.segments {
+        let (id, percent) = (&segment.id, segment.minimum_healthy_percent);
+        let room = capacity(segment, &patient.hosts, &patient.instances);
+        let allowed = segment.losses_allowed(&patient.hosts, patient.version);
+        // Nova's instances are not known beforehand, but the share holds their recovery too.
+        if allowed == 0 && room.hosts > 1 && (room.protected > 0 || segment.platform.is_nova()) {
+            let finding = Finding::warning(
+                format!("segment {id} would not recover the next host that it loses"),
+                format!("It keeps {percent} % of its hosts healthy, so that fence would wait for a person."),
+                format!("Add a host, bring one back, or run 'quorumfence segment set {id} --minimum-healthy PERCENT'."),
+            );
+            findings.push(finding.among("segments are at their minimum healthy share", id));
+        }
+        if room.protected == 0 {
+            continue;
+        }
+        let (losses, why) = if !segment.policy.enabled || !segment.evacuation_enabled {
+            (0, ", which recovers no guest".into())
+        } else if allowed < room.losses {
+            (allowed, format!(", which keeps {percent} % healthy"))
+        } else {
+            (room.losses, String::new())
+        };
+        let or_more = if losses == LOSSES_MAX && allowed > losses { " or more" } else { "" };
+        limits.push((losses, format!("{losses} of {} hosts{or_more} may be lost in segment {id}{why}", room.hosts)));
+        if let Some(TooMuch { lost, parked }) = room.too_much.filter(|loss| loss.lost.len() == 1) {
+            let finding = Finding::warning(
+                format!("segment {id} has no room for the loss of {}", lost[0]),
+                format!("{parked} of its guests would wait until a host is back."),
+                "Add a host, or take guests of low priority out.",
+            );
+            findings.push(finding.among("segments have no room for the loss of a host", id));
+        }
+    }
+    let scarcest = limits.into_iter().min_by_key(|(losses, _)| *losses);
+    let seen = scarcest.map_or_else(|| "no guest that takes part runs".into(), |(_, words)| words);
+    Check { name: "capacity", seen, findings }
 }
 
 #[cfg(test)]
 mod tests {
     use super::super::sample::patient;
     use super::*;
+
+    #[test]
+    fn a_loss_that_the_minimum_healthy_share_would_hold_is_not_promised() {
+        let of_three = |percent| {
+            let mut patient = patient();
+            patient.hosts.push(patient.hosts[0].clone());
+            patient.hosts[2].id = crate::sample::host("c");
+            patient.segments[0].minimum_healthy_percent = percent;
+            let Check { seen, findings, .. } = check(&patient);
+            (seen, findings.len())
+        };
+        assert_eq!(of_three(33), ("2 of 3 hosts may be lost in segment default".into(), 0));
+        assert_eq!(of_three(50), ("1 of 3 hosts may be lost in segment default, which keeps 50 % healthy".into(), 0));
+        assert_eq!(of_three(67), ("0 of 3 hosts may be lost in segment default, which keeps 67 % healthy".into(), 1));
+    }
 
     #[test]
     fn the_first_loss_that_has_no_room_is_told() {

@@ -1,6 +1,6 @@
 //! The controllers: how many decide, and whether each reaches the others.
 
-use quorumfence_machine::ControllerId;
+use quorumfence_machine::{ControllerId, Version};
 
 use super::{Check, Finding, Member, Patient};
 
@@ -20,6 +20,21 @@ pub(super) fn check(patient: &Patient) -> Check {
         ))
     }));
     findings.extend(number(voters));
+    for (id, _) in patient.seen().filter(|(_, sight)| sight.knows_boot == Some(false)) {
+        let finding = Finding::warning(
+            format!("{id} cannot read the boot id of its machine"),
+            "If it runs on an enrolled host, it may vote to power that host off, and the quorum may go with it.",
+            "Let it read /proc/sys/kernel/random/boot_id (remove ProcSubset=pid from its unit), then restart it.",
+        );
+        findings.push(finding.among("controllers cannot read their boot id", id));
+    }
+    if patient.version < Version::PROTECTS_HOSTS {
+        findings.push(Finding::warning(
+            format!("the cluster version is {}, below {}", patient.version.0, Version::PROTECTS_HOSTS.0),
+            "A planned reboot counts as a failure, and a fence that is decided cannot be paused or cancelled.",
+            "Once every controller runs this release, run 'quorumfence cluster upgrade'.",
+        ));
+    }
     if patient.is_changing_members {
         findings.push(Finding::warning(
             "the voters are changing",
@@ -41,8 +56,8 @@ fn does_not_answer(member: &Member) -> Finding {
     let Member { id, address, votes, .. } = member;
     let what = format!("{id} at {address} does not answer the leader");
     let advice = format!(
-        "Look at its process and its log. When it is gone for good, 'quorumfence member replace {id}' puts another one in its \
-         place."
+        "Look at its process and its log. When it is gone for good, 'quorumfence member replace {id} NEW' puts another one in \
+         its place."
     );
     if *votes {
         let meaning = "Its vote is missing: fewer of the others may fail before nothing is fenced any more.";
@@ -100,6 +115,17 @@ mod tests {
     #[test]
     fn three_that_reach_each_other_are_well() {
         assert_eq!(found(|_| {}), []);
+    }
+
+    #[test]
+    fn a_hidden_boot_id_and_an_old_cluster_version_are_reported() {
+        let found = found(|patient| {
+            seen_by(patient, 2).knows_boot = Some(false);
+            seen_by(patient, 3).knows_boot = None;
+            patient.version = Version(3);
+        });
+        let expected = ["controller-2 cannot read the boot id of its machine", "the cluster version is 3, below 4"];
+        assert_eq!(found, expected.map(|what| (Grade::Warning, what.into())));
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Whether every host could be fenced at this moment, and whether its BMC is its own.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{Driver, Host, HostState, Outcome, Power};
 
@@ -33,50 +33,82 @@ fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
     let id = &host.id;
     let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
     let devices: Vec<_> = levels.flat_map(|level| &level.devices).collect();
+    let enrol = format!("'quorumfence host enrol {id} --bmc ADDRESS --user USER --password-file FILE'");
     if devices.is_empty() {
-        return vec![Finding::warning(
-            format!("host {id} has no fencing device"),
-            "When it dies its guests stay down until it boots again, or a person vouches that it is dead.",
-            format!("Give it one with 'quorumfence host enrol {id} --bmc ADDRESS'."),
-        )];
+        return vec![
+            Finding::warning(
+                format!("host {id} has no fencing device"),
+                "When it dies its guests stay down until it boots again, or a person vouches that it is dead.",
+                format!("Give it one with {enrol}."),
+            )
+            .among("hosts have no fencing device", id),
+        ];
     }
     let test = format!("'quorumfence fence test {id}' asks again.");
     let Some(Readings { fenceable, devices: said }) = readings(patient, host) else {
         let meaning = "Whether it could be fenced is not known.";
-        return vec![Finding::stop(format!("nobody asked the fencing devices of host {id} yet"), meaning, test)];
+        let what = format!("nobody asked the fencing devices of host {id} yet");
+        return vec![
+            Finding::stop(what, meaning, test).among("hosts have fencing devices that were not asked yet", id),
+        ];
     };
     if !fenceable {
-        return vec![Finding::stop(
-            format!("host {id} cannot be fenced: {}", told(said)),
-            "When it dies nothing proves it, and its guests stay down until a person vouches that it is dead.",
-            format!("Correct the device, its address or its password, and enrol {id} again. {test}"),
-        )];
+        return vec![
+            Finding::stop(
+                format!("host {id} cannot be fenced: {}", told(said)),
+                "When it dies nothing proves it, and its guests stay down until a person vouches that it is dead.",
+                format!("Repair the device, or correct its login with {enrol}. {test}"),
+            )
+            .among(format!("hosts cannot be fenced ({})", causes(said)), id),
+        ];
     }
     let mut findings = Vec::new();
     let is_off = said.iter().any(|(_, said)| *said == Outcome::Observed(Power::Off));
     if is_off && host.up_boot().is_some() {
-        findings.push(Finding::stop(
-            format!("host {id} is up, and its fencing device says that it is off: {}", told(said)),
-            format!("The device is another machine's: a fence would cut the power of that one, and {id} would run on."),
-            format!("Find the BMC of {id}, and enrol it again with that address."),
-        ));
+        findings.push(
+            Finding::stop(
+                format!("host {id} is up, and its fencing device says that it is off: {}", told(said)),
+                format!(
+                    "The device is another machine's: a fence would cut the power of that one, and {id} would run on."
+                ),
+                format!("Find the BMC of {id}, and run {enrol}."),
+            )
+            .among("hosts are up while their fencing device reads off", id),
+        );
     }
     findings.extend(patient.seen().filter_map(|(by, sight)| {
         let seen = sight.hosts.get(id)?.readings.as_ref().filter(|seen| !seen.fenceable)?;
-        Some(Finding::warning(
-            format!("{by} cannot fence host {id}: {}", told(&seen.devices)),
-            "Others can, and attempts go round the controllers: a fence takes longer.",
-            format!("Let {by} reach the device."),
-        ))
+        Some(
+            Finding::warning(
+                format!("{by} cannot fence host {id}: {}", told(&seen.devices)),
+                "Others can, and attempts go round the controllers: a fence takes longer.",
+                format!("Let {by} reach the device."),
+            )
+            .among(format!("hosts cannot be fenced by {by}"), id),
+        )
     }));
-    if devices.iter().all(|device| device.identity.is_none() && device.driver != Driver::Laboratory) {
-        findings.push(Finding::warning(
-            format!("the fencing device of host {id} does not say which machine it belongs to"),
-            "That a fence hits the right one rests on the address that was typed.",
-            "Let the BMC switch its identify light on, and look which machine shows it.",
-        ));
-    }
+    let is_anonymous = devices.iter().all(|device| device.identity.is_none() && device.driver != Driver::Laboratory);
+    findings.extend(is_anonymous.then(|| anonymous(host)));
     findings
+}
+
+fn anonymous(host: &Host) -> Finding {
+    let finding = Finding::warning(
+        format!("the fencing device of host {} does not say which machine it belongs to", host.id),
+        "That a fence hits the right one rests on the address that was typed.",
+        "Let the BMC switch its identify light on, and look which machine shows it.",
+    );
+    finding.among("hosts have a fencing device that does not identify its machine", &host.id)
+}
+
+/// Returns why devices failed, without their addresses.
+fn causes(devices: &[(String, Outcome<Power>)]) -> String {
+    let causes = devices.iter().filter_map(|(_, said)| match said {
+        Outcome::Observed(_) => None,
+        Outcome::Refused(refusal) => Some(refusal.to_string()),
+        Outcome::Unknown(doubt) => Some(doubt.to_string()),
+    });
+    Vec::from_iter(causes.collect::<BTreeSet<_>>()).join("; ")
 }
 
 /// Returns what each device said, once.

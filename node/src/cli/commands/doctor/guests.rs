@@ -5,12 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_drivers::hypervisor::ties::{Tie, ties};
 use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
 
-use super::{Check, Finding, Patient, named};
-use crate::cli::output::{self, Format};
+use super::{Check, Finding, Patient, named, short_table};
+use crate::cli::output::Format;
 use crate::cli::view::targets::TargetsView;
 
 /// With more protected guests the table shows only those without a target, unless it is wide.
 const GUESTS_SHOWN: usize = 20;
+
+/// Problems of one kind that are listed one by one, because each has its own cause. More are grouped.
+const PROBLEMS_SHOWN: usize = 5;
 
 /// Where libvirt keeps images unless told otherwise: on the host's own disk.
 const OWN_DISK: &str = "/var/lib/libvirt/";
@@ -18,7 +21,7 @@ const OWN_DISK: &str = "/var/lib/libvirt/";
 pub(super) fn check(patient: &Patient) -> Check {
     let protected: Vec<&Instance> = patient.instances.iter().filter(|row| row.ha_enabled).collect();
     let mut findings = self_starting(patient);
-    findings.extend(patient.guest_problems.iter().map(|found| problem(found, &protected)));
+    findings.extend(ProblemKind::ALL.into_iter().flat_map(|kind| problems(patient, kind, &protected)));
     findings.extend(unguarded(patient));
     findings.extend(without_target(patient));
     findings.extend(transient(&protected));
@@ -40,11 +43,14 @@ fn self_starting(patient: &Patient) -> Vec<Finding> {
     let finding = |host: &Host| {
         let told = patient.seen().filter_map(|(_, sight)| sight.hosts.get(&host.id));
         let guests = told.map(|glance| glance.autostarts).max().filter(|guests| *guests > 0)?;
-        Some(Finding::stop(
-            format!("host {} starts {guests} guest(s) by itself when it boots, and they take part", host.id),
-            "When it comes back after a fence they run there and on the host that they were moved to.",
-            "Its agent cannot switch their autostart off: 'virsh autostart --disable GUEST' says why.",
-        ))
+        Some(
+            Finding::stop(
+                format!("host {} starts {guests} guest(s) by itself when it boots, and they take part", host.id),
+                "When it comes back after a fence they run there and on the host that they were moved to.",
+                "Its agent cannot switch their autostart off: 'virsh autostart --disable GUEST' says why.",
+            )
+            .among("hosts start protected guests by themselves when they boot", &host.id),
+        )
     };
     patient.hosts.iter().filter_map(finding).collect()
 }
@@ -99,11 +105,27 @@ fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
             Finding::warning(
                 format!("segment {} moves no guest, and {count} of its guests take part", segment.id),
                 "They stay down until their host boots again.",
-                "Enrol its hosts in a segment that was created without --no-evacuation.",
+                format!("Run 'quorumfence segment set {} --evacuation on'.", segment.id),
             )
+            .among("segments have protected guests and move none", &segment.id)
         })
     });
     finding.collect()
+}
+
+fn problems(patient: &Patient, kind: ProblemKind, protected: &[&Instance]) -> Vec<Finding> {
+    let plural = match kind {
+        ProblemKind::RunsTwice => "guests are running twice",
+        ProblemKind::Down => "guests are down",
+        ProblemKind::Misconfigured => "guests are misconfigured",
+        ProblemKind::Pinned => "guests cannot leave their host",
+    };
+    let found: Vec<&GuestProblem> = patient.guest_problems.iter().filter(|found| found.kind == kind).collect();
+    let findings = found.iter().map(|guest| {
+        let finding = problem(guest, protected);
+        if found.len() > PROBLEMS_SHOWN { finding.among(plural, &guest.name) } else { finding }
+    });
+    findings.collect()
 }
 
 fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
@@ -127,7 +149,7 @@ fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
         ProblemKind::Misconfigured => Finding::warning(
             what,
             "It may not be recovered as its owner intends.",
-            "Correct its definition; 'quorumfence instance set GUEST --protection on|off' rewrites both of its tags.",
+            "Correct its definition; 'quorumfence instance set GUEST --protection on' (or off) rewrites both of its tags.",
         ),
         ProblemKind::Pinned => Finding::warning(
             what,
@@ -155,7 +177,8 @@ fn unguarded(patient: &Patient) -> Vec<Finding> {
         let guests = patient.instances.iter().filter(|row| details.unguarded.contains(&row.id));
         let guests = named(&Vec::from_iter(guests.map(|row| row.name.clone())));
         let what = format!("{} has no start guard, and has definitions of other hosts' guests: {guests}", host.id);
-        findings.push(Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", ADVICE));
+        let finding = Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", ADVICE);
+        findings.push(finding.among("hosts have no start guard, and definitions of other hosts' guests", &host.id));
     }
     if !hosts.is_empty() {
         let what = format!("libvirt has not loaded the start guard on {}", named(&hosts));
@@ -204,7 +227,7 @@ pub(super) fn table(guests: &[TargetsView], format: Format) -> String {
     let shown = guests.iter().filter(|guest| all || guest.hosts.is_empty());
     let rows = shown.map(|guest| vec![guest.name.clone(), guest.summary()]).collect();
     let none = "Every protected guest could run on another host, each taken alone; '-o wide' lists them.";
-    format!("\n{}", output::table(&["GUEST", "COULD RUN ON"], rows, none))
+    format!("\n{}", short_table(&["GUEST", "COULD RUN ON"], rows, none, format))
 }
 
 #[cfg(test)]

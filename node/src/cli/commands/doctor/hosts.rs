@@ -2,7 +2,8 @@
 
 use quorumfence_machine::{ControllerId, Host, HostState, Millis};
 
-use super::{Check, Finding, Patient};
+use super::{Check, Finding, Grade, HostProblemView, Patient, Sight, grouped};
+use crate::cli::view::problem::span;
 
 /// Heartbeats that may be missing before a host counts as not heard.
 const BEATS_MISSED: u64 = 3;
@@ -10,82 +11,131 @@ const BEATS_MISSED: u64 = 3;
 /// A busy machine may be so much later than that.
 const SLACK: Millis = Millis(1000);
 
+/// The problems that say why a host sends no heartbeat.
+const NO_HEARTBEAT: [&str; 5] = ["silent", "off", "degraded", "rebooting", "agent_stopped"];
+
 pub(super) fn check(patient: &Patient) -> Check {
     let enrolled = patient.hosts.iter().filter(|host| host.enrolment.is_some()).count();
     let up = patient.hosts.iter().filter(|host| host.up_boot().is_some()).count();
-    let mut findings: Vec<Finding> = patient.hosts.iter().filter_map(|host| finding(patient, host)).collect();
-    if !patient.hypervisors_down.is_empty() {
-        findings.push(Finding::warning(
-            format!("the hypervisor does not answer on {}", super::named(&patient.hypervisors_down)),
-            "No guest is recovered there, and changes of its guests are not seen.",
-            "Run 'virsh list' there, and restart libvirtd if that fails.",
-        ));
+    let mut findings: Vec<Finding> = patient.hosts.iter().flat_map(|host| of_host(patient, host)).collect();
+    for id in patient.segments.iter().filter(|segment| !segment.policy.enabled).map(|segment| &segment.id) {
+        let finding = Finding::warning(
+            format!("HA is switched off for segment {id}"),
+            "Its hosts are not fenced, and their guests are not recovered.",
+            format!("Switch it on with 'quorumfence segment set {id} --ha on'."),
+        );
+        findings.push(finding.among("segments have HA switched off", id));
     }
     if enrolled == 0 {
         findings.push(Finding::warning(
             "no host is enrolled",
             "There is nothing to fence and nothing to recover.",
-            "'quorumfence token create --role agent' lets hosts in, 'quorumfence host enrol' gives them a segment and a BMC.",
+            "'quorumfence token create --role agent' lets hosts in, and 'quorumfence host enrol HOST --segment SEGMENT' \
+             enrols each.",
         ));
     }
-    Check { name: "hosts", seen: format!("{up} of {enrolled} enrolled hosts are up"), findings }
+    let first_stop = grouped(findings.iter().filter(|finding| finding.grade == Grade::Stop)).into_iter().next();
+    let seen = first_stop.map_or_else(|| format!("{up} of {enrolled} enrolled hosts are up"), |stop| stop.what);
+    Check { name: "hosts", seen, findings }
 }
 
-fn finding(patient: &Patient, host: &Host) -> Option<Finding> {
+fn of_host(patient: &Patient, host: &Host) -> Vec<Finding> {
+    let problems = patient.host_problems.get(&host.id).map_or(&[][..], Vec::as_slice);
+    let is_reported = |problem: &&HostProblemView| host.maintenance.is_none() || problem.needs_person;
+    let mut findings: Vec<Finding> =
+        problems.iter().filter(is_reported).filter_map(|problem| of_problem(host, problem)).collect();
+    let is_explained = problems.iter().any(|problem| NO_HEARTBEAT.contains(&problem.problem.as_str()));
+    if host.maintenance.is_none() && !is_explained {
+        findings.extend(of_state(patient, host));
+    }
+    findings
+}
+
+fn of_problem(host: &Host, problem: &HostProblemView) -> Option<Finding> {
+    let is_undecided = matches!(host.state, HostState::Up { .. } | HostState::Lost { .. });
+    let unheard = if is_undecided { Grade::Stop } else { Grade::Warning };
+    let (grade, meaning) = match problem.problem.as_str() {
+        "fenced_but_alive" => (Grade::Stop, "Two copies of a guest that write to one disk corrupt it."),
+        "silent" => {
+            (unheard, "An armed cluster cuts the power of a host that stays silent, although it may be running.")
+        }
+        "off" => (unheard, "Its guests are down until its fence is proven."),
+        "degraded" => (unheard, "Its guests may be hung, and are not recovered."),
+        "rebooting" | "agent_stopped" => {
+            (Grade::Warning, "It is not powered off during the stop grace of its segment.")
+        }
+        "quarantined" => (Grade::Warning, "It may fail again, and is not powered on automatically."),
+        "hypervisor_down" => (Grade::Warning, "No guest is recovered there, and changes of its guests are not seen."),
+        "fenced" => (Grade::Warning, "Its segment has one host fewer."),
+        // The checks of fencing devices and of probes report the rest, from the view of every controller.
+        _ => return None,
+    };
+    let id = &host.id;
+    let subject = problem.for_ms.map_or_else(|| id.to_string(), |millis| format!("{id} ({})", span(millis)));
+    let finding = Finding::warning(problem.sentence(&format!("host {id}")), meaning, &problem.advice);
+    Some(Finding { grade, ..finding }.among(format!("hosts are {}", problem.message), subject))
+}
+
+fn of_state(patient: &Patient, host: &Host) -> Option<Finding> {
     let id = &host.id;
     let explain = format!("'quorumfence explain host {id}' says why.");
-    if host.maintenance.is_some() {
-        return None;
-    }
     if host.enrolment.is_none() {
-        let advice = format!("Give it a segment and a BMC with 'quorumfence host enrol {id}'.");
+        let segment = if let [only] = patient.segments.as_slice() { only.id.as_str() } else { "SEGMENT" };
+        let advice = format!(
+            "Run 'quorumfence host enrol {id} --segment {segment} --ping ADDRESS --bmc ADDRESS --user USER --password-file \
+             FILE'."
+        );
         let meaning = "Nobody watches it, and nothing of it starts elsewhere.";
-        return Some(Finding::warning(format!("host {id} joined and is not enrolled"), meaning, advice));
+        let finding = Finding::warning(format!("host {id} joined and is not enrolled"), meaning, advice);
+        return Some(finding.among("hosts joined and are not enrolled", id));
     }
     match host.state {
         HostState::New => {
             let meaning = "It is never fenced, gets no guests, and nothing of it starts elsewhere.";
-            Some(Finding::warning(format!("host {id} was not admitted yet"), meaning, explain))
+            let finding = Finding::warning(format!("host {id} was not admitted yet"), meaning, explain);
+            Some(finding.among("hosts were not admitted yet", id))
         }
-        HostState::Lost { .. } => Some(Finding::stop(
-            format!("host {id} counts as lost"),
-            "An armed cluster cuts its power at once, and starts its guests elsewhere.",
-            format!("{explain} 'quorumfence host maintenance on {id}' keeps it from being fenced."),
-        )),
-        HostState::Up { .. } if host.agent.as_ref().is_some_and(|agent| agent.cannot_refuse) => Some(Finding::warning(
-            format!("host {id} does not keep what it refuses"),
-            "It is given no guests, and what it refused to start stays open.",
-            "Look at its disk.",
-        )),
+        HostState::Lost { .. } => {
+            let meaning = "An armed cluster cuts its power at once, and starts its guests elsewhere.";
+            let advice = format!("{explain} 'quorumfence host maintenance on {id} --reason TEXT' prevents its fence.");
+            Some(Finding::stop(format!("host {id} counts as lost"), meaning, advice).among("hosts count as lost", id))
+        }
+        HostState::Up { .. } if host.agent.as_ref().is_some_and(|agent| agent.cannot_refuse) => {
+            let what = format!("host {id} does not keep what it refuses");
+            let meaning = "It is given no guests, and what it refused to start stays open.";
+            Some(Finding::warning(what, meaning, "Look at its disk.").among("hosts do not keep what they refuse", id))
+        }
         HostState::Up { .. } => unheard(patient, host),
         HostState::Fencing { .. } | HostState::Fenced { .. } => None,
     }
 }
 
-fn unheard(patient: &Patient, host: &Host) -> Option<Finding> {
+/// Returns whether a controller has a recent heartbeat of a host.
+pub(super) fn is_heard(patient: &Patient, sight: &Sight, host: &Host) -> bool {
     let settings = &patient.settings;
     let late = settings.heartbeat_interval.times(BEATS_MISSED).max(settings.suspect_after) + SLACK;
+    sight.hosts.get(&host.id).and_then(|glance| glance.heartbeat_age).is_some_and(|age| age <= late)
+}
+
+fn unheard(patient: &Patient, host: &Host) -> Option<Finding> {
     let votes = |id: ControllerId| patient.members.iter().any(|member| member.id == id && member.votes);
-    let is_heard = |age: Option<Millis>| age.is_some_and(|age| age <= late);
-    let deaf = patient.seen().filter(|(id, sight)| {
-        let age = sight.hosts.get(&host.id).and_then(|glance| glance.heartbeat_age);
-        votes(*id) && !is_heard(age)
-    });
-    let deaf: Vec<String> = deaf.map(|(id, _)| format!("{id} at {}", patient.address(id))).collect();
+    let deaf = patient.seen().filter(|(id, sight)| votes(*id) && !is_heard(patient, sight, host));
+    let deaf = Vec::from_iter(deaf.map(|(id, _)| format!("{id} at {}", patient.address(id)))).join(", ");
     (!deaf.is_empty()).then(|| {
         Finding::stop(
-            format!("host {} is not heard by {}", host.id, deaf.join(", ")),
+            format!("host {} is not heard by {deaf}", host.id),
             "A host that most of them do not hear is taken for dead: its power is cut although it may run.",
             "Let its agent connect to each of them, and see that it runs.",
         )
+        .among(format!("hosts are not heard by {deaf}"), &host.id)
     })
 }
 
 #[cfg(test)]
 mod tests {
     use quorumfence_machine::{BootId, LogIndex, Maintenance};
+    use quorumfence_proto::pb;
 
-    use super::super::Grade;
     use super::super::sample::{patient, seen_by};
     use super::*;
 
@@ -124,6 +174,24 @@ mod tests {
             patient.hosts[0].maintenance = Some(Maintenance { reason: "disk".into(), since: LogIndex(9) });
         });
         assert_eq!(maintained, []);
+    }
+
+    #[test]
+    fn a_host_without_heartbeats_is_named_once_with_its_duration_and_a_reboot_is_no_objection() {
+        for (kind, grade) in [("silent", Grade::Stop), ("degraded", Grade::Stop), ("rebooting", Grade::Warning)] {
+            let found = found(|patient| {
+                let host = patient.hosts[0].id.clone();
+                seen_by(patient, 1).hosts.remove(&host);
+                let problem = pb::HostProblem {
+                    kind: kind.into(),
+                    text: kind.into(),
+                    for_ms: Some(40_000),
+                    ..Default::default()
+                };
+                patient.host_problems.insert(host, vec![problem.into()]);
+            });
+            assert_eq!(found, [(grade, format!("host a has been {kind} for 40 s"))]);
+        }
     }
 
     #[test]

@@ -19,7 +19,7 @@ use super::super::super::view::carried;
 use super::super::super::view::targets::TargetsView;
 use super::super::super::{Exit, Failure};
 use super::super::{instance, segment, status};
-use super::{Clock, Glance, Member, Patient, Readings, Sight};
+use super::{Clock, Devices, Glance, Member, Patient, Readings, Sight};
 
 /// Hosts whose devices are asked at once. Those that do not answer take as long as they may.
 const TESTS_MAX: usize = 8;
@@ -31,15 +31,19 @@ struct Asked {
     after: WallMillis,
 }
 
-pub(super) async fn look(client: &mut Client) -> Result<Patient, Failure> {
+pub(super) async fn look(client: &mut Client, devices: Devices) -> Result<Patient, Failure> {
     let _waiting = waiting("asking every controller what it sees");
     let status = status::asked(client, false).await?;
     let cluster: Cluster = understood(carried(status.cluster)?)?;
     let members: Vec<Member> = status.members.into_iter().filter_map(member).collect();
     let request = pb::ReadRequest { local: false };
     let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
-    let rows: Vec<Option<pb::Host>> = reply.hosts.into_iter().map(|report| report.host).collect();
-    let hosts = rows.into_iter().map(|row| understood(carried(row)?)).collect::<Result<Vec<Host>, Failure>>()?;
+    let (mut hosts, mut host_problems) = (Vec::new(), BTreeMap::new());
+    for report in reply.hosts {
+        let host: Host = understood(carried(report.host)?)?;
+        host_problems.insert(host.id.clone(), report.problems.into_iter().map(Into::into).collect());
+        hosts.push(host);
+    }
     let mut sights = BTreeMap::new();
     for (id, asked) in client.each(examine).await {
         if members.iter().any(|member| member.id == id) {
@@ -50,10 +54,12 @@ pub(super) async fn look(client: &mut Client) -> Result<Patient, Failure> {
             sights.insert(id, sight);
         }
     }
-    let tests = hosts.iter().filter(|host| is_doubtful(host, &sights)).map(|host| test(client.clone(), &host.id));
+    let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &sights));
+    let tests = doubtful.map(|host| test(client.clone(), &host.id));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
     Ok(Patient {
         settings: cluster.settings,
+        version: cluster.version,
         is_laboratory: status.laboratory,
         is_changing_members: status.members_changing,
         members,
@@ -61,7 +67,7 @@ pub(super) async fn look(client: &mut Client) -> Result<Patient, Failure> {
         instances: instance::listed(client, false).await?,
         guest_problems: status.guest_problems.into_iter().map(understood).collect::<Result<_, _>>()?,
         targets: TargetsView::read(client, None, false).await?,
-        hypervisors_down: status.hypervisors_down,
+        host_problems,
         hosts,
         sights,
         tests,
@@ -103,10 +109,15 @@ fn sight(asked: Asked) -> Result<Sight, Failure> {
         let name: HostId = convert::name(name, "id").map_err(|error| Failure::of(Exit::Failed, &error))?;
         hosts.insert(
             name,
-            Glance { heartbeat_age: report.heartbeat_age_ms.map(Millis), readings, autostarts: report.autostarts },
+            Glance {
+                heartbeat_age: report.heartbeat_age_ms.map(Millis),
+                readings,
+                probes: report.probes,
+                autostarts: report.autostarts,
+            },
         );
     }
-    Ok(Sight { clock, members, hosts })
+    Ok(Sight { clock, knows_boot: asked.reply.knows_boot, members, hosts })
 }
 
 /// As NTP does it: what the controller took to answer does not count as the way.

@@ -108,7 +108,8 @@ impl Diagnosis {
         if refused > 0 {
             return Some(format!(
                 "the servers of a dead host would not be recovered: {refused} of these questions must be answered first; \
-                 'quorumfence openstack bootstrap-credential' makes a login that may ask them"
+                 'quorumfence openstack bootstrap-credential --clouds FILE --cloud NAME --out FILE' makes a login that \
+                 may ask them"
             ));
         }
         let message = "the servers of a dead host would not be recovered: this login has no role 'admin' in its project, and Nova \

@@ -22,6 +22,7 @@ pub(super) fn patient() -> Patient {
     let member = |id: ControllerId| Member { id, address: format!("c{}:7420", id.0), votes: true, answers: true };
     Patient {
         settings: log.state.settings(),
+        version: log.state.version(),
         is_laboratory: false,
         is_changing_members: false,
         members: ids.map(member).into(),
@@ -31,7 +32,7 @@ pub(super) fn patient() -> Patient {
         sights: ids.map(|id| (id, Ok(sight(id, &ids)))).into(),
         tests: BTreeMap::new(),
         guest_problems: Default::default(),
-        hypervisors_down: Default::default(),
+        host_problems: Default::default(),
         targets: Default::default(),
     }
 }
@@ -44,11 +45,13 @@ fn sight(id: ControllerId, ids: &[ControllerId]) -> Sight {
             Glance {
                 heartbeat_age: Some(Millis(200)),
                 readings: Some(Readings { fenceable: true, devices }),
+                probes: Vec::new(),
                 autostarts: 0,
             },
         )
     };
     Sight {
+        knows_boot: Some(true),
         clock: Clock { ahead: 0, doubt: 1 },
         members: ids.iter().filter(|other| **other != id).map(|other| (*other, Ok(Millis(1)))).collect(),
         hosts: ["a", "b"].map(glance).into(),

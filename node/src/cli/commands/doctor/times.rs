@@ -5,8 +5,10 @@ use quorumfence_machine::{Millis, Segment, Settings};
 use super::{Check, Finding, Patient};
 use crate::agent::LEASE;
 
-const HOW: &str =
-    "'quorumfence settings export' writes the settings to change, 'quorumfence settings apply' puts them in force.";
+/// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.
+const SILENCE_MIN: Millis = Millis(30_000);
+
+const HOW: &str = "'quorumfence settings export' writes the settings to change, 'quorumfence settings apply FILE' puts them in force.";
 
 pub(super) fn check(patient: &Patient) -> Check {
     let settings = &patient.settings;
@@ -61,19 +63,33 @@ fn of_settings(settings: &Settings) -> Vec<Finding> {
 fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
     let (id, asked_for, silence) = (&segment.id, asked_for(segment), silence(settings, segment));
     let mut findings = Vec::new();
+    if silence < SILENCE_MIN {
+        let finding = Finding::warning(
+            format!("segment {id} powers a silent host off after only {silence}"),
+            "A short network outage powers healthy hosts off. A longer wait does not delay a host that reads off.",
+            format!("Wait 90 s with 'quorumfence segment set {id} --failure-threshold 3 --check-interval 30s'."),
+        );
+        findings.push(finding.among("segments wait less than 30 s for a silent host", id));
+    }
     if asked_for < silence {
-        findings.push(Finding::warning(
-            format!("segment {id} gives a silent host {asked_for}, and the settings give it {silence}"),
-            "The longer time counts: nobody is condemned before three heartbeats and suspect_after have passed.",
-            "Put 'settings set --profile fast' in force where a dead host is to be noticed sooner.",
-        ));
+        findings.push(
+            Finding::warning(
+                format!("segment {id} gives a silent host {asked_for}, and the settings give it {silence}"),
+                "The longer time counts: nobody is condemned before three heartbeats and suspect_after have passed.",
+                "'quorumfence settings set --profile fast' shortens that.",
+            )
+            .among("segments ask for a shorter wait than the settings allow", id),
+        );
     }
     if segment.minimum_healthy_percent == 0 {
-        findings.push(Finding::warning(
-            format!("segment {id} keeps no host healthy"),
-            "A fault that makes all its hosts look dead has them powered off one after the other, until the storm brake closes.",
-            "Give segments a minimum healthy share.",
-        ));
+        findings.push(
+            Finding::warning(
+                format!("segment {id} keeps no host healthy"),
+                "If all its hosts look dead, they are powered off one by one until the storm limit trips.",
+                format!("Set a share with 'quorumfence segment set {id} --minimum-healthy 50'."),
+            )
+            .among("segments keep no host healthy", id),
+        );
     }
     findings
 }
@@ -95,6 +111,14 @@ mod tests {
     }
 
     #[test]
+    fn a_segment_that_waits_less_than_thirty_seconds_is_reported() {
+        let waiting =
+            |check| found(Settings::default(), Segment { check_interval: Millis(check), ..Segment::default() });
+        assert_eq!(waiting(9999), ["segment default powers a silent host off after only 29.997 s"]);
+        assert_eq!(waiting(10_000), [""; 0]);
+    }
+
+    #[test]
     fn an_order_that_outlives_the_wait_for_it_is_found() {
         let settings = Settings { late_delivery: Millis(3999), permit_life: Millis(20_000), ..Settings::default() };
         assert_eq!(settings.check(), Ok(()), "the log would take it");
@@ -106,6 +130,7 @@ mod tests {
     fn patience_that_does_not_count_is_told() {
         let eager = Segment { check_interval: Millis(100), minimum_healthy_percent: 0, ..Segment::default() };
         let told = [
+            "segment default powers a silent host off after only 3.000 s",
             "segment default gives a silent host 0.300 s, and the settings give it 3.000 s",
             "segment default keeps no host healthy",
         ];

@@ -28,7 +28,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             client.read(request, |mut client, request| async move { client.fence_status(request).await }).await?;
         let fences: Vec<Fence> =
             convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
-        Ok(fences.into_iter().map(FenceView::from).collect::<Vec<_>>())
+        Ok(fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect::<Vec<_>>())
     };
     args.look.print(globals, ask).await
 }

@@ -53,9 +53,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let request = pb::HostRequest { host: args.host.to_string(), local: args.local };
         let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
         let fence: Option<Fence> = reply.fence.map(understood).transpose()?;
+        let report = carried(reply.host)?;
         Ok(vec![Shown {
-            host: HostView::of(carried(reply.host)?)?,
-            current_fence: fence.map(FenceView::from),
+            current_fence: fence.map(|fence| FenceView::of(fence, report.paused_fence.as_slice())),
+            host: HostView::of(report)?,
             instances: reply.instances.into_iter().map(owned).collect::<Result<_, _>>()?,
         }])
     };

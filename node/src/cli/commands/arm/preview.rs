@@ -1,0 +1,83 @@
+//! What `arm` shows before it acts: the doctor's findings, and what arming sets off.
+
+use std::collections::BTreeMap;
+
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use crate::cli::output::Format;
+use crate::cli::view::problem::named;
+
+/// The actions of [`pb::ArmEffect`], gravest first, with their words.
+const ACTIONS: [(&str, &str); 5] = [
+    ("power_off", "POWER OFF"),
+    ("recover", "recover, without a power-off,"),
+    ("restart", "restart guests on"),
+    ("power_on", "power on"),
+    ("held", "not fence"),
+];
+
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Preview {
+    /// The doctor's findings that stand against arming.
+    pub(super) objections: Vec<String>,
+    /// The number of its other findings.
+    pub(super) warnings: usize,
+    /// Null if the leader did not say.
+    pub(super) sets_off: Option<Vec<EffectView>>,
+}
+
+#[derive(Debug, Serialize)]
+pub(super) struct EffectView {
+    host: String,
+    action: String,
+    why: String,
+    guests: Vec<String>,
+}
+
+impl From<pb::ArmEffect> for EffectView {
+    fn from(pb::ArmEffect { host, action, why, guests }: pb::ArmEffect) -> Self {
+        Self { host, action, why, guests }
+    }
+}
+
+impl Preview {
+    pub(super) fn power_offs(&self) -> usize {
+        self.sets_off.iter().flatten().filter(|effect| effect.action == "power_off").count()
+    }
+
+    pub(super) fn text(&self, format: Format) -> String {
+        let mut lines: Vec<String> =
+            self.objections.iter().map(|what| format!("The doctor objects: {what}.")).collect();
+        if self.warnings > 0 {
+            lines.push(format!("The doctor has {} warning(s); 'quorumfence doctor' lists them.", self.warnings));
+        }
+        match self.sets_off.as_deref() {
+            None => lines.push("The leader did not say what arming sets off; see 'quorumfence status'.".into()),
+            Some([]) => lines.push("At this moment arming powers no host off and starts no guest.".into()),
+            Some(effects) => lines.extend(effect_lines(effects, format)),
+        }
+        lines.join("\n") + "\n"
+    }
+}
+
+fn effect_lines(effects: &[EffectView], format: Format) -> Vec<String> {
+    let names = |names: &[String]| if format == Format::Wide { names.join(", ") } else { named(names) };
+    let mut groups: BTreeMap<(usize, &str, &str), Vec<String>> = BTreeMap::new();
+    for effect in effects {
+        let rank = ACTIONS.iter().position(|(action, _)| *action == effect.action).unwrap_or(ACTIONS.len());
+        let words = ACTIONS.get(rank).map_or(effect.action.as_str(), |(_, words)| words);
+        groups.entry((rank, words, &effect.why)).or_default().push(effect.host.clone());
+    }
+    let mut lines = vec!["Once armed, the cluster will:".to_string()];
+    for ((_, words, why), hosts) in groups {
+        let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
+        lines.push(format!("  {words} {} host(s): {}{why}", hosts.len(), names(&hosts)));
+    }
+    let guests: Vec<String> = effects.iter().flat_map(|effect| &effect.guests).cloned().collect();
+    if !guests.is_empty() {
+        lines.push(format!("  start {} guest(s), where there is room: {}", guests.len(), names(&guests)));
+    }
+    lines
+}

@@ -1,0 +1,64 @@
+//! Hints: every command that `doctor`, `status` or an alert suggests is accepted by the real grammar.
+//!
+//! The hints are read from the sources, so that those of rare findings are covered too.
+
+use std::path::Path;
+
+use clap::{CommandFactory, Parser};
+use quorumfence_node::cli::Cli;
+
+const SOURCES: [&str; 10] = [
+    "../deploy/monitoring/alerts.yaml",
+    "src/api/problems.rs",
+    "src/cli/commands/arm",
+    "src/cli/commands/arm.rs",
+    "src/cli/commands/disarm.rs",
+    "src/cli/commands/doctor",
+    "src/cli/commands/doctor.rs",
+    "src/cli/commands/status.rs",
+    "src/cli/view/fence.rs",
+    "src/cli/view/host.rs",
+];
+
+fn read(path: &Path) -> String {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| read(&entry.expect("an entry").path())).collect(),
+        Err(_) => std::fs::read_to_string(path).expect("a source"),
+    }
+}
+
+/// Returns the commands in single quotes, also those that lack the program's name.
+pub(crate) fn hints(text: &str) -> Vec<String> {
+    let grammar = Cli::command();
+    let is_command = |first: &str| first == "quorumfence" || grammar.find_subcommand(first).is_some();
+    let text = text.replace("\\\n", "").replace("{{ ", "{").replace(" }}", "}");
+    let quoted = text.split('\'').filter(|part| part.split_once(' ').is_some_and(|(first, _)| is_command(first)));
+    quoted.map(Into::into).collect()
+}
+
+fn error(hint: &str) -> Option<String> {
+    let filled = hint.split_whitespace().map(|word| match word {
+        "ADDRESS" => "192.0.2.1",
+        "PERCENT" => "30",
+        "KINDS" => "tpm",
+        "PATH" => "/srv",
+        // It is a valid name of a host or a segment too.
+        _ if word.starts_with('{') || word.chars().all(char::is_uppercase) => "controller-2",
+        _ => word,
+    });
+    Cli::try_parse_from(filled).err().map(|error| format!("'{hint}': {error}"))
+}
+
+#[test]
+fn every_hinted_command_parses() {
+    let hints = hints(&SOURCES.map(|source| read(Path::new(source))).concat());
+    assert!(hints.len() > 70, "{hints:?}");
+    assert_eq!(Vec::from_iter(hints.iter().filter_map(|hint| error(hint))), [""; 0]);
+}
+
+#[test]
+fn a_hint_without_a_required_flag_or_the_programs_name_is_caught() {
+    let text =
+        "The host's 'quorumfence host maintenance on {id}', 'settings set --profile fast' or 'quorumfence status'.";
+    assert_eq!(Vec::from_iter(hints(text).iter().map(|hint| error(hint).is_some())), [true, true, false]);
+}
