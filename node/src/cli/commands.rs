@@ -18,10 +18,12 @@ mod fence;
 mod host;
 mod instance;
 mod leader;
+mod location;
 mod manual;
 mod member;
 mod openstack;
 mod operator;
+mod policy;
 mod segment;
 mod settings;
 mod status;
@@ -65,12 +67,15 @@ pub enum Command {
     /// See and change hosts.
     #[command(subcommand)]
     Host(host::Verb),
-    /// Test fencing devices and see fences.
+    /// Test fencing devices, and see or cancel fences.
     #[command(subcommand)]
     Fence(fence::Verb),
     /// See and change segments: groups of hosts with one recovery policy.
     #[command(subcommand)]
     Segment(segment::Verb),
+    /// See and change locations: groups of segments that inherit a policy.
+    #[command(subcommand)]
+    Location(location::Verb),
     /// See instances and where they belong.
     #[command(subcommand)]
     Instance(instance::Verb),
@@ -85,9 +90,9 @@ pub enum Command {
     Explain(explain::Verb),
     /// Tell whether it is safe to let the cluster fence. Switches nothing.
     Doctor(doctor::Args),
-    /// Let the cluster fence, and open a storm brake that closed.
+    /// Let the cluster fence. Consults the doctor first, and shows what arming sets off.
     Arm(arm::Args),
-    /// Stop new fences; those that are decided are carried out.
+    /// Stop fencing: no new fence starts, and fences that are decided are paused.
     Disarm(disarm::Args),
     /// See and change the cluster's policy.
     #[command(subcommand)]
@@ -140,6 +145,7 @@ impl Command {
             Self::Host(verb) => verb.run(globals).await,
             Self::Fence(verb) => verb.run(globals).await,
             Self::Segment(verb) => verb.run(globals).await,
+            Self::Location(verb) => verb.run(globals).await,
             Self::Instance(verb) => verb.run(globals).await,
             Self::Event(verb) => verb.run(globals).await,
             Self::Audit(verb) => verb.run(globals).await,

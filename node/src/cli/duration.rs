@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use quorumfence_machine::Millis;
+
 /// Longest duration that means anything here.
 const DAYS_MAX: u64 = 3650;
 
@@ -20,6 +22,11 @@ pub(super) fn parse(text: &str) -> Result<Duration, String> {
         return Err(format!("'{text}' is out of range; a duration is from 1ms to {DAYS_MAX}d"));
     }
     Ok(Duration::from_millis(millis))
+}
+
+/// As [`parse`], in the state machine's unit.
+pub(super) fn millis(text: &str) -> Result<Millis, String> {
+    parse(text).map(|time| Millis(u64::try_from(time.as_millis()).expect("durations are limited to ten years")))
 }
 
 /// Returns a number of milliseconds as [`parse`] takes it, in the largest unit that leaves nothing over.

@@ -120,6 +120,15 @@ pub fn write(text: &str) -> Result<(), Failure> {
     }
 }
 
+/// Writes a remark for people: to standard output beside a table, to standard error beside a document.
+pub(super) fn remark(format: Format, text: &str) -> Result<(), Failure> {
+    if matches!(format, Format::Table | Format::Wide) {
+        return write(text);
+    }
+    let _pause = Pause::begin();
+    io::stderr().write_all(text.as_bytes()).map_err(|error| Failure::of(Exit::Failed, &error))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

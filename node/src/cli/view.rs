@@ -8,7 +8,9 @@ pub(super) mod event;
 pub(super) mod fence;
 pub(super) mod host;
 pub(super) mod instance;
+pub(super) mod location;
 pub(super) mod member;
+pub(super) mod problem;
 pub(super) mod segment;
 pub(super) mod settings;
 pub(super) mod store;
@@ -65,6 +67,11 @@ pub(super) fn carried<T>(part: Option<T>) -> Result<T, Failure> {
 /// Returns an age for people.
 pub(super) fn age(millis: Option<u64>) -> String {
     millis.map_or_else(|| "-".into(), |millis| quorumfence_machine::Millis(millis).to_string())
+}
+
+/// Returns a switch as it is typed.
+pub(super) fn switch(is_on: bool) -> String {
+    if is_on { "on" } else { "off" }.into()
 }
 
 /// Returns a text or a dash.

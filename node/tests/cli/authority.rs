@@ -59,7 +59,7 @@ fn fenceable_host(lab: &mut Lab, known: &str) -> (u32, Bmc) {
     let facts = "hypervisor = 'test:///default'\nsystem_uuid_file = 'uuid'\nboot_id_file = 'boot'\n";
     write(&lab.path("host1/agent.toml"), &format!("data_dir = 'host1'\nhost = 'host1'\n{facts}"));
     let (agent, bmc) = (start_agent(lab, "host1"), Bmc::start(&lab.path("bmc"), MACHINE));
-    lab.must(&["segment", "create", "default"]);
+    lab.must(&["segment", "create", "default", "--check-interval", "1s"]);
     lab.eventually(&enrol(&bmc.address, "admin", "password"), |ran| ran.code == 0);
     is_up(lab);
     (agent, bmc)

@@ -16,6 +16,7 @@ const CHASSIS: &str = "#!/bin/sh\n\
                        case \"$*\" in\n\
                        get*) if [ -e off ]; then echo power:0; else echo power:1; fi ;;\n\
                        'set power 0'*) if [ -e obeys ]; then sh ./obeys && : >off; fi ;;\n\
+                       'set power 1'*) if [ -e obeys ]; then rm -f off; fi ;;\n\
                        esac\n";
 
 /// A BMC that knows user `admin` with password `s3cret`, and `spare` with `an0ther`.

@@ -1,5 +1,7 @@
 //! Enrolment against a real RMCP+ endpoint: what does not work is refused before anything is written.
 
+mod again;
+
 use serde_json::json;
 
 use super::bmc::Bmc;
@@ -43,7 +45,7 @@ fn a_host_is_enrolled_when_its_bmc_answers_and_its_password_is_sealed() {
     assert_eq!((&device["driver"], &device["user"]), (&json!("ipmi"), &json!("admin")));
     assert!(device["suite"] == json!(17) || device["suite"] == json!(3), "{device}");
 
-    lab.eventually(&["host", "show", "host1"], |ran| ran.out.contains("\nfenceable      yes, proven 20"));
+    lab.eventually(&["host", "show", "host1"], |ran| ran.out.contains("\nfenceable        yes, proven 20"));
 
     let test = &lab.items(&["fence", "test", "host1"])[0];
     assert_eq!((&test["fenceable"], &test["answer"], &test["level"]), (&json!(true), &json!("power is on"), &json!(1)));

@@ -120,6 +120,23 @@ fn an_authority_is_replaced_once_under_one_request_id() {
     none_again(&lab, &[retire]);
 }
 
+/// Splits a command line that has no quotes.
+pub(crate) fn words(line: &str) -> Vec<&str> {
+    line.split(' ').collect()
+}
+
+/// Makes a change, and returns its message.
+pub(crate) fn change(lab: &Lab, line: &str) -> String {
+    lab.items(&words(line))[0]["message"].as_str().expect("a message").into()
+}
+
+/// Checks that a command fails with an exit code, and that its error says why.
+#[track_caller]
+pub(crate) fn refused(lab: &Lab, line: &str, code: i32, why: &str) {
+    let ran = lab.run(&words(line));
+    assert_eq!((ran.code, ran.err.contains(why)), (code, true), "{line}: {ran:?}");
+}
+
 pub(crate) const REQUEST_ID: [&str; 2] = ["--request-id", "ticket-4711"];
 
 /// Gives all commands under one text, which makes each a request of its own, and then all of them again.
@@ -148,11 +165,14 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
     let (lab, _) = Lab::with_one_controller();
     assert_eq!(lab.must(&["segment", "list"]), "No segment exists; 'quorumfence segment create NAME' makes one.\n");
     let created = lab.must(&["segment", "create", "rack-1", "--failure-threshold", "5", "--check-interval", "500ms"]);
-    assert!(created.starts_with("segment rack-1 created (log #"), "{created}");
+    assert!(
+        created.starts_with("segment rack-1 created; a silent host is fenced after 2500ms (5 x 500ms) (log #"),
+        "{created}"
+    );
     assert_eq!(
         lab.must(&["segment", "list"]),
-        "SEGMENT  THRESHOLD  INTERVAL  EVACUATION  METHOD  KEEPS HEALTHY\n\
-         rack-1   5          0.500 s   on          auto    50 %\n"
+        "SEGMENT  THRESHOLD  INTERVAL  EVACUATION  METHOD  KEEPS HEALTHY  HA  POWER ON  GRACE  LOCATION  INHERITED\n\
+         rack-1   5          0.500 s   on          auto    50 %           on  off       15m    -         -\n"
     );
     assert_eq!(
         lab.must(&["segment", "list", "-o", "json"]),
@@ -169,7 +189,12 @@ fn segments_are_printed_as_a_table_and_as_a_document() {
       "minimumHealthyPercent": 50,
       "instances": "libvirt",
       "overcommitPercent": 100,
-      "sharedStorage": []
+      "sharedStorage": [],
+      "haEnabled": true,
+      "powerOn": false,
+      "stopGraceMs": 900000,
+      "location": null,
+      "inherited": []
     }
   ]
 }
@@ -202,6 +227,14 @@ fn what_is_not_there_is_not_found() {
         &["explain", "host", "nosuch"],
         &["fence", "status", "nosuch"],
         &["fence", "test", "nosuch"],
+        &["fence", "cancel", "nosuch"],
+        &["host", "fence", "nosuch", "--reason", "x", "--yes"],
+        &["host", "power", "on", "nosuch"],
+        &["host", "power", "off", "nosuch", "--reason", "x", "--yes"],
+        &["host", "power", "status", "nosuch"],
+        &["host", "set", "nosuch", "--no-ping"],
+        &["host", "set", "nosuch", "--end-quarantine"],
+        &["host", "remove", "nosuch", "--yes"],
         &["host", "maintenance", "on", "nosuch", "--reason", "x"],
         &["host", "confirm-dead", "nosuch", "--reason", "x", "--yes"],
     ] {

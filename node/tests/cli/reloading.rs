@@ -208,7 +208,7 @@ fn the_collector_that_was_named_last_hears_of_the_next_fence() {
     configure(&lab, "agent", "boot_id_file = 'boot'");
     write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
     let agent = Node::start(&mut lab, "agent");
-    lab.must(&["segment", "create", "default"]);
+    lab.must(&["segment", "create", "default", "--check-interval", "1s"]);
     lab.must(&["host", "enrol", "host1", "--segment", "default", "--wait"]);
     lab.kill(agent.process);
     lab.eventually(&["host", "confirm-dead", "host1", "--reason", "seen", "--yes"], |ran| ran.code == 0);

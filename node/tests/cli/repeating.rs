@@ -105,12 +105,12 @@ async fn a_chosen_name_does_not_give_the_secret_of_a_token_away() {
     assert_eq!(lab.items(&["token", "list"]).as_array().map(Vec::len), Some(1));
 }
 
-fn named(byte: u8) -> pb::Mutation {
+pub(crate) fn named(byte: u8) -> pb::Mutation {
     pb::Mutation { request: vec![byte; 16], reason: String::new() }
 }
 
 /// Calls a controller without the command line, which would ask first what became of a request.
-async fn operator(lab: &Lab, id: u64, address: &str) -> ClusterClient<Channel> {
+pub(crate) async fn operator(lab: &Lab, id: u64, address: &str) -> ClusterClient<Channel> {
     quorumfence_node::cluster::install_crypto();
     let identity = Context::load(&lab.path("operator.toml")).expect("it was written").identity;
     let tls = identity.client_tls(&Peer::Controller(ControllerId(id)));

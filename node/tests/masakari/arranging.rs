@@ -136,6 +136,14 @@ fn segments_and_hosts_of_the_command_line_are_there_too() {
 }
 
 #[test]
+fn a_new_segment_waits_for_three_checks_of_thirty_seconds() {
+    let (lab, api, _) = cluster();
+    api.segment("rack-7");
+    let segment = &lab.items(&["segment", "list"])[0];
+    assert_eq!([&segment["failureThreshold"], &segment["checkIntervalMs"]], [3, 30_000]);
+}
+
+#[test]
 fn null_is_taken_for_an_empty_text_of_a_host() {
     let (lab, api, known) = cluster();
     join_host(&lab, &known, "compute01");

@@ -8,6 +8,7 @@ use super::lab::Lab;
 /// Lets two hosts run and be admitted, the second one so that the first is not the only one that is silent.
 fn two_hosts(lab: &mut Lab, api: &Api, known: &str) -> [u32; 2] {
     let segment = api.segment("rack-7");
+    lab.must(&["segment", "set", "rack-7", "--check-interval", "1s"]);
     let agents = ["compute01", "compute02"].map(|host| {
         join_host(lab, known, host);
         api.host(&segment, host);

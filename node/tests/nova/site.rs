@@ -43,7 +43,7 @@ impl Site {
         write(&config, &format!("{text}\n[openstack]\nclouds = \"clouds.yaml\"\ncloud = \"{login}\"\n"));
         let controller = lab.start_controller("c1");
         lab.eventually(&["status"], |ran| ran.code == 0);
-        lab.must(&["segment", "create", "north", "--instances", instances]);
+        lab.must(&["segment", "create", "north", "--instances", instances, "--check-interval", "1s"]);
         write(&lab.path("password"), "s3cret\n");
         let bmcs: Vec<Bmc> = (0..hosts.len() / 2).map(|nth| bmc(&lab, &cloud, nth, hosts[nth])).collect();
         let mut agents = Vec::new();

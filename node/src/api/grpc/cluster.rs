@@ -1,5 +1,7 @@
 //! The face to operators: who may call, what is read how, and what is proposed. The rest is one file per subject.
 
+mod mutation;
+
 use std::pin::Pin;
 use std::sync::Arc;
 
@@ -11,6 +13,8 @@ use quorumfence_proto::{convert, pb, status as detail};
 use sha2::{Digest, Sha256};
 use tonic::{Request, Response, Status};
 
+use self::mutation::reason;
+pub(super) use self::mutation::{checked_reason, propose, request_id};
 use super::super::Node;
 use super::audit::AuditStream;
 use super::backup::BackupStream;
@@ -18,12 +22,9 @@ use super::events::EventStream;
 use super::receipt::Receipt;
 use super::{
     audit, authority, backup, caller, certificates, enrolment, events, examination, explain, fences, foresight, hosts,
-    instances, members, refusal, settings, status, tokens, upgrade,
+    instances, lifecycle, members, refusal, settings, status, tokens, upgrade,
 };
 use crate::environment::Environment;
-
-/// Longest reason that an operator may give.
-const REASON_BYTES_MAX: usize = 1024;
 
 /// Answers operators.
 #[derive(Debug)]
@@ -99,39 +100,6 @@ impl<E: Environment> Face<E> {
         let proposed = self.node.controller.replica().propose(by.clone(), Some(request), change).await;
         proposed.map(drop).map_err(refusal::of_proposal)
     }
-}
-
-/// Proposes an operator's change under the name that its request has.
-pub(super) async fn propose<E: Environment>(
-    node: &Node<E>,
-    by: Actor,
-    mutation: Option<&pb::Mutation>,
-    change: Change,
-) -> Result<pb::MutationReply, Status> {
-    let request = request_id(mutation)?;
-    let proposed = node.controller.replica().propose(by, Some(request), change).await;
-    let (at, reply) = proposed.map_err(refusal::of_proposal)?;
-    Ok(pb::MutationReply { at: at.0, reply: Some(reply.into()) })
-}
-
-/// Returns the name of an operator's request.
-pub(super) fn request_id(mutation: Option<&pb::Mutation>) -> Result<RequestId, Status> {
-    let mutation = mutation.ok_or_else(|| Status::invalid_argument("field 'mutation': it is missing"))?;
-    Ok(RequestId(convert::uuid(mutation.request.clone(), "mutation.request")?))
-}
-
-fn reason(mutation: Option<&pb::Mutation>) -> Result<String, Status> {
-    checked_reason(mutation.map(|mutation| mutation.reason.as_str()).unwrap_or_default())
-}
-
-/// Returns why, as it stands in the history.
-pub(super) fn checked_reason(reason: &str) -> Result<String, Status> {
-    let reason = reason.trim();
-    if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        let words = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it stands in the history");
-        return Err(Status::invalid_argument(words));
-    }
-    Ok(reason.into())
 }
 
 #[tonic::async_trait]
@@ -252,6 +220,21 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         enrolment::enrol(&self.node, by, request.into_inner()).await.map(Response::new)
     }
 
+    async fn host_set(&self, request: Request<pb::HostEnrolRequest>) -> Answer<pb::MutationReply> {
+        self.host_enrol(request).await
+    }
+
+    async fn host_act(&self, request: Request<pb::HostActRequest>) -> Answer<pb::HostActReply> {
+        let by = caller::operator(&request)?;
+        let pb::HostActRequest { mutation, host, step } = request.into_inner();
+        let (host, step): (HostId, _) = (convert::name(host, "host")?, convert::required(step, "step")?);
+        lifecycle::check_step(&step)?;
+        let mutation = mutation.map(|mutation| lifecycle::with_one_reason(mutation, &step));
+        self.fresh_at_leader(false).await?;
+        let at = self.take_away(by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.get_ref().at;
+        Ok(Response::new(pb::HostActReply { at, delay_ms: lifecycle::power_delay(&self.node, &host).0 }))
+    }
+
     async fn host_credentials(&self, request: Request<pb::HostCredentialsRequest>) -> Answer<pb::MutationReply> {
         let by = caller::operator(&request)?;
         enrolment::change_login(&self.node, by, request.into_inner()).await.map(Response::new)
@@ -314,7 +297,8 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let host: Option<HostId> = request.host.map(|host| convert::name(host, "host")).transpose()?;
         self.fresh(request.local).await?;
         let fences = fences::status(&self.node, host.as_ref())?;
-        Ok(Response::new(pb::FenceStatusReply { fences: fences.into_iter().map(Into::into).collect() }))
+        let paused_fences = status::paused_fences(&self.node, &fences);
+        Ok(Response::new(pb::FenceStatusReply { fences: fences.into_iter().map(Into::into).collect(), paused_fences }))
     }
 
     async fn segment_create(&self, request: Request<pb::SegmentCreateRequest>) -> Answer<pb::MutationReply> {
@@ -330,7 +314,21 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let segment = convert::name(segment, "segment")?;
         let evacuation_enabled =
             evacuation_enabled.ok_or_else(|| Status::invalid_argument("field 'evacuation_enabled': it is missing"))?;
-        self.change(by, mutation.as_ref(), Change::SegmentSwitch { segment, evacuation_enabled }).await
+        self.take_away(by, mutation.as_ref(), Change::SegmentSwitch { segment, evacuation_enabled }).await
+    }
+
+    async fn policy_set(&self, request: Request<pb::PolicySetRequest>) -> Answer<pb::MutationReply> {
+        let by = caller::operator(&request)?;
+        let pb::PolicySetRequest { mutation, change } = request.into_inner();
+        self.take_away(by, mutation.as_ref(), Change::Policy(convert::required(change, "change")?)).await
+    }
+
+    async fn location_list(&self, request: Request<pb::ReadRequest>) -> Answer<pb::LocationListReply> {
+        caller::person(&request)?;
+        self.fresh(request.get_ref().local).await?;
+        let locations =
+            self.node.controller.replica().read(|state| state.locations().cloned().map(Into::into).collect());
+        Ok(Response::new(pb::LocationListReply { locations }))
     }
 
     async fn segment_place(&self, request: Request<pb::SegmentPlaceRequest>) -> Answer<pb::MutationReply> {
@@ -339,7 +337,7 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let segment = convert::name(segment, "segment")?;
         let shared_storage = convert::optional(shared_storage, "shared_storage")?;
         let change = Change::SegmentPlacement { segment, overcommit_percent, shared_storage };
-        self.change(by, mutation.as_ref(), change).await
+        self.take_away(by, mutation.as_ref(), change).await
     }
 
     async fn segment_recover(&self, request: Request<pb::SegmentRecoverRequest>) -> Answer<pb::MutationReply> {
@@ -400,6 +398,12 @@ impl<E: Environment> pb::cluster_server::Cluster for Face<E> {
         let one = instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
         self.fresh(local).await?;
         Ok(Response::new(Box::pin(stream::iter(instances::targets(Arc::clone(&self.node), one).map(Ok)))))
+    }
+
+    async fn host_drain_plan(&self, request: Request<pb::HostDrainPlanRequest>) -> Answer<pb::HostDrainPlanReply> {
+        caller::person(&request)?;
+        self.fresh(false).await?;
+        instances::drain_plan(&self.node, request.into_inner()).map(Response::new)
     }
 
     async fn instance_act(&self, request: Request<pb::InstanceActRequest>) -> Answer<pb::MutationReply> {

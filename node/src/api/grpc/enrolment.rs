@@ -3,10 +3,13 @@
 //! The password comes in clear over TLS, is tried once, sealed, and forgotten. What does not work is refused here and
 //! now, when nothing burns.
 
+mod edit;
+
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use quorumfence_drivers::fencing::identity::same_machine;
 use quorumfence_drivers::fencing::ipmi::{self, Bmc};
 use quorumfence_drivers::order::DeviceAccess;
@@ -17,10 +20,16 @@ use quorumfence_machine::{
 use quorumfence_proto::{convert, pb, status};
 use tonic::Status;
 
+use self::edit::Edit;
+pub(crate) use self::edit::differences;
 use super::super::Node;
 use super::cluster::{propose, request_id};
 use super::{hosts, refusal};
 use crate::environment::Environment;
+use crate::wiring::probes::{Probe, ProbeError};
+
+/// Time for one attempt at a new probe.
+const PROBE_LIMIT: Duration = Duration::from_millis(1500);
 
 /// Time for one BMC to be found, logged in to and read: some take seconds for each suite that they lack.
 const ENROL_LIMIT: Duration = Duration::from_secs(8);
@@ -37,36 +46,92 @@ pub(super) async fn enrol<E: Environment>(
     mut request: pb::HostEnrolRequest,
 ) -> Result<pb::MutationReply, Status> {
     let mutation = request.mutation.take();
-    request_id(mutation.as_ref())?;
-    let change = change(node, request).await?;
-    propose(node, by, mutation.as_ref(), change).await
+    let id = request_id(mutation.as_ref())?;
+    let replica = node.controller.replica();
+    replica.linearizable().await.map_err(refusal::of_read)?;
+    // A retry gets the first answer. Checked again, it would fail on the probe that it has removed.
+    if let Some(first) = replica.read(|state| state.answered(&id).cloned()) {
+        let reply = first.reply.map_err(|why| status::rejected(&why))?;
+        return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
+    }
+    let edit = checked(node, request).await?;
+    // The checks take seconds, so the merge uses what the host has now, and this controller merges one change at a time.
+    let _turn = if current(node, &edit.host).is_some() {
+        let turn = node.settings_turn.lock().await;
+        replica.linearizable().await.map_err(refusal::of_read)?;
+        Some(turn)
+    } else {
+        None
+    };
+    propose(node, by, mutation.as_ref(), merged(node, edit)?).await
 }
 
-/// Returns what an enrolment changes, once every device of it was logged in to.
+/// Returns what an enrolment changes, once its devices and probes were tried. The caller has made the state fresh.
 pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Change, Status> {
-    let host: HostId = convert::name(request.host, "host")?;
-    let segment = convert::name(request.segment, "segment")?;
-    node.controller.replica().linearizable().await.map_err(refusal::of_read)?;
-    let machine = node.controller.replica().read(|state| {
-        let host = hosts::known(state, &host)?;
+    merged(node, checked(node, request).await?)
+}
+
+/// Describes what a change does to a host that is enrolled already, for a dry run. Its event names no addresses.
+pub(super) fn steps<E: Environment>(node: &Node<E>, change: &Change) -> Vec<String> {
+    let Change::HostEnrol { host, enrolment } = change else { return Vec::new() };
+    current(node, host).map(|known| differences(&known, enrolment)).unwrap_or_default()
+}
+
+fn current<E: Environment>(node: &Node<E>, host: &HostId) -> Option<Enrolment> {
+    node.controller.replica().read(|state| state.host(host)?.enrolment.clone())
+}
+
+fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Status> {
+    let enrolment = edit.applied_to(current(node, &edit.host).as_ref())?;
+    Ok(Change::HostEnrol { host: edit.host, enrolment })
+}
+
+/// Checks a request, sends its new probes and logs in to its devices.
+async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Edit, Status> {
+    let mut edit = Edit::of(&request)?;
+    let (machine, probes) = node.controller.replica().read(|state| {
+        let host = hosts::known(state, &edit.host)?;
+        let segment = edit.applied_to(host.enrolment.as_ref())?.segment;
         if state.segment(&segment).is_none() {
-            return Err(status::rejected(&Rejected::UnknownSegment(segment.clone())));
+            return Err(status::rejected(&Rejected::UnknownSegment(segment)));
         }
-        Ok(state.machine(host))
+        Ok((state.machine(host), edit.new_probes(host.enrolment.as_ref())?))
     })?;
     if request.levels.iter().map(|level| level.devices.len()).sum::<usize>() > DEVICES_MAX {
         return Err(Status::invalid_argument(format!("a host has at most {DEVICES_MAX} fencing devices")));
     }
-    let mut levels = Vec::with_capacity(request.levels.len());
+    if !request.skip_probe_check {
+        try_probes(node, probes).await?;
+    }
     for level in request.levels {
         let mut devices = Vec::with_capacity(level.devices.len());
         for device in level.devices {
-            devices.push(learn(node, &host, machine, device).await?);
+            devices.push(learn(node, &edit.host, machine, device).await?);
         }
-        levels.push(Level { devices });
+        edit.levels.push(Level { devices });
     }
-    let enrolment = Enrolment { segment, ping: request.ping, health: request.health, levels };
-    Ok(Change::HostEnrol { host, enrolment })
+    Ok(edit)
+}
+
+/// Refuses probes that get no answer: they would not protect the host from a power-off.
+async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>) -> Result<(), Status> {
+    let tried = probes.into_iter().map(|(name, probe)| async move {
+        let mut result = probe.send(PROBE_LIMIT).await;
+        // One lost packet is no reason to refuse.
+        if matches!(result, Err(ProbeError::Silent(_))) {
+            result = probe.send(PROBE_LIMIT).await;
+        }
+        result.err().map(|error| format!("{name}: {error}"))
+    });
+    let failures: Vec<String> = join_all(tried).await.into_iter().flatten().collect();
+    if failures.is_empty() {
+        return Ok(());
+    }
+    Err(Status::failed_precondition(format!(
+        "a probe from {} failed, so nothing was changed: {}. To accept it anyway, add --skip-probe-check",
+        node.description.controller,
+        failures.join("; ")
+    )))
 }
 
 /// Replaces a device's account after the device let the new one in: what does not work must not take the place of what does.
@@ -78,6 +143,7 @@ pub(super) async fn change_login<E: Environment>(
     let mutation = request.mutation.take();
     request_id(mutation.as_ref())?;
     let change = login_change(node, request).await?;
+    let _turn = node.settings_turn.lock().await;
     propose(node, by, mutation.as_ref(), change).await
 }
 

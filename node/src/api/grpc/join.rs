@@ -167,10 +167,10 @@ fn admitted(joiner: &Joiner, reply: Reply) -> Result<Peer, Status> {
         (Joiner::Agent { host }, Reply::Done) => Ok(Peer::Agent(host.clone())),
         (Joiner::Operator { name }, Reply::Done) => Ok(Peer::Operator(name.to_string())),
         (Joiner::Reader { name }, Reply::Done) => Ok(Peer::Reader(name.to_string())),
-        (Joiner::Controller { .. }, Reply::Done | Reply::Fence(_) | Reply::Permit(_))
+        (Joiner::Controller { .. }, Reply::Done | Reply::Fence(_) | Reply::Permit(_) | Reply::ReadPermit(_))
         | (
             Joiner::Agent { .. } | Joiner::Operator { .. } | Joiner::Reader { .. },
-            Reply::Controller(_) | Reply::Fence(_) | Reply::Permit(_),
+            Reply::Controller(_) | Reply::Fence(_) | Reply::Permit(_) | Reply::ReadPermit(_),
         ) => Err(Status::internal("the log gave an answer that does not fit; nothing was signed")),
     }
 }

@@ -1,5 +1,6 @@
 //! `quorumfence fence`: power, tested and cut.
 
+mod cancel;
 mod status;
 mod test;
 
@@ -12,12 +13,15 @@ pub enum Verb {
     Test(test::Args),
     /// Show the fences that are decided or proven.
     Status(status::Args),
+    /// Stop a fence that is due or under way.
+    Cancel(cancel::Args),
 }
 
 impl Verb {
     pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
         match self {
             Self::Test(args) => test::run(args, globals).await,
+            Self::Cancel(args) => cancel::run(args, globals).await,
             Self::Status(args) => status::run(args, globals).await,
         }
     }

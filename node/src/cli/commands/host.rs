@@ -2,20 +2,27 @@
 
 mod confirm_dead;
 mod credentials;
+mod drain;
+mod edit;
 mod enrol;
+mod fence;
 mod list;
 mod maintenance;
+pub(super) mod order;
+mod power;
 mod release;
+mod remove;
 mod reserve;
+mod set;
 mod show;
 
 use std::time::Duration;
 
-use quorumfence_machine::{HostId, Millis};
+use quorumfence_machine::{Host, HostId, Millis};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
-use super::super::client::Client;
+use super::super::client::{Client, understood};
 use super::super::view::carried;
 use super::super::view::host::HostView;
 use super::super::{Exit, Failure, Globals};
@@ -28,20 +35,31 @@ const LOOK_PAUSE: Duration = Duration::from_millis(300);
 pub enum Verb {
     /// Give a host its segment, addresses and fencing devices.
     Enrol(enrol::Args),
+    /// Change a host's segment or probes, remove its BMCs, or end its quarantine.
+    Set(set::Args),
     /// Change the account by which a host's BMC is logged in to.
     Credentials(credentials::Args),
     /// List the hosts.
     List(list::Args),
     /// Show all that is known of one host.
     Show(show::Args),
-    /// Put a host into maintenance, where it is never fenced, or take it out.
+    /// Put a host into maintenance, where it is not fenced automatically, or take it out.
     Maintenance(maintenance::Args),
+    /// Live-migrate a host's protected guests away, copying local disks, then put it into maintenance.
+    Drain(drain::Args),
     /// Keep a host free for the instances of one that dies, or end that.
     Reserve(reserve::Args),
-    /// Vouch that a lost host is dead, so that its instances start elsewhere.
+    /// Power a host off now, prove it, and recover its instances.
+    Fence(fence::Args),
+    /// Read or switch a host's power through its fencing devices.
+    #[command(subcommand)]
+    Power(power::Verb),
+    /// Confirm that a silent host is dead, so that its instances start elsewhere.
     ConfirmDead(confirm_dead::Args),
     /// Take a host out of its segment: nobody watches it until it is enrolled again.
     Release(release::Args),
+    /// Delete a host from the cluster, and revoke its agent's certificates.
+    Remove(remove::Args),
 }
 
 impl Verb {
@@ -52,20 +70,34 @@ impl Verb {
             Self::Reserve(args) => reserve::run(args, globals).await,
             Self::List(args) => list::run(args, globals).await,
             Self::Show(args) => show::run(args, globals).await,
+            Self::Drain(args) => drain::run(args, globals).await,
             Self::Maintenance(args) => maintenance::run(args, globals).await,
             Self::ConfirmDead(args) => confirm_dead::run(args, globals).await,
+            Self::Set(args) => set::run(args, globals).await,
+            Self::Fence(args) => fence::run(args, globals).await,
+            Self::Remove(args) => remove::run(args, globals).await,
+            Self::Power(verb) => verb.run(globals).await,
             Self::Release(args) => release::run(args, globals).await,
         }
     }
+}
+
+/// Returns what the leader knows of a host.
+async fn shown(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
+    let request = pb::HostRequest { host: host.to_string(), local: false };
+    client.read(request, |mut client, request| async move { client.host_show(request).await }).await
+}
+
+/// Returns the host's record from such an answer.
+fn record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
+    understood(carried(shown.host.as_ref().and_then(|report| report.host.clone()))?)
 }
 
 /// Waits until a host is in a state, at most as long as a call may take.
 async fn wait_until(client: &mut Client, host: &HostId, wanted: &str) -> Result<(), Failure> {
     let until = Instant::now() + client.limit();
     loop {
-        let request = pb::HostRequest { host: host.to_string(), local: false };
-        let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-        let seen = HostView::of(carried(reply.host)?)?;
+        let seen = HostView::of(carried(shown(client, host).await?.host)?)?;
         if seen.state == wanted {
             return Ok(());
         }

@@ -6,10 +6,12 @@ mod list;
 mod placement;
 mod recovery;
 mod set;
+mod values;
 
 use super::super::{Failure, Globals};
 pub(super) use list::listed;
 pub(super) use recovery::Selection;
+pub(super) use values::{fields, wait};
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -18,7 +20,7 @@ pub enum Verb {
     Create(create::Args),
     /// List the segments.
     List(list::Args),
-    /// Change whether a segment's instances are moved after a fence, its overcommit ratio or its shared storage.
+    /// Change a segment's policy, or switch its HA off or on.
     Set(set::Args),
     /// Show or change which instances of a segment are recovered, and where.
     Recovery(recovery::Args),

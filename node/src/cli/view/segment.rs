@@ -1,10 +1,19 @@
 //! Segments as the command line shows them.
 
-use quorumfence_machine::{Millis, Platform, Segment, SegmentId};
+use quorumfence_machine::{LocationId, Millis, Platform, PolicyField, Segment, SegmentId};
 use serde::Serialize;
 
 use super::super::listing::{Column, Listed};
 use super::super::output::Printed;
+use super::{dash, switch};
+use crate::cli::duration;
+
+/// The values that a segment can inherit, by the names of their options.
+pub(in super::super) const INHERITABLE: [(&str, PolicyField); 3] = [
+    ("ha", PolicyField::Enabled),
+    ("failure-threshold", PolicyField::FailureThreshold),
+    ("evacuation", PolicyField::Evacuation),
+];
 
 /// One segment.
 #[derive(Debug, Serialize)]
@@ -19,6 +28,12 @@ pub(in super::super) struct SegmentView {
     instances: &'static str,
     overcommit_percent: u32,
     shared_storage: Vec<String>,
+    ha_enabled: bool,
+    power_on: bool,
+    stop_grace_ms: u64,
+    location: Option<LocationId>,
+    /// The values that come from the location.
+    inherited: Vec<&'static str>,
 }
 
 impl Printed for SegmentView {
@@ -27,7 +42,15 @@ impl Printed for SegmentView {
 
 impl From<Segment> for SegmentView {
     fn from(segment: Segment) -> Self {
+        let policy = segment.policy.0;
+        let inherited =
+            INHERITABLE.iter().filter(|(_, field)| policy.location.is_some() && !policy.own.contains(field));
         Self {
+            inherited: inherited.map(|(name, _)| *name).collect(),
+            ha_enabled: policy.enabled,
+            power_on: policy.power_on,
+            stop_grace_ms: policy.stop_grace.0,
+            location: policy.location,
             name: segment.id,
             failure_threshold: segment.failure_threshold,
             check_interval_ms: segment.check_interval.0,
@@ -50,13 +73,18 @@ impl Listed for SegmentView {
         Column::new("SEGMENT", |segment| segment.name.to_string()),
         Column::new("THRESHOLD", |segment| segment.failure_threshold.to_string()),
         Column::new("INTERVAL", |segment| Millis(segment.check_interval_ms).to_string()),
-        Column::new("EVACUATION", |segment| if segment.evacuation_enabled { "on" } else { "off" }.to_string()),
+        Column::new("EVACUATION", |segment| switch(segment.evacuation_enabled)),
         Column::new("METHOD", |segment| segment.method.to_string()),
         Column::new("KEEPS HEALTHY", |segment| format!("{} %", segment.minimum_healthy_percent)),
+        Column::new("HA", |segment| switch(segment.ha_enabled)),
+        Column::new("POWER ON", |segment| switch(segment.power_on)),
+        Column::new("GRACE", |segment| duration::written(segment.stop_grace_ms)),
+        Column::new("LOCATION", |segment| dash(segment.location.as_ref())),
+        Column::new("INHERITED", |segment| dash(Some(segment.inherited.join(",")).filter(|names| !names.is_empty()))),
         Column::wide("INSTANCES", |segment| segment.instances.to_string()),
         Column::wide("OVERCOMMIT", |segment| (f64::from(segment.overcommit_percent) / 100.0).to_string()),
         Column::wide("SHARED STORAGE", |segment| {
-            super::dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
+            dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
         }),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";

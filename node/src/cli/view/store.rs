@@ -235,6 +235,7 @@ pub(in super::super) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
             Record::Controller(_) => "controllers",
             Record::JoinToken(_) => "tokens",
             Record::Segment(_) => "segments",
+            Record::Location(_) => "locations",
             Record::Host(_) => "hosts",
             Record::Instance(_) => "instances",
             Record::Fence(_) => "fences",

@@ -119,8 +119,9 @@ fn next_steps(joined: &Joined) -> String {
     format!(
         "This machine is host {} of cluster {}.\n\n\
          1. Start its agent:\n     quorumfence agent run --config {}\n\
-         2. Give it its segment and BMC, from an operator's machine:\n     \
-         quorumfence host enrol {} --segment default --bmc ADDRESS --user USER --password-file FILE\n",
+         2. Give it its segment, an address to ping and its BMC, from an operator's machine:\n     \
+         quorumfence host enrol {} --segment default --ping HOST_ADDRESS --bmc ADDRESS --user USER --password-file FILE\n   \
+         Repeat --ping for each network of this host. While one address answers, it is not powered off.\n",
         joined.host,
         joined.name,
         joined.config.display(),

@@ -35,7 +35,7 @@ pub struct Args {
     /// Where peers, agents and operators reach this controller.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: String,
-    /// Timing of consensus and the first settings: "fast" detects a dead host in about a second.
+    /// Timing of consensus and the first settings: "fast" detects a host whose BMC reads Off in about a second.
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     profile: Profile,
     /// The first operator's name, which stands in every change that they make.

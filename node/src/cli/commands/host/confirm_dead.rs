@@ -15,8 +15,13 @@ use super::wait_until;
 
 /// Arguments of `host confirm-dead`.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "This switches nothing: your word replaces the proof. If the BMC works, use 'quorumfence host fence' instead. \
+                        If the host turns out to be running, the cluster alerts and tries to power it off.\n\n\
+                        Example:\n  quorumfence host confirm-dead host2 --reason \"both power cords pulled\""
+)]
 pub struct Args {
-    /// The host. It must be lost, and you must have made sure that it cannot run.
+    /// The host. It must have been silent for a few seconds, not for its segment's whole wait. Make sure that it cannot run.
     host: HostId,
     /// Why you are sure; it stands in the history with your name.
     #[arg(long)]

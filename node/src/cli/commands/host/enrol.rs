@@ -3,7 +3,7 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use quorumfence_machine::{HostId, SegmentId};
+use quorumfence_machine::HostId;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
@@ -12,6 +12,7 @@ use super::super::super::once::{Once, whatever_password};
 use super::super::super::progress::Pause;
 use super::super::super::view::print_change;
 use super::super::super::{Exit, Failure, Globals};
+use super::edit::{self, EditArgs};
 use super::wait_until;
 use crate::config::check_address;
 
@@ -23,18 +24,17 @@ const PASSWORD_FILE_BYTES_MAX: u64 = 64;
 
 /// Arguments of `host enrol`.
 #[derive(Debug, clap::Args, serde::Serialize)]
+#[command(after_help = "A controller logs in to each BMC and tries each new probe before anything is stored.\n\n\
+                        A host that is enrolled again keeps what you leave out. If you give --ping, --health or --bmc at least as often as \
+                        the host has them, they replace the host's; if less often, they are added or updated.\n\n\
+                        Example:\n  quorumfence host enrol host1 --segment rack1 --ping 192.0.2.11 \
+                        --bmc 192.0.2.111 --user fence --password-file host1.password")]
 pub struct Args {
     /// The host; its agent must have joined under this name.
     host: HostId,
-    /// The segment that it belongs to.
-    #[arg(long, value_name = "SEGMENT")]
-    segment: SegmentId,
-    /// An address to ping; without one, pings are no evidence.
-    #[arg(long, value_name = "ADDRESS")]
-    ping: Option<String>,
-    /// A health endpoint, http://host:port/path or tcp://host:port; without one, it is no evidence.
-    #[arg(long, value_name = "URL")]
-    health: Option<String>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    edit: EditArgs,
     /// The host's BMC; give it again for a second fencing level, which is tried when the first cannot prove.
     #[arg(long, value_name = "ADDRESS[:623]", requires_all = ["user", "password_file"])]
     bmc: Vec<String>,
@@ -58,33 +58,25 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let levels = levels(&args)?;
-    let count = levels.len();
-    let mut request = pb::HostEnrolRequest {
-        mutation: None,
-        host: args.host.to_string(),
-        segment: args.segment.to_string(),
-        ping: args.ping.clone(),
-        health: args.health.clone(),
-        levels,
-    };
+    let mut request = pb::HostEnrolRequest { levels: levels(&args)?, ..args.edit.request(&args.host) };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
         return foreseen(&mut client, Wish::HostEnrol(request)).await?.print(globals);
     }
     request.mutation = Some(args.once.mutation_of(&mut client, "host enrol", &args).await.map_err(whatever_password)?);
-    let reply = client.change(request, |mut client, request| async move { client.host_enrol(request).await }).await?;
+    let edited = edit::send(&mut client, globals, &args.host, request).await?;
     if args.wait {
         wait_until(&mut client, &args.host, "up").await?;
     }
-    let message = match count {
+    let message = match edited.levels {
         0 => format!(
             "host {} enrolled without a fencing level: only a new boot or a person can prove it dead",
             args.host
         ),
+        count if args.bmc.is_empty() => format!("host {} enrolled; it keeps its {count} fencing level(s)", args.host),
         count => format!("host {} enrolled with {count} fencing level(s); its BMC answered", args.host),
     };
-    print_change(globals.output, reply.at, message)
+    print_change(globals.output, edited.at, [vec![message], edited.differences].concat().join("; "))
 }
 
 fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {

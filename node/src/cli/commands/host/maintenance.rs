@@ -10,6 +10,12 @@ use super::super::super::{Failure, Globals};
 
 /// Arguments of `host maintenance`.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Guests stay where they are; 'quorumfence host drain' moves them first. A fence that is under way is paused and \
+                        then withdrawn. The host does not count towards its segment's minimum of healthy hosts. \
+                        'quorumfence host fence' and 'quorumfence host power' still work.\n\n\
+                        Example:\n  quorumfence host maintenance on host2 --reason \"new firmware\""
+)]
 pub struct Args {
     /// Whether the maintenance begins or ends.
     #[arg(value_enum)]
@@ -27,7 +33,7 @@ pub struct Args {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Switch {
-    /// Begin: the host is not fenced and gets no instance.
+    /// Begin: the host is not fenced automatically and gets no instance.
     On,
     /// End.
     Off,

@@ -1,36 +1,28 @@
 //! `quorumfence segment create`
 
-use std::time::Duration;
-
-use quorumfence_machine::{Added, Change, Millis, Platform, Segment, SegmentId};
+use quorumfence_machine::{Added, Change, Rejected, Segment, SegmentId, SegmentPolicy};
 use quorumfence_proto::pb;
 
 use super::super::super::foresight::{DryRun, foresee};
 use super::super::super::once::Once;
 use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals, duration};
+use super::super::super::{Exit, Failure, Globals};
+use super::super::{location, status};
 use super::placement::PlacementArgs;
+use super::values::{ValueArgs, fields, in_force};
 
 /// Arguments of `segment create`.
 #[derive(Debug, clap::Args)]
+#[command(
+    after_help = "A host that is only silent is fenced after --failure-threshold times --check-interval, 90s by default. Keep that \
+                        longer than a reboot of your switches. A host whose BMC reads Off is recovered within seconds regardless.\n\n\
+                        Example:\n  quorumfence segment create rack1 --check-interval 1m --power-on on"
+)]
 pub struct Args {
     /// Its name.
     segment: SegmentId,
-    /// Checks in a row that must fail before a controller votes a host unreachable.
-    #[arg(long, value_name = "COUNT", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    failure_threshold: u32,
-    /// Time between two checks.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "1s")]
-    check_interval: Duration,
-    /// Do not move instances after a fence.
-    #[arg(long)]
-    no_evacuation: bool,
-    /// A fence that would leave less than this share of the hosts healthy waits for a person.
-    #[arg(long, value_name = "PERCENT", default_value_t = 50, value_parser = clap::value_parser!(u8).range(0..=100))]
-    minimum_healthy: u8,
-    /// Who starts and stops the instances of its hosts. It stays so.
-    #[arg(long, value_name = "PLATFORM", default_value = "libvirt")]
-    instances: PlatformName,
+    #[command(flatten)]
+    values: ValueArgs,
     #[command(flatten)]
     placement: PlacementArgs,
     #[command(flatten)]
@@ -39,41 +31,41 @@ pub struct Args {
     dry_run: DryRun,
 }
 
-/// Who owns instances.
-#[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum PlatformName {
-    /// The hosts' agents, by way of libvirt.
-    Libvirt,
-    /// OpenStack Nova; what was made from an image stays on a dead host.
-    Nova,
-    /// OpenStack Nova, where every host reaches the disks of all instances.
-    NovaSharedDisks,
-}
-
-impl From<PlatformName> for Platform {
-    fn from(name: PlatformName) -> Self {
-        match name {
-            PlatformName::Libvirt => Self::Libvirt,
-            PlatformName::Nova => Self::Nova,
-            PlatformName::NovaSharedDisks => Self::NovaSharedDisks,
+impl Args {
+    fn segment(&self) -> Segment {
+        let (given, usual) = (self.values.given(), Segment::default());
+        let policy = SegmentPolicy {
+            enabled: given.own.enabled.unwrap_or(usual.policy.enabled),
+            own: given.location.as_ref().map(|_| fields(given.own)).unwrap_or_default(),
+            location: given.location,
+            power_on: given.power_on.unwrap_or(usual.policy.power_on),
+            stop_grace: given.stop_grace.unwrap_or(usual.policy.stop_grace),
+        };
+        Segment {
+            id: self.segment.clone(),
+            failure_threshold: given.own.failure_threshold.unwrap_or(usual.failure_threshold),
+            check_interval: given.check_interval.unwrap_or(usual.check_interval),
+            evacuation_enabled: given.own.evacuation_enabled.unwrap_or(usual.evacuation_enabled),
+            minimum_healthy_percent: given.minimum_healthy_percent.unwrap_or(usual.minimum_healthy_percent),
+            platform: given.platform.unwrap_or(usual.platform),
+            placement: Added(self.placement.or_default()),
+            policy: Added(policy),
+            ..usual
         }
     }
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let millis = u64::try_from(args.check_interval.as_millis()).expect("durations are limited to ten years");
-    let segment = Segment {
-        id: args.segment.clone(),
-        failure_threshold: args.failure_threshold,
-        check_interval: Millis(millis),
-        evacuation_enabled: !args.no_evacuation,
-        minimum_healthy_percent: args.minimum_healthy,
-        platform: args.instances.into(),
-        placement: Added(args.placement.or_default()),
-        ..Segment::default()
-    };
+    let segment = args.segment();
     let mut client = globals.client()?;
     let change = Change::SegmentCreate { segment: segment.clone() };
+    // A controller of release 0.1.0 would ignore the policy instead of refusing it.
+    if !segment.policy.is_unset() && status::cluster(&mut client).await?.version < change.since() {
+        return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(change.since())));
+    }
+    if let Some(id) = &segment.policy.location {
+        location::find(&mut client, id).await?;
+    }
     if args.dry_run.is_wanted {
         return foresee(&mut client, globals, change).await;
     }
@@ -83,5 +75,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let reply =
         client.change(request, |mut client, request| async move { client.segment_create(request).await }).await?;
-    print_change(globals.output, reply.at, format!("segment {} created", args.segment))
+    let in_force = in_force(client, &args.segment).await;
+    print_change(globals.output, reply.at, format!("segment {} created{in_force}", args.segment))
 }

@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
-use quorumfence_machine::{Millis, Settings};
+use quorumfence_machine::{Millis, Segment, Settings};
 
 use super::super::super::foresight::DryRun;
 use super::super::super::once::Once;
-use super::super::super::{Failure, Globals, duration};
+use super::super::super::{Failure, Globals, duration, output};
+use super::super::segment;
 use super::policy::{put_in_force, rehearse};
 use super::show::in_force;
 use crate::config::Profile;
@@ -26,7 +27,8 @@ pub struct Args {
 #[derive(Debug, clap::Args, serde::Serialize)]
 #[group(required = true, multiple = true)]
 struct Wanted {
-    /// Begin from a profile rather than from the settings in force.
+    /// Begin from a profile rather than from the settings in force. "fast" speeds up only hosts whose BMC reads Off; the
+    /// wait for a silent host is set with 'quorumfence segment set'.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
     /// How often agents send heartbeats.
@@ -62,11 +64,30 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let from = in_force(&mut client).await?;
     let to = args.wanted.applied_to(&from);
+    let remark = if args.wanted.profile == Some(Profile::Fast) {
+        limits_of_fast(&segment::listed(&mut client, false).await?, &to)
+    } else {
+        String::new()
+    };
     if args.dry_run.is_wanted {
-        return rehearse(&mut client, globals, from, to).await;
+        rehearse(&mut client, globals, from, to).await?;
+    } else {
+        let mutation = args.once.mutation_of(&mut client, "settings set", &args.wanted).await?;
+        put_in_force(&mut client, globals, mutation, from, to).await?;
     }
-    let mutation = args.once.mutation_of(&mut client, "settings set", &args.wanted).await?;
-    put_in_force(&mut client, globals, mutation, from, to).await
+    output::remark(globals.output, &remark)
+}
+
+/// Says what the fast profile does not speed up.
+fn limits_of_fast(segments: &[Segment], settings: &Settings) -> String {
+    let line = |segment: &Segment| {
+        let (id, wait) = (&segment.id, segment::wait(segment, settings));
+        format!("  {id}: {wait}; 'quorumfence segment set {id} --check-interval TIME' changes the wait\n")
+    };
+    let lines: String = segments.iter().map(line).collect();
+    format!(
+        "The fast profile speeds up only hosts whose BMC reads Off. Each segment has its own wait for a silent host.\n{lines}"
+    )
 }
 
 impl Wanted {

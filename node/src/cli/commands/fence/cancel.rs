@@ -1,0 +1,42 @@
+//! `quorumfence fence cancel`
+
+use quorumfence_machine::{HostId, HostStep};
+
+use super::super::host::order::Order;
+use crate::cli::foresight::DryRun;
+use crate::cli::once::Once;
+use crate::cli::view::print_change;
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `fence cancel`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "No new attempt starts. The fence is withdrawn once no earlier power-off order can still arrive; if an attempt \
+                        succeeds meanwhile, the host is fenced as usual. A host that stays silent stays lost, and its instances are not \
+                        recovered until 'quorumfence host fence' or 'quorumfence host confirm-dead'.\n\n\
+                        Example:\n  quorumfence fence cancel host2 --reason \"only its switch is down\""
+)]
+pub struct Args {
+    /// The host; it must be lost or being fenced.
+    host: HostId,
+    /// Why; it stands in the history with your name.
+    #[arg(long, default_value = "no reason given", hide_default_value = true)]
+    reason: String,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { host, reason, once, dry_run } = args;
+    let mut client = globals.client()?;
+    let order = Order { host: &host, step: HostStep::Cancel { reason } };
+    if dry_run.is_wanted {
+        return order.foresee(&mut client, globals).await;
+    }
+    let at = order.send(&mut client, &once, "").await?.at;
+    let message =
+        format!("fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off");
+    print_change(globals.output, at, message)
+}

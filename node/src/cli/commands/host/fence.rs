@@ -1,0 +1,145 @@
+//! `quorumfence host fence`, and `host power off`, which is a fence too.
+
+use quorumfence_machine::{Host, HostId, HostState, HostStep, Millis, Power};
+use quorumfence_proto::pb;
+
+use super::super::{segment, status};
+use super::order::{self, Order};
+use super::{record, shown};
+use crate::cli::client::Client;
+use crate::cli::confirm::{somebody_is_there, typed_name};
+use crate::cli::foresight::DryRun;
+use crate::cli::once::Once;
+use crate::cli::view::{carried, print_change};
+use crate::cli::{Exit, Failure, Globals};
+
+/// Arguments of `host fence`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The order overrides the segment's wait, probes that answer, a planned stop, maintenance and the limits. \
+                        It does not override a disarmed cluster or a segment with HA off, and never takes the controllers' quorum \
+                        away. An order that is held back for two minutes lapses.\n\n\
+                        Example:\n  quorumfence host fence host2 --reason \"hangs, but answers pings\""
+)]
+pub struct Args {
+    #[command(flatten)]
+    request: Request,
+    /// Fence it even while a majority of the controllers receives its heartbeats.
+    #[arg(long)]
+    force: bool,
+}
+
+/// Arguments of `host power off`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "This cuts the power without a shutdown. It is a fence, so the cluster must be armed and the segment's HA on. \
+                        The host stays off until it is powered on.\n\n\
+                        Example:\n  quorumfence host power off host2 --reason \"replace a DIMM\""
+)]
+pub struct OffArgs {
+    #[command(flatten)]
+    request: Request,
+    /// Cut the power even if the host may run guests.
+    #[arg(long)]
+    force: bool,
+}
+
+#[derive(Debug, clap::Args)]
+struct Request {
+    /// The host.
+    host: HostId,
+    /// Why; it stands in the history with your name.
+    #[arg(long)]
+    reason: String,
+    /// Return once the order is committed. Otherwise the proof is awaited, at most for --timeout.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+/// What must be true of the host for its power to be cut.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, serde::Serialize)]
+enum Guard {
+    Silent,
+    Empty,
+    Forced,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    fence(args.request, if args.force { Guard::Forced } else { Guard::Silent }, globals).await
+}
+
+pub(super) async fn power_off(args: OffArgs, globals: &Globals) -> Result<(), Failure> {
+    fence(args.request, if args.force { Guard::Forced } else { Guard::Empty }, globals).await
+}
+
+async fn fence(request: Request, guard: Guard, globals: &Globals) -> Result<(), Failure> {
+    let Request { host, reason, no_wait, once, dry_run } = request;
+    let meaning = format!("The power of host {host} will be cut without a shutdown. Whatever runs there crashes.");
+    if !dry_run.is_wanted {
+        somebody_is_there(globals, &meaning)?;
+    }
+    let mut client = globals.client()?;
+    // The boot is no part of the request id: a repeated command must not fence the boot that has come since.
+    let mutation = if dry_run.is_wanted {
+        None
+    } else {
+        Some(once.mutation_of(&mut client, "host fence", &(&host, &reason, guard)).await?)
+    };
+    let boot = look(&mut client, &host, guard).await?.agent.map(|agent| agent.boot);
+    let order = Order { host: &host, step: HostStep::Fence { reason, boot, force: guard != Guard::Silent } };
+    let Some(mutation) = mutation else { return order.foresee(&mut client, globals).await };
+    if !globals.yes {
+        typed_name(globals, host.as_str(), &meaning)?;
+        // A guest may have arrived while the question was open.
+        look(&mut client, &host, guard).await?;
+    }
+    let reply = order.send_as(&mut client, mutation).await?;
+    if no_wait {
+        return print_change(
+            globals.output,
+            reply.at,
+            format!("fence of host {host} ordered; 'quorumfence host show {host}' shows its progress"),
+        );
+    }
+    let proof = order::wait(&mut client, &host, reply, Power::Off).await?;
+    print_change(globals.output, reply.at, format!("{proof}; 'quorumfence host power on {host}' brings it back"))
+}
+
+/// Returns a host's record, unless it must be empty and may not be.
+async fn look(client: &mut Client, name: &HostId, guard: Guard) -> Result<Host, Failure> {
+    let shown = shown(client, name).await?;
+    let host = record(&shown)?;
+    if guard != Guard::Empty {
+        return Ok(host);
+    }
+    let segments = segment::listed(client, false).await?;
+    let is_nova = segments.iter().any(|segment| host.segment() == Some(&segment.id) && segment.platform.is_nova());
+    let suspect_after = status::cluster(client).await?.settings.suspect_after;
+    let is_proven_off = matches!(host.state, HostState::Fenced { .. })
+        && shown.fence.and_then(|fence| fence.boot) == host.agent.as_ref().map(|agent| agent.boot.0.to_vec());
+    match possible_guests(&host, &carried(shown.host)?, is_nova, suspect_after).filter(|_| !is_proven_off) {
+        Some(why) => Err(Failure::new(
+            Exit::Held,
+            format!("host {name} was not powered off: {why}. To cut the power anyway, add --force"),
+        )),
+        None => Ok(host),
+    }
+}
+
+/// Returns why guests may be running on a host.
+fn possible_guests(host: &Host, report: &pb::HostReport, is_nova: bool, suspect_after: Millis) -> Option<String> {
+    let agent = host.agent.as_ref()?;
+    let guests = agent.running.union(&agent.moving).count();
+    let is_heard = report.attending && report.heartbeat_age_ms.is_some_and(|age| age < suspect_after.0);
+    if is_nova {
+        Some("only Nova knows whether it runs instances".into())
+    } else if !is_heard || report.hypervisor_down || !agent.is_current() {
+        Some("it may run guests, and its agent cannot list them now".into())
+    } else {
+        (guests > 0).then(|| format!("it runs {guests} guest(s); move the protected ones with 'quorumfence host drain {}' and stop the others", host.id))
+    }
+}

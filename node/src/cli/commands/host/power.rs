@@ -1,0 +1,136 @@
+//! `quorumfence host power`
+
+use quorumfence_machine::{HostId, HostStep, Outcome, Power};
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use super::fence;
+use super::order::{self, Order};
+use crate::cli::client::understood;
+use crate::cli::confirm::Why;
+use crate::cli::foresight::DryRun;
+use crate::cli::listing::{Column, Listed, listing};
+use crate::cli::once::Once;
+use crate::cli::output::{self, Printed};
+use crate::cli::view::{carried, dash, print_change};
+use crate::cli::{Exit, Failure, Globals};
+
+/// What to do.
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Power a host on. It rejoins by itself.
+    On(OnArgs),
+    /// Cut the power of a host that runs no guests.
+    Off(fence::OffArgs),
+    /// Read the power at each of a host's fencing devices. Switches nothing.
+    Status {
+        /// The host.
+        host: HostId,
+    },
+}
+
+/// Arguments of `host power on`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "After a fence, the power-on waits until no power-off order can still arrive (the setting late_delivery, 30s by \
+                        default). That time is added to --timeout.\n\n\
+                        Example:\n  quorumfence host power on host2"
+)]
+pub struct OnArgs {
+    /// The host.
+    host: HostId,
+    /// Return once the order is committed, before the host reads On.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+impl Verb {
+    pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
+        match self {
+            Self::On(args) => on(args, globals).await,
+            Self::Off(args) => fence::power_off(args, globals).await,
+            Self::Status { host } => status(host, globals).await,
+        }
+    }
+}
+
+async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
+    let OnArgs { host, no_wait, why, once, dry_run } = args;
+    let mut client = globals.client()?;
+    let order = Order { host: &host, step: HostStep::PowerOn };
+    if dry_run.is_wanted {
+        return order.foresee(&mut client, globals).await;
+    }
+    let reply = order.send(&mut client, &once, why.words()).await?;
+    if reply.delay_ms > 0 {
+        let seconds = reply.delay_ms.div_ceil(1000);
+        let text = format!(
+            "The power-on waits {seconds} s, because an earlier power-off order may still be delivered late.\n"
+        );
+        output::remark(globals.output, &text)?;
+    }
+    if no_wait {
+        return print_change(globals.output, reply.at, format!("power-on of host {host} ordered"));
+    }
+    order::wait(&mut client, &host, reply, Power::On).await?;
+    print_change(
+        globals.output,
+        reply.at,
+        format!("host {host} is powered on; it rejoins by itself once its agent runs"),
+    )
+}
+
+/// What one device says.
+#[derive(Debug, Serialize)]
+struct Reading {
+    host: HostId,
+    level: usize,
+    address: String,
+    /// `on`, `off` or `unknown`.
+    power: String,
+    /// Why it is unknown.
+    cause: Option<String>,
+}
+
+impl Printed for Reading {
+    const KIND: &'static str = "PowerStatus";
+}
+
+impl Listed for Reading {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("HOST", |reading| reading.host.to_string()),
+        Column::new("LEVEL", |reading| reading.level.to_string()),
+        Column::new("ADDRESS", |reading| reading.address.clone()),
+        Column::new("POWER", |reading| reading.power.clone()),
+        Column::new("CAUSE", |reading| dash(reading.cause.as_ref())),
+    ];
+    const NONE: &'static str = "No fencing device is enrolled.";
+}
+
+async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
+    let mut client = globals.client()?;
+    let request = pb::HostRequest { host: host.to_string(), local: false };
+    let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
+    let mut readings = Vec::new();
+    for (level, tested) in (1..).zip(reply.levels) {
+        for device in tested.devices {
+            let (power, cause) = match understood::<_, Outcome<Power>>(carried(device.power)?)? {
+                Outcome::Observed(power) => (power.to_string(), None),
+                Outcome::Refused(why) => ("unknown".into(), Some(why.to_string())),
+                Outcome::Unknown(why) => ("unknown".into(), Some(why.to_string())),
+            };
+            readings.push(Reading { host: host.clone(), level, address: device.address, power, cause });
+        }
+    }
+    output::print(globals.output, &readings, |readings| listing(globals.output, readings))?;
+    if readings.iter().any(|reading| reading.cause.is_none()) {
+        return Ok(());
+    }
+    Err(Failure::new(Exit::Held, format!("the power of host {host} is unknown: it has no fencing device that answers")))
+}

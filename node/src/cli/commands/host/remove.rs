@@ -1,0 +1,40 @@
+//! `quorumfence host remove`
+
+use quorumfence_machine::{HostId, HostStep};
+
+use super::order::Order;
+use crate::cli::confirm::{Why, typed_name};
+use crate::cli::foresight::DryRun;
+use crate::cli::once::Once;
+use crate::cli::view::print_change;
+use crate::cli::{Failure, Globals};
+
+/// Arguments of `host remove`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Nothing on the host is switched off or deleted. To come back, its agent must join again.\n\n\
+                        Example:\n  quorumfence host remove host2 --reason decommissioned")]
+pub struct Args {
+    /// The host. One that is lost or may run protected guests is refused; 'quorumfence host drain' moves them.
+    host: HostId,
+    #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { host, why, once, dry_run } = args;
+    let mut client = globals.client()?;
+    let order = Order { host: &host, step: HostStep::Remove };
+    if dry_run.is_wanted {
+        return order.foresee(&mut client, globals).await;
+    }
+    let meaning = format!(
+        "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its agent's certificates."
+    );
+    typed_name(globals, host.as_str(), &meaning)?;
+    let at = order.send(&mut client, &once, why.words()).await?.at;
+    print_change(globals.output, at, format!("host {host} removed; stop and disable its agent"))
+}

@@ -1,0 +1,164 @@
+//! `quorumfence location`: groups of segments that inherit a policy.
+
+use quorumfence_machine::{Change, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, Segment};
+use quorumfence_proto::pb;
+
+use super::policy::{self, InheritableArgs};
+use super::segment;
+use crate::cli::client::{Client, understood};
+use crate::cli::confirm::{Why, typed_name};
+use crate::cli::foresight::{DryRun, foresee};
+use crate::cli::listing::LookAtList;
+use crate::cli::once::Once;
+use crate::cli::view::location::LocationView;
+use crate::cli::view::print_change;
+use crate::cli::{Exit, Failure, Globals};
+
+/// What to do.
+#[derive(Debug, clap::Subcommand)]
+pub enum Verb {
+    /// Create a location.
+    #[command(after_help = "Example:\n  quorumfence location create dc1 --failure-threshold 4\n  \
+                            quorumfence segment set rack1 --location dc1")]
+    Create(ValueArgs),
+    /// List the locations.
+    List(ListArgs),
+    /// Change a location, and the segments that inherit from it.
+    #[command(after_help = "A segment that has set a value itself keeps it.\n\n\
+                            Example:\n  quorumfence location set dc1 --ha off --reason \"core switch upgrade\"")]
+    Set(ValueArgs),
+    /// Delete a location that has no segment.
+    #[command(after_help = "Take its segments out first, with 'quorumfence segment set SEGMENT --no-location'.")]
+    Delete(Target),
+}
+
+/// Arguments of every change of a location.
+#[derive(Debug, clap::Args)]
+pub struct Target {
+    /// The location's name.
+    location: LocationId,
+    #[command(flatten)]
+    why: Why,
+    #[command(flatten)]
+    once: Once,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+/// Arguments of `location create` and `location set`.
+#[derive(Debug, clap::Args)]
+pub struct ValueArgs {
+    #[command(flatten)]
+    values: InheritableArgs,
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Arguments of `location list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    /// Ask one controller for what it has, without a quorum; it may be old.
+    #[arg(long)]
+    local: bool,
+    #[command(flatten)]
+    look: LookAtList,
+}
+
+impl Verb {
+    pub(super) async fn run(self, globals: &Globals) -> Result<(), Failure> {
+        match self {
+            Self::Create(args) => create(args.target, args.values.given(), globals).await,
+            Self::List(args) => list(args, globals).await,
+            Self::Set(args) => set(args.target, args.values.given(), globals).await,
+            Self::Delete(target) => delete(target, globals).await,
+        }
+    }
+}
+
+impl Target {
+    /// Returns the request id and reason of a change; `None` for a dry run.
+    async fn mutation(&self, client: &mut Client, change: &PolicyChange) -> Result<Option<pb::Mutation>, Failure> {
+        if self.dry_run.is_wanted {
+            return Ok(None);
+        }
+        self.once.mutation(client, &Change::Policy(change.clone()), self.why.words()).await.map(Some)
+    }
+}
+
+async fn create(target: Target, values: Inheritable, globals: &Globals) -> Result<(), Failure> {
+    let Segment { failure_threshold, evacuation_enabled, .. } = Segment::default();
+    let usual = LocationPolicy { id: target.location.clone(), enabled: true, failure_threshold, evacuation_enabled };
+    let change = PolicyChange::LocationCreate(patched(usual, values));
+    let mut client = globals.client()?;
+    let Some(mutation) = target.mutation(&mut client, &change).await? else {
+        return foresee(&mut client, globals, Change::Policy(change)).await;
+    };
+    let at = policy::send(&mut client, mutation, change).await?;
+    print_change(globals.output, at, format!("location {} created", target.location))
+}
+
+async fn set(target: Target, patch: Inheritable, globals: &Globals) -> Result<(), Failure> {
+    if patch == Inheritable::default() {
+        return Err(policy::nothing_to_set("location"));
+    }
+    let id = &target.location;
+    let change = PolicyChange::Location { location: id.clone(), patch };
+    let mut client = globals.client()?;
+    let mutation = target.mutation(&mut client, &change).await?;
+    let known = find(&mut client, id).await?;
+    let Some(mutation) = mutation else { return foresee(&mut client, globals, Change::Policy(change)).await };
+    policy::confirm(globals, "location", id.as_str(), patch)?;
+    let (segments, fields) = (segment::listed(&mut client, false).await?, segment::fields(patch));
+    let at = policy::send(&mut client, mutation, change).await?;
+    let exceptions = segments
+        .iter()
+        .filter(|segment| segment.policy.location.as_ref() == Some(id) && !segment.policy.own.is_disjoint(&fields));
+    let exceptions: String =
+        exceptions.map(|segment| format!("; segment {} keeps its own value", segment.id)).collect();
+    print_change(globals.output, at, format!("{}{exceptions}", PolicyEvent::Location(patched(known, patch))))
+}
+
+async fn delete(target: Target, globals: &Globals) -> Result<(), Failure> {
+    let id = &target.location;
+    let change = PolicyChange::LocationDelete(id.clone());
+    let mut client = globals.client()?;
+    let mutation = target.mutation(&mut client, &change).await?;
+    find(&mut client, id).await?;
+    let Some(mutation) = mutation else { return foresee(&mut client, globals, Change::Policy(change)).await };
+    typed_name(globals, id.as_str(), &format!("Location {id} and its policy are forgotten."))?;
+    let at = policy::send(&mut client, mutation, change).await?;
+    print_change(globals.output, at, format!("location {id} deleted"))
+}
+
+async fn list(args: ListArgs, globals: &Globals) -> Result<(), Failure> {
+    let ask = async |client: &mut Client| {
+        let (locations, segments) = (listed(client, args.local).await?, segment::listed(client, args.local).await?);
+        Ok(locations.into_iter().map(|location| LocationView::of(location, &segments)).collect::<Vec<_>>())
+    };
+    args.look.print(globals, ask).await
+}
+
+fn patched(location: LocationPolicy, patch: Inheritable) -> LocationPolicy {
+    LocationPolicy {
+        id: location.id,
+        enabled: patch.enabled.unwrap_or(location.enabled),
+        failure_threshold: patch.failure_threshold.unwrap_or(location.failure_threshold),
+        evacuation_enabled: patch.evacuation_enabled.unwrap_or(location.evacuation_enabled),
+    }
+}
+
+async fn listed(client: &mut Client, local: bool) -> Result<Vec<LocationPolicy>, Failure> {
+    let request = pb::ReadRequest { local };
+    let reply = client.read(request, |mut client, request| async move { client.location_list(request).await }).await?;
+    reply.locations.into_iter().map(understood).collect()
+}
+
+/// Returns a location, or that it is not found.
+pub(super) async fn find(client: &mut Client, id: &LocationId) -> Result<LocationPolicy, Failure> {
+    listed(client, false).await?.into_iter().find(|location| location.id == *id).ok_or_else(|| {
+        Failure::new(
+            Exit::NotFound,
+            format!("location {id} is not known; 'quorumfence location list' shows the known ones"),
+        )
+    })
+}
