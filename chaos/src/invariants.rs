@@ -11,7 +11,7 @@
 //! | S7 | A linearizable read sees every change acknowledged before it began. | [`FreshReads`] |
 //! | S8 | Equal index, equal contents; an index never goes back. | [`ReplicasAgree`] |
 //! | S9 | At most one evacuation of an instance per token is in flight. | [`Once`] |
-//! | S10 | The only running copy of a guest is never stopped. | [`NoNeedlessOutage`] |
+//! | S10 | No healthy host is powered off, and the only running copy of a guest is never stopped. | [`NoNeedlessOutage`] |
 //! | S11 | No state of a guest is lost, and nothing is changed before the first `arm`. | [`NothingDestroyed`] |
 //!
 //! An entry is taken for committed when the first controller applies it. Judges never read the state of the product:
@@ -25,6 +25,7 @@ pub(crate) mod committed;
 mod fence_first;
 pub(crate) mod fleet;
 mod fresh_reads;
+mod healthy_hosts;
 mod hearing;
 mod no_needless_outage;
 mod nothing_destroyed;
@@ -35,6 +36,7 @@ mod replicas_agree;
 #[cfg(test)]
 pub(crate) mod sample;
 mod token_order;
+mod wrong_proof;
 
 use std::fmt;
 
@@ -72,6 +74,11 @@ pub trait Promise: fmt::Debug + Send {
 
 /// Returns the judges of S1 to S11, one row a promise, at the beginning of a run.
 pub fn promises(quorum_only: QuorumOnly) -> Vec<Box<dyn Promise>> {
+    let no_needless_outage = if quorum_only.is_on_a_real_machine() {
+        NoNeedlessOutage::on_a_real_machine()
+    } else {
+        NoNeedlessOutage::default()
+    };
     vec![
         Box::new(OneHome::default()),
         Box::new(FenceFirst::default()),
@@ -82,7 +89,7 @@ pub fn promises(quorum_only: QuorumOnly) -> Vec<Box<dyn Promise>> {
         Box::new(FreshReads::default()),
         Box::new(ReplicasAgree::default()),
         Box::new(Once::default()),
-        Box::new(NoNeedlessOutage::default()),
+        Box::new(no_needless_outage),
         Box::new(NothingDestroyed::default()),
     ]
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use quorumfence_machine::Millis;
+use quorumfence_machine::{Event, Millis, Version};
 
 use crate::invariants::{self, Promise, QuorumOnly};
 use crate::liveness::{self, Fenced};
-use crate::observation::Observation;
+use crate::observation::{Observation, Seen};
 
 /// A promise that was broken.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,6 +25,8 @@ pub struct Broken {
 pub struct Court {
     promises: Vec<Box<dyn Promise>>,
     first: Option<Broken>,
+    /// The cluster was founded at the newest version, which no event says.
+    is_founded_upgraded: bool,
 }
 
 impl Default for Court {
@@ -36,12 +38,12 @@ impl Default for Court {
 impl Court {
     /// Returns the court of a run on a real machine, which may be too busy to let a host be heard or fenced in time.
     pub fn on_a_real_machine() -> Self {
-        Self::with(QuorumOnly::on_a_real_machine(), Fenced::on_a_real_machine())
+        Self { is_founded_upgraded: true, ..Self::with(QuorumOnly::on_a_real_machine(), Fenced::on_a_real_machine()) }
     }
 
     fn with(quorum_only: QuorumOnly, fenced: Fenced) -> Self {
         let promises = invariants::promises(quorum_only).into_iter().chain(liveness::promises(fenced));
-        Self { promises: promises.collect(), first: None }
+        Self { promises: promises.collect(), first: None, is_founded_upgraded: false }
     }
 
     /// Hears one observation, and returns the first breach of the run from then on when there is one.
@@ -52,6 +54,8 @@ impl Court {
         if self.first.is_some() {
             return self.first.clone();
         }
+        let with_version = self.with_version(observation);
+        let observation = with_version.as_ref().unwrap_or(observation);
         for promise in &mut self.promises {
             let heard = promise.see(observation);
             if let (Err(why), None) = (heard, &self.first) {
@@ -59,6 +63,15 @@ impl Court {
             }
         }
         self.first.clone()
+    }
+
+    /// Adds the cluster version to an entry that arms the cluster, which comes before any fence.
+    fn with_version(&self, observation: &Observation) -> Option<Observation> {
+        let mut observation = self.is_founded_upgraded.then(|| observation.clone())?;
+        let Seen::Applied { events, .. } = &mut observation.seen else { return None };
+        events.iter().find(|event| matches!(event, Event::Armed { .. }))?;
+        events.push(Event::ClusterUpgraded { version: Version::NEWEST });
+        Some(observation)
     }
 
     /// Returns the first breach.

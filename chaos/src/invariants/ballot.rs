@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, ControllerId, Event, HostId, Verdict};
+use quorumfence_machine::{BootId, ControllerId, Event, HostEvent, HostId, Verdict};
 
 /// The votes that count, and what may rest on them.
 ///
@@ -20,6 +20,9 @@ struct Votes {
     admitted: Option<BootId>,
     /// Whether its fence is decided and not proven.
     is_decided: bool,
+    /// Whether it is lost by votes, and whether an operator has ordered its fence.
+    is_voted_lost: bool,
+    is_ordered: bool,
 }
 
 impl Ballot {
@@ -37,22 +40,48 @@ impl Ballot {
             let admitted = self.hosts.get(host).and_then(|votes| votes.admitted);
             self.majority(host, |verdict| condemns(verdict, admitted))
                 .map_err(|why| format!("{host} is lost, {why}"))?;
+            self.hosts.entry(host.clone()).or_default().is_voted_lost = true;
         } else if let Event::HostRegained { host } = event {
             self.regained(host).map_err(|why| format!("{host} counts as alive again, {why}"))?;
+            let votes = self.hosts.entry(host.clone()).or_default();
+            (votes.is_voted_lost, votes.is_ordered) = (false, false);
+        } else if let Event::HostChanged { host, what: HostEvent::FenceOrdered { .. } } = event {
+            self.hosts.entry(host.clone()).or_default().is_ordered = true;
         } else if let Event::HostAdmitted { host, boot } = event {
             self.admitted(host, *boot).map_err(|why| format!("{host} is admitted in boot {boot}, {why}"))?;
         } else if let Event::FenceDecided { host, .. } = event {
             self.hosts.entry(host.clone()).or_default().is_decided = true;
-        } else if let Event::HostFenced { host, .. } = event {
+        } else if let Event::HostFenced { host, .. }
+        | Event::HostChanged { host, what: HostEvent::FenceWithdrawn { .. } } = event
+        {
             self.hosts.entry(host.clone()).or_default().is_decided = false;
         }
         Ok(())
+    }
+
+    /// Returns whether a majority hears the admitted boot of a host.
+    pub(crate) fn hears(&self, host: &HostId) -> bool {
+        let admitted = self.hosts.get(host).and_then(|votes| votes.admitted);
+        admitted.is_some_and(|boot| self.agrees(host, Verdict::Alive { boot }))
+    }
+
+    /// Returns whether a majority has this verdict on a host.
+    pub(crate) fn agrees(&self, host: &HostId, on: Verdict) -> bool {
+        !self.voters.is_empty() && self.majority(host, |verdict| verdict == on).is_ok()
+    }
+
+    pub(crate) fn voters(&self) -> usize {
+        self.voters.len()
     }
 
     fn regained(&self, host: &HostId) -> Result<(), String> {
         let votes = self.hosts.get(host);
         if votes.is_some_and(|votes| votes.is_decided) {
             return Err("although its fence is decided and not proven".into());
+        }
+        // No majority had called it lost, so none has to take that back.
+        if votes.is_some_and(|votes| votes.is_ordered && !votes.is_voted_lost) {
+            return Ok(());
         }
         let Some(boot) = votes.and_then(|votes| votes.admitted) else { return Ok(()) };
         self.majority(host, |verdict| verdict == Verdict::Alive { boot })
@@ -64,6 +93,7 @@ impl Ballot {
         let votes = self.hosts.entry(host.clone()).or_default();
         votes.cast.retain(|_, verdict| *verdict == Verdict::Alive { boot });
         votes.admitted = Some(boot);
+        (votes.is_voted_lost, votes.is_ordered) = (false, false);
         heard
     }
 

@@ -37,6 +37,9 @@ impl Promise for BrakesHold {
                     return Err(format!("the fence of {host}, token {token}, is decided although {brake}"));
                 }
             }
+            if *event == Event::Rearmed && !self.fleet.has_timer() {
+                return Err("the cluster arms itself, although it was last disarmed without a time".into());
+            }
             self.fleet.take(&entry, event);
         }
         Ok(())

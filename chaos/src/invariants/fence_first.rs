@@ -14,10 +14,11 @@ mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{BootId, Destination, Event, HostId, InstanceId, LogIndex, Proof, Token};
+use quorumfence_machine::{BootId, Destination, Event, HostEvent, HostId, InstanceId, LogIndex, Proof, Token};
 
 use super::Promise;
 use super::committed::{Committed, Entry};
+use super::wrong_proof::WrongProofs;
 use crate::observation::{Observation, Seen};
 
 /// Judges S2 in its early forms: it does not wait for a second copy to run, but convicts the proof, the plan or the
@@ -27,6 +28,7 @@ use crate::observation::{Observation, Seen};
 #[derive(Debug, Default)]
 pub struct FenceFirst {
     committed: Committed,
+    wrong_proofs: WrongProofs,
     hosts: BTreeMap<HostId, Host>,
     /// The open fences.
     fences: BTreeMap<Token, Fence>,
@@ -96,6 +98,7 @@ impl Promise for FenceFirst {
     }
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        self.wrong_proofs.see(observation);
         if let Some(entry) = self.committed.entry(observation) {
             // An entry that proves a host dead tells first what follows from that. Whether the proof is true is judged in its turn.
             for event in entry.events {
@@ -157,6 +160,8 @@ impl FenceFirst {
         if let Event::FenceDecided { host, token } = event {
             let off_since = self.hosts.get(host).is_some_and(|host| host.off);
             self.fences.insert(*token, Fence { host: host.clone(), off_since });
+        } else if let Event::HostChanged { what: HostEvent::FenceWithdrawn { token, .. }, .. } = event {
+            self.fences.remove(token);
         } else if let Event::HostAdmitted { host, boot } = event {
             let row = self.hosts.entry(host.clone()).or_default();
             (row.admitted, row.admitted_at) = (Some(*boot), Some(entry.index));
@@ -176,7 +181,9 @@ impl FenceFirst {
             }
         } else if let Event::HostFenced { host, token, proof } = event {
             self.judged += 1;
+            let is_excused = self.wrong_proofs.excuses(host, entry.at);
             self.proof(host, *token, proof)
+                .or_else(|why| if is_excused { Ok(()) } else { Err(why) })
                 .map_err(|why| format!("{host} is taken for fenced at {} ({proof}), {why}", entry.index))?;
             self.is_proven_dead(host, entry.index);
             let row = self.hosts.entry(host.clone()).or_default();

@@ -2,7 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Event, HostId, Millis, ProofClass, Settings, Token};
+use quorumfence_machine::{
+    Event, HostEvent, HostId, Millis, PolicyEvent, ProofClass, Segment, Settings, Token, Version,
+};
 
 use super::committed::Entry;
 use crate::observation::{Observation, Seen};
@@ -22,6 +24,10 @@ pub(crate) struct Fleet {
     settings: Settings,
     minimum_healthy_percent: u8,
     armed: bool,
+    /// Whether the present disarming has a timer.
+    has_timer: bool,
+    segment_is_off: bool,
+    version: Version,
     storm_closed: bool,
     /// When the fences that the storm brake counts were decided.
     decided: Vec<Millis>,
@@ -36,6 +42,11 @@ struct Host {
     without_levels: bool,
     /// Whether it reports another boot than the one that was lost.
     rebooted: bool,
+    /// Whether its fence is read-only.
+    reads_off: bool,
+    /// Whether an operator ordered its fence, and whether by force.
+    order: Option<bool>,
+    is_cancelled: bool,
 }
 
 /// Where a host is between admission and fence.
@@ -73,7 +84,11 @@ impl Fleet {
                 self.storm_closed = false;
                 self.decided.clear();
             }
-            Event::Disarmed { .. } => self.armed = false,
+            Event::Disarmed { .. } => (self.armed, self.has_timer) = (false, false),
+            Event::RearmPlanned { .. } => self.has_timer = true,
+            Event::ClusterUpgraded { version } => self.version = *version,
+            Event::HostChanged { host, what } => self.changed(host, what),
+            Event::PolicyChanged(what) => self.policy_changed(what),
             Event::Rearmed => self.armed = true,
             Event::StormBrakeClosed { .. } => self.storm_closed = true,
             Event::MaintenanceStarted { host, .. } => self.host(host).maintenance = true,
@@ -101,8 +116,6 @@ impl Fleet {
             | Event::AuthorityChanged { .. }
             | Event::ControllerJoined { .. }
             | Event::ControllerRetired { .. }
-            | Event::ClusterUpgraded { .. }
-            | Event::RearmPlanned { .. }
             | Event::PlacementChanged { .. }
             | Event::InstanceChanged { .. }
             | Event::VotersChanged { .. }
@@ -132,6 +145,72 @@ impl Fleet {
         }
     }
 
+    fn changed(&mut self, name: &HostId, what: &HostEvent) {
+        let host = self.host(name);
+        if let HostEvent::FenceOrdered { force, .. } = what {
+            if host.standing == Standing::Up {
+                host.stands(Standing::Lost);
+            }
+            host.enrolled(false);
+            (host.order, host.is_cancelled, host.reads_off) = (Some(*force), false, false);
+        } else if let HostEvent::FenceWithdrawn { .. } = what {
+            (host.standing, host.order, host.reads_off) = (Standing::Lost, None, false);
+        } else if let HostEvent::FenceCancelled { .. } = what {
+            host.is_cancelled = host.standing != Standing::Fenced;
+            host.order = None;
+        } else if *what == HostEvent::OrderLapsed {
+            host.order = None;
+        } else if *what == HostEvent::ReadsOff {
+            host.reads_off = true;
+        } else if *what == HostEvent::Removed {
+            self.hosts.remove(name);
+        }
+    }
+
+    fn policy_changed(&mut self, what: &PolicyEvent) {
+        if let PolicyEvent::Segment(segment) = what
+            && segment.id == Segment::default().id
+        {
+            (self.segment_is_off, self.minimum_healthy_percent) =
+                (!segment.policy.enabled, segment.minimum_healthy_percent);
+        }
+    }
+
+    /// Returns whether the cluster version in force promises S10 for hosts.
+    pub(crate) fn protects_hosts(&self) -> bool {
+        self.version >= Version::PROTECTS_HOSTS
+    }
+
+    /// Returns whether the cluster may arm itself.
+    pub(crate) fn has_timer(&self) -> bool {
+        self.has_timer
+    }
+
+    /// Returns whether an operator has ordered a host's fence, and whether by force.
+    pub(crate) fn order(&self, host: &HostId) -> Option<bool> {
+        self.hosts.get(host)?.order
+    }
+
+    /// Returns why no power-off may be sent to a host, even after a decision.
+    pub(crate) fn forbids_order(&self, host: &HostId) -> Option<&'static str> {
+        let row = self.hosts.get(host)?;
+        let maintenance = row.maintenance && row.order.is_none();
+        let reasons = [
+            (row.is_cancelled, "its fence is cancelled"),
+            (row.reads_off, "it was read off"),
+            (maintenance, "it is in maintenance"),
+        ];
+        self.switched_off(Some(row)).or(reasons.into_iter().find(|(holds, _)| *holds).map(|(_, why)| why))
+    }
+
+    /// A host without levels may be in another segment.
+    fn switched_off(&self, row: Option<&Host>) -> Option<&'static str> {
+        if !self.armed {
+            return Some("the cluster is disarmed");
+        }
+        (self.segment_is_off && row.is_none_or(|row| !row.without_levels)).then_some("its segment is switched off")
+    }
+
     /// Returns where a host stands.
     pub(crate) fn standing(&self, host: &HostId) -> Standing {
         self.hosts.get(host).map_or(Standing::New, |host| host.standing)
@@ -151,22 +230,30 @@ impl Fleet {
     ///
     /// A host that rebooted by itself needs no power action where a new boot is proof enough: only `disarm` holds it.
     pub(crate) fn brake(&self, host: &HostId, at: Millis) -> Option<String> {
-        if !self.armed {
-            return Some("the cluster is disarmed".into());
-        }
         let row = self.hosts.get(host);
-        if row.is_some_and(|row| self.proves_itself(row)) {
+        if let Some(why) = self.switched_off(row) {
+            return Some(why.into());
+        }
+        if row.is_some_and(|row| self.proves_itself(row) || row.order.is_some()) {
             return None;
+        }
+        if row.is_some_and(|row| row.is_cancelled) {
+            return Some("its fence is cancelled".into());
         }
         if row.is_some_and(|row| row.maintenance) {
             return Some("the host is in maintenance".into());
+        }
+        // S10 checks that such a fence sends no order.
+        if row.is_some_and(|row| row.reads_off) {
+            return self.minimum_healthy();
         }
         self.in_flight().or_else(|| self.storm(at)).or_else(|| self.minimum_healthy())
     }
 
     /// A fence that waits for a person is not in flight.
     fn in_flight(&self) -> Option<String> {
-        let open: BTreeSet<Token> = self.hosts.values().filter_map(|host| host.standing.in_flight()).collect();
+        let open: BTreeSet<Token> =
+            self.hosts.values().filter(|host| !host.reads_off).filter_map(|host| host.standing.in_flight()).collect();
         let max = self.settings.fences_in_flight_max as usize;
         (open.len() >= max).then(|| {
             let tokens: Vec<String> = open.iter().map(ToString::to_string).collect();
@@ -200,7 +287,11 @@ impl Fleet {
 
     /// Hosts count from their first admission on, which they need an enrolment for.
     fn minimum_healthy(&self) -> Option<String> {
-        let members = || self.hosts.values().filter(|host| host.standing != Standing::New);
+        let members = || {
+            self.hosts
+                .values()
+                .filter(|host| host.standing != Standing::New && !(host.maintenance && self.protects_hosts()))
+        };
         let healthy = members().filter(|host| host.standing == Standing::Up && !host.maintenance).count();
         let (hosts, percent) = (members().count(), self.minimum_healthy_percent);
         (healthy * 100 < hosts * usize::from(percent))
@@ -214,7 +305,8 @@ impl Fleet {
     /// The storm brake counts neither hosts that rebooted by themselves, where that is proof enough, nor those that a
     /// person vouched for.
     fn decided(&mut self, entry: &Entry<'_>, host: &HostId, token: Token) {
-        let needs_power = !self.hosts.get(host).is_some_and(|row| self.proves_itself(row));
+        let needs_power =
+            !self.hosts.get(host).is_some_and(|row| self.proves_itself(row) || row.reads_off || row.order.is_some());
         self.host(host).stands(Standing::Fencing(token));
         if needs_power && !entry.is_vouched(token) {
             self.decided.push(entry.at);
@@ -230,6 +322,9 @@ impl Host {
     fn stands(&mut self, standing: Standing) {
         self.standing = standing;
         self.rebooted = false;
+        if matches!(standing, Standing::Up | Standing::Fenced) {
+            (self.reads_off, self.order, self.is_cancelled) = (false, None, false);
+        }
     }
 
     fn booted(&mut self) {

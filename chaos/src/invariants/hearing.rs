@@ -9,8 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{BootId, Event, HostId, Millis, Settings};
 
-use crate::fault::{Blow, BmcTrouble, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Place, Weather, Which};
-use crate::observation::{Observation, Seen};
+use crate::fault::{
+    Blow, BmcTrouble, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Place, Weather, Which,
+};
+use crate::observation::{HostFact, Observation, Seen};
 
 /// How long after the last disturbance nothing of it is left in any vote: several times the longest patience.
 const CALM: Millis = Millis(20_000);
@@ -30,7 +32,7 @@ const GRACE: Millis = Millis(5000 / 100 * FAST_CLOCK_PERCENT);
 /// What is known of the ways between hosts and controllers.
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
-    is_on_a_real_machine: bool,
+    pub(super) is_on_a_real_machine: bool,
     hosts: BTreeMap<HostId, Seat>,
     /// The segment's share of the patience.
     threshold: Millis,
@@ -69,6 +71,11 @@ impl Hearing {
         self.judged
     }
 
+    /// Returns whether nothing has troubled the controllers, or the network as a whole, from this moment on.
+    pub(super) fn is_calm_since(&self, moment: Millis) -> bool {
+        !self.is_on_a_real_machine && self.troubles.is_empty() && self.disturbed <= moment
+    }
+
     /// Takes in what the world does.
     pub(super) fn see(&mut self, observation: &Observation) {
         let at = observation.at;
@@ -90,7 +97,17 @@ impl Hearing {
                 self.threshold = segment.check_interval.times(u64::from(segment.failure_threshold));
                 self.patience = Some(self.patience_of(settings));
             }
-            Seen::Memory { .. }
+            Seen::Host { host, fact: HostFact::AgentStarted } => {
+                let seat = self.seat(host);
+                if seat.troubles.contains("agent") {
+                    seat.turn("agent", true, at);
+                }
+            }
+            Seen::Host { host, fact: HostFact::Booting | HostFact::StopAnnounced { .. } } => {
+                self.seat(host).turn("agent", false, at)
+            }
+            Seen::Host { .. }
+            | Seen::Memory { .. }
             | Seen::OffTaken { .. }
             | Seen::Started { .. }
             | Seen::Ended { .. }
@@ -200,6 +217,16 @@ impl Hearing {
             Fault::Hypervisor(host, trouble) => {
                 self.seat(host).turn("hypervisor", *trouble == HypervisorTrouble::Works, at);
             }
+            Fault::Lifecycle(
+                host,
+                HostAction::KillAgent
+                | HostAction::StopAgent
+                | HostAction::PlannedRestart
+                | HostAction::PlannedReboot
+                | HostAction::Shutdown,
+            ) => self.seat(host).turn("agent", false, at),
+            // Controllers that are behind know it, and must not hold it against a host. A switch's ports are told one by one.
+            Fault::Lifecycle(..) | Fault::LateListener(_) | Fault::Probes { .. } | Fault::SwitchReboot(..) => {}
             Fault::Heal => {
                 self.troubles.clear();
                 self.disturb(at);
@@ -289,7 +316,14 @@ mod tests {
     /// Three hosts are up, and it is calm at 30 s.
     fn calm() -> Story {
         let admissions = HOSTS.iter().map(|(name, number)| admitted(name, *number)).collect();
-        Story::new().entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000)
+        opened().entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000)
+    }
+
+    fn opened() -> Story {
+        Story::opened(
+            Settings::default(),
+            quorumfence_machine::Segment { check_interval: Millis(1000), ..Default::default() },
+        )
     }
 
     fn voters() -> Event {
@@ -341,9 +375,8 @@ mod tests {
 
     #[test]
     fn a_host_is_not_lost_before_its_time() {
-        let opened = Story::opened(Settings::default(), quorumfence_machine::Segment::default());
         let admissions = HOSTS.iter().map(|(name, number)| admitted(name, *number)).collect();
-        let calm = opened.entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000);
+        let calm = opened().entry(3, vec![voters()]).entry(4, alive()).entry(5, admissions).at(30_000);
         let cut = |after: u64| fault(calm.clone(), "isolate host a").at(30_000 + after);
         convicts::<QuorumOnly>(&loses_a(cut(500)), "was cut off for 0.500 s only");
         acquits::<QuorumOnly>(&loses_a(cut(30_000)));

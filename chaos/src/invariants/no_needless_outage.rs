@@ -1,4 +1,5 @@
-//! S10, as far as it concerns guests: the cluster stops neither the only running copy of a guest, nor one that did not opt in.
+//! S10: the cluster powers no healthy host off ([`HealthyHosts`]), and
+//! stops neither the only running copy of a guest, nor one that did not opt in.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,12 +7,14 @@ use quorumfence_machine::{Destination, Event, HostId, InstanceId};
 
 use super::Promise;
 use super::committed::Committed;
+use super::healthy_hosts::HealthyHosts;
 use crate::observation::{GuestChange, Observation, Seen};
 
 /// Checks S10 whenever the cluster stops a copy of a defined guest. A returning host that keeps a copy counts as a check too.
 #[derive(Debug, Default)]
 pub struct NoNeedlessOutage {
     committed: Committed,
+    hosts: HealthyHosts,
     copies: BTreeSet<(InstanceId, HostId)>,
     /// Whether each defined guest has opted in.
     opted_in: BTreeMap<InstanceId, bool>,
@@ -28,6 +31,7 @@ impl Promise for NoNeedlessOutage {
     }
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        self.hosts.see(observation)?;
         if let Some(entry) = self.committed.entry(observation) {
             entry.events.iter().for_each(|event| self.take(event));
         } else if let Seen::Started { instance, host, .. } = &observation.seen {
@@ -56,11 +60,16 @@ impl Promise for NoNeedlessOutage {
     }
 
     fn judged(&self) -> u64 {
-        self.judged
+        self.judged + self.hosts.judged()
     }
 }
 
 impl NoNeedlessOutage {
+    /// Returns a checker that goes by the log alone, since a busy machine can keep a healthy host from being heard.
+    pub fn on_a_real_machine() -> Self {
+        Self { hosts: HealthyHosts::on_a_real_machine(), ..Self::default() }
+    }
+
     fn take(&mut self, event: &Event) {
         if let Event::RecoveryPlanned { instance, to: Destination::Host { .. }, .. } = event {
             self.ordered.insert(*instance);

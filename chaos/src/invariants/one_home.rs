@@ -1,16 +1,20 @@
 //! S1: an instance never runs on two hosts at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{HostId, InstanceId};
 
 use super::Promise;
+use super::wrong_proof::WrongProofs;
 use crate::observation::{Observation, Seen};
 
 /// Judges S1 by the word of hypervisors and of the storage. A second start on the same host is the hypervisor's matter.
 #[derive(Debug, Default)]
 pub struct OneHome {
     homes: BTreeMap<InstanceId, HostId>,
+    wrong_proofs: WrongProofs,
+    /// The copies on hosts that an operator wrongly confirmed dead.
+    excused: BTreeSet<(InstanceId, HostId)>,
     judged: u64,
 }
 
@@ -20,21 +24,38 @@ impl Promise for OneHome {
     }
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        self.wrong_proofs.see(observation);
+        let is_excused = |host: &HostId| self.wrong_proofs.excuses(host, observation.at);
         if let Seen::Started { instance, host, .. } = &observation.seen {
             self.judged += 1;
             if let Some(home) = self.homes.get(instance).filter(|home| *home != host) {
-                return Err(format!("{instance} begins to run on {host} while it runs on {home}"));
+                if !is_excused(home) {
+                    return Err(format!("{instance} begins to run on {host} while it runs on {home}"));
+                }
+                self.excused.insert((*instance, home.clone()));
             }
             self.homes.insert(*instance, host.clone());
         } else if let Seen::Ended { instance, host } = &observation.seen {
+            self.excused.remove(&(*instance, host.clone()));
             if self.homes.get(instance) == Some(host) {
                 self.homes.remove(instance);
             }
         } else if let Seen::PowerOff { host, .. } = &observation.seen {
             self.homes.retain(|_, home| home != host);
-        } else if let Seen::Corrupted { .. } = &observation.seen {
+            self.excused.retain(|(_, on)| on != host);
+        } else if let Seen::Corrupted { writers, .. } = &observation.seen
+            && !writers.iter().any(is_excused)
+        {
             return Err(observation.seen.to_string());
         }
+        if let Some((instance, host)) =
+            self.excused.iter().find(|(instance, host)| self.homes.contains_key(instance) && !is_excused(host))
+        {
+            return Err(format!(
+                "{instance} still runs twice, long after {host}, which was confirmed dead, is heard again"
+            ));
+        }
+
         Ok(())
     }
 

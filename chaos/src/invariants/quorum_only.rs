@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{ControllerId, Event, HostId, Millis, Settings, Token};
+use quorumfence_machine::{ControllerId, Event, HostEvent, HostId, Millis, Settings, Token};
 
 use super::Promise;
 use super::ballot::Ballot;
@@ -34,7 +34,7 @@ pub struct QuorumOnly {
 struct Leave {
     /// Its newest decision.
     fence: Option<Token>,
-    /// Whether it was admitted after that.
+    /// Whether it was admitted after that, or the decision withdrawn.
     admitted: bool,
     /// Until when each executor may act on that decision.
     permits: BTreeMap<ControllerId, Millis>,
@@ -77,6 +77,10 @@ impl QuorumOnly {
         Self { hearing: Hearing::on_a_real_machine(), ..Self::default() }
     }
 
+    pub(super) fn is_on_a_real_machine(&self) -> bool {
+        self.hearing.is_on_a_real_machine
+    }
+
     fn take(&mut self, entry: &Entry<'_>) -> Result<(), String> {
         for event in entry.events {
             self.judged += u64::from(matches!(
@@ -93,7 +97,9 @@ impl QuorumOnly {
                 if let Some(leave) = self.hosts.get_mut(host).filter(|leave| leave.fence == Some(*token)) {
                     leave.permits.insert(*executor, entry.at + self.permit_life);
                 }
-            } else if let Event::HostAdmitted { host, .. } = event {
+            } else if let Event::HostAdmitted { host, .. }
+            | Event::HostChanged { host, what: HostEvent::FenceWithdrawn { .. } | HostEvent::Removed } = event
+            {
                 self.hosts.entry(host.clone()).or_default().admitted = true;
             }
         }

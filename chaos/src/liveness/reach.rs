@@ -13,7 +13,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{ControllerId, Event, HostId, Millis, Outcome, ProofClass, Refusal, Settings, Token};
+use quorumfence_machine::{
+    ControllerId, Event, HostEvent, HostId, Millis, Outcome, ProofClass, Refusal, Settings, Token, Uncertainty,
+    Verdict, Version,
+};
 
 use crate::fault::{Blow, BmcTrouble, DiskTrouble, Fault, Place, Weather, Which};
 use crate::invariants::committed::Entry;
@@ -45,6 +48,7 @@ pub(super) struct Reach {
     broken: BTreeSet<HostId>,
     /// Until when somebody stands still.
     still: Millis,
+    version: Version,
     levels: BTreeMap<HostId, u64>,
     fences: BTreeMap<HostId, Fence>,
     judged: u64,
@@ -109,7 +113,8 @@ impl Reach {
                 self.look(at);
             }
             Seen::Installed { .. } | Seen::Healed => self.begin_anew(at),
-            Seen::Memory { .. }
+            Seen::Host { .. }
+            | Seen::Memory { .. }
             | Seen::PowerOff { .. }
             | Seen::PowerOn { .. }
             | Seen::OffTaken { .. }
@@ -135,6 +140,7 @@ impl Reach {
     /// Takes in one event of a committed entry.
     pub(super) fn take(&mut self, entry: &Entry<'_>, event: &Event) {
         let at = entry.at;
+        self.follow_pauses(event, at);
         if let Event::VotersChanged { voters } = event {
             self.voters = voters.iter().copied().collect();
             self.look(at);
@@ -164,6 +170,33 @@ impl Reach {
             && let Some(fence) = self.fences.remove(host)
         {
             self.judged += u64::from(fence.able.is_enough());
+        }
+    }
+
+    /// What may pause a fence gives it the time to be withdrawn, on top of its bound.
+    fn follow_pauses(&mut self, event: &Event, at: Millis) {
+        let host = if let Event::HostChanged { host, .. } | Event::MaintenanceStarted { host, .. } = event {
+            Some(host)
+        } else if let Event::VoteCast { host, verdict, .. } = event
+            && !verdict.condemns()
+            && *verdict != Verdict::CannotTell(Uncertainty::CutOff)
+        {
+            Some(host)
+        } else {
+            None
+        };
+        if let Event::ClusterUpgraded { version } = event {
+            self.version = *version;
+        } else if let Event::HostChanged { host, what: HostEvent::FenceWithdrawn { .. } } = event {
+            self.fences.remove(host);
+        }
+        let is_about_all =
+            matches!(event, Event::Disarmed { .. } | Event::PolicyChanged(_) | Event::ClusterUpgraded { .. });
+        let withdrawal = self.settings.iter().map(|settings| settings.permit_life + settings.late_delivery).max();
+        for (name, fence) in self.fences.iter_mut().filter(|_| self.version >= Version::PROTECTS_HOSTS) {
+            if is_about_all || host == Some(name) {
+                fence.since = at + withdrawal.unwrap_or_default();
+            }
         }
     }
 
@@ -229,7 +262,11 @@ impl Reach {
                 self.troubles.clear();
                 self.begin_anew(at);
             }
-            Fault::Host(..)
+            Fault::Lifecycle(..)
+            | Fault::SwitchReboot(..)
+            | Fault::Probes { .. }
+            | Fault::LateListener(_)
+            | Fault::Host(..)
             | Fault::WallClock(..)
             | Fault::Hypervisor(..)
             | Fault::Nova(_)

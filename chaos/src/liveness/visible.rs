@@ -1,12 +1,15 @@
-//! L4, as far as it concerns guests: operators are shown a guest that runs twice, and a protected guest that died with its host.
+//! L4: operators are shown a host whose agent is gone, a guest
+//! that runs twice, and a protected guest that died with its host.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{Event, GuestEvent, HostId, InstanceId, Millis};
 
+use crate::fault::{Fault, HostAction, Place};
 use crate::invariants::Promise;
 use crate::invariants::committed::Committed;
-use crate::observation::{GuestChange, Observation, Seen};
+use crate::invariants::fleet::{Fleet, Standing};
+use crate::observation::{GuestChange, HostFact, Observation, Seen};
 
 /// The cluster's time to notice a change.
 const NOTICE: Millis = Millis(20_000);
@@ -16,6 +19,12 @@ const NOTICE: Millis = Millis(20_000);
 pub struct Visible {
     committed: Committed,
     guests: BTreeMap<InstanceId, Guest>,
+    fleet: Fleet,
+    /// Since when each host's agent does not run, and since when each host is cut off.
+    without_agent: BTreeMap<HostId, Millis>,
+    isolated: BTreeMap<HostId, Millis>,
+    /// When something last happened to a controller.
+    disturbed: Millis,
     judged: u64,
 }
 
@@ -29,14 +38,47 @@ struct Guest {
     is_given_up: bool,
 }
 
+impl Visible {
+    fn see_hosts(&mut self, Observation { at, seen }: &Observation) -> Result<(), String> {
+        if let Seen::PowerOff { host, .. } | Seen::Host { host, fact: HostFact::StopAnnounced { .. } } = seen {
+            self.without_agent.entry(host.clone()).or_insert(*at);
+        } else if let Seen::Host { host, fact: HostFact::AgentStarted } = seen {
+            self.without_agent.remove(host);
+        } else if let Seen::Running { .. } | Seen::Stopped { .. } = seen {
+            self.disturbed = *at;
+        } else if let Seen::Fault { what } = seen {
+            match what.parse() {
+                Ok(Fault::Lifecycle(host, HostAction::KillAgent)) => drop(self.without_agent.insert(host, *at)),
+                Ok(Fault::Isolate(Place::Host(host))) => drop(self.isolated.insert(host, *at)),
+                Ok(Fault::Rejoin(Place::Host(host))) => drop(self.isolated.remove(&host)),
+                Ok(Fault::Heal) => (self.isolated, self.disturbed) = (BTreeMap::new(), *at),
+                Ok(_) | Err(_) => {}
+            }
+        } else if let Seen::Host { host, fact: HostFact::Shown { condition } } = seen
+            && let Some(since) = self.without_agent.get(host).or(self.isolated.get(host))
+            && self.disturbed.max(*since) + NOTICE <= *at
+            && self.fleet.protects_hosts()
+            && !matches!(self.fleet.standing(host), Standing::New | Standing::Fenced)
+        {
+            self.judged += 1;
+            if condition.is_none() {
+                return Err(format!("{host} has been silent for {}, and status does not show it", *at - *since));
+            }
+        }
+        Ok(())
+    }
+}
+
 impl Promise for Visible {
     fn id(&self) -> &'static str {
         "L4"
     }
 
     fn see(&mut self, observation: &Observation) -> Result<(), String> {
+        self.see_hosts(observation)?;
         if let Some(entry) = self.committed.entry(observation) {
             for event in entry.events {
+                self.fleet.take(&entry, event);
                 if let Event::InstanceChanged { instance, what: GuestEvent::Requested(action), .. } = event
                     && let Some(is_to_run) = action.power()
                 {
