@@ -8,10 +8,12 @@ use quorumfence_machine::{ControllerId, HostId, JoinTokenId, Millis, PersonId};
 use quorumfence_raft::Point;
 
 pub use gear::{Gear, Levels};
+pub use lifecycle::{HostAction, HostDeed, PolicyDeed};
 pub use parse::{Error, duration};
 pub(crate) use text::Time;
 
 mod gear;
+mod lifecycle;
 mod parse;
 mod tally;
 #[cfg(test)]
@@ -52,6 +54,19 @@ pub enum Fault {
     Weather(Weather),
     /// Something happens to a host.
     Host(HostId, HostBlow),
+    /// Something happens to a host's agent, boot or second network.
+    Lifecycle(HostId, HostAction),
+    /// A switch reboots: the places on it are isolated for this long.
+    SwitchReboot(Millis, Vec<Place>),
+    /// A controller loses or regains the ability to send probes.
+    Probes {
+        /// The controller; `None` for all.
+        of: Option<ControllerId>,
+        /// Whether it can send them.
+        sendable: bool,
+    },
+    /// All controllers are too busy to accept agents' connections for this long.
+    LateListener(Millis),
     /// How a host's BMC behaves.
     Bmc(HostId, BmcTrouble),
     /// How a host's hypervisor behaves.
@@ -306,6 +321,10 @@ pub enum Deed {
     Regroup(HostId),
     /// Sets the segment's overcommit, in percent.
     Overcommit(u32),
+    /// Gives an order about one host.
+    Host(HostId, HostDeed),
+    /// Changes the segment or its location.
+    Policy(PolicyDeed),
 }
 
 /// What is done to a defined guest.

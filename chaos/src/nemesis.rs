@@ -5,6 +5,7 @@
 //! of the protocol to strike at (an *ambush*). What it does goes into a script, which plays again without it.
 
 mod ambush;
+mod lifecycle;
 mod owners;
 mod storm;
 mod variety;
@@ -137,6 +138,8 @@ impl Nemesis {
             Kind::People => self.person(sight),
             Kind::Hands => self.hands(now, sight),
             Kind::Owners => self.owners(now, sight),
+            Kind::Lifecycle => self.lifecycle(now, sight),
+            Kind::Orders => self.order(now, sight),
             Kind::Nova => Some(self.nova()),
             Kind::Guests => {
                 self.chance.pick(&sight.homes).map(|(name, _)| (Fault::Instance(name.clone(), Hands::End), None))

@@ -5,7 +5,7 @@ use std::fmt;
 
 pub use quorumfence_drivers::lab::GuestChange;
 use quorumfence_machine::{
-    BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Remedy, Segment, Settings, Token,
+    BootId, ControllerId, Event, HostId, InstanceId, LogIndex, Millis, Remedy, Segment, Settings, StopKind, Token,
 };
 use serde::{Deserialize, Serialize};
 
@@ -41,6 +41,8 @@ pub enum Seen {
     PowerOff { host: HostId, cause: Cause },
     /// A host got its power back, in a new boot.
     PowerOn { host: HostId, boot: BootId },
+    /// A step in a host's lifecycle. Only the simulation records these.
+    Host { host: HostId, fact: HostFact },
     /// A host's BMC took an off order. It may obey later, or never.
     OffTaken { host: HostId },
     /// An instance began to run. The token is that of the start order; none when the product did not order it.
@@ -92,6 +94,45 @@ pub enum Seen {
     Closed,
     /// The run was convicted. Last in a history that is written: not everything that convicts is a public fact.
     Convicted { promise: String, why: String },
+}
+
+/// A step in a host's lifecycle.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum HostFact {
+    /// It is enrolled with probe addresses on this many networks: management, then storage.
+    Probed { networks: u8 },
+    /// It has begun a slow boot, which lasts until its agent starts.
+    Booting,
+    /// Its agent started.
+    AgentStarted,
+    /// Its agent announced a stop, which this many controllers acknowledged, and ends.
+    StopAnnounced { kind: StopKind, acknowledged: usize },
+    /// A controller sent a power-on order for it.
+    OnSent { controller: ControllerId },
+    /// The name of the condition that the leader shows to operators at the end of a run.
+    Shown { condition: Option<String> },
+}
+
+impl HostFact {
+    fn describe(&self, host: &HostId, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Probed { networks } => write!(f, "{host} is probed on {networks} network(s)"),
+            Self::Booting => write!(f, "{host} is booting"),
+            Self::AgentStarted => write!(f, "the agent of {host} starts"),
+            Self::StopAnnounced { kind, acknowledged } => {
+                let what = match kind {
+                    StopKind::Agent => "its stop",
+                    StopKind::Host => "a shutdown",
+                };
+                write!(f, "the agent of {host} has announced {what} to {acknowledged} controller(s), and ends")
+            }
+            Self::OnSent { controller } => write!(f, "{controller} sends a power-on order for {host}"),
+            Self::Shown { condition } => {
+                write!(f, "status shows {host}: {}", condition.as_deref().unwrap_or("no condition"))
+            }
+        }
+    }
 }
 
 /// Who cut a host's power.
@@ -158,6 +199,7 @@ impl fmt::Display for Seen {
             Self::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} loses its power"),
             Self::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} goes off, by its watchdog"),
             Self::PowerOn { host, boot } => write!(f, "{host} goes on, boot {boot}"),
+            Self::Host { host, fact } => fact.describe(host, f),
             Self::OffTaken { host } => write!(f, "the BMC of {host} takes an off order"),
             Self::Started { instance, host, token: Some(token) } => {
                 write!(f, "{instance} runs on {host}, token {token}")

@@ -39,6 +39,9 @@ pub use prompter::{Cue, Prompter};
 /// The variable that makes a play write `log.expect` anew.
 pub const BLESS: &str = "QUORUMFENCE_BLESS";
 
+/// The expected log at the newest cluster version, for a scenario that goes differently there.
+const UPGRADED_LOG: &str = "upgraded.expect";
+
 /// Rules of `safety.md`.
 pub const RULES: u8 = 49;
 
@@ -65,6 +68,10 @@ pub struct Story {
     pub ending: Ending,
     /// What is seen; none when nobody has blessed it.
     pub expect: Option<String>,
+    /// The file that holds it.
+    log_file: &'static str,
+    /// What is seen at the newest cluster version, if that differs. Real worlds begin with that version.
+    upgraded_expect: Option<String>,
     /// Times that the simulation must keep.
     pub deadlines: Vec<Deadline>,
 }
@@ -173,13 +180,43 @@ impl Story {
         }
         let names: Vec<&str> = place.iter().rev().take(2).filter_map(|part| part.to_str()).collect();
         let name = names.into_iter().rev().collect::<Vec<_>>().join("/");
-        let expect = fs::read_to_string(place.join("log.expect")).ok();
+        let log_file = "log.expect";
+        let (expect, upgraded_expect) = (text(log_file).ok(), text(UPGRADED_LOG).ok());
         let deadlines = if place.join(deadline::FILE).exists() {
             deadline::read(&text(deadline::FILE)?).map_err(|why| wrong(deadline::FILE, why))?
         } else {
             Vec::new()
         };
-        Ok(Self { name, place: place.into(), rules, promises, scene, script, ending, expect, deadlines })
+        Ok(Self {
+            name,
+            place: place.into(),
+            rules,
+            promises,
+            scene,
+            script,
+            ending,
+            expect,
+            log_file,
+            upgraded_expect,
+            deadlines,
+        })
+    }
+
+    /// Returns the same scenario at the newest cluster version, if it has a log for that.
+    pub fn upgraded(&self) -> Option<Self> {
+        Some(Self {
+            expect: Some(self.upgraded_expect.clone()?),
+            log_file: UPGRADED_LOG,
+            name: format!("{} (upgraded)", self.name),
+            scene: Scene { upgraded: true, ..self.scene.clone() },
+            promises: BTreeSet::new(),
+            deadlines: Vec::new(),
+            ..self.clone()
+        })
+    }
+
+    fn expected_of_real_worlds(&self) -> Option<&str> {
+        self.upgraded_expect.as_deref().or(self.expect.as_deref())
     }
 
     /// Plays it.
@@ -206,18 +243,19 @@ impl Story {
     /// Returns where a log tells something else than what is expected, or in another order; `None` where it does not.
     /// Times, and what chance decides in a world that is real, are not compared.
     pub fn disorder(&self, log: &str) -> Option<String> {
-        self.expect.as_ref().and_then(|expect| order::disorder(expect, log))
+        self.expected_of_real_worlds().and_then(|expect| order::disorder(expect, log))
     }
 
     /// Returns whether everything that is expected before the `nth` line of the script, from 0, is in a log.
     pub fn is_ready_for(&self, nth: usize, log: &str) -> bool {
-        self.expect.as_ref().is_none_or(|expect| order::is_ready(expect, nth, log))
+        self.expected_of_real_worlds().is_none_or(|expect| order::is_ready(expect, nth, log))
     }
 
     /// Returns the story for a world that does not see when a BMC takes an order, only what comes of it.
     #[must_use]
     pub fn without_orders(self) -> Self {
-        Self { expect: self.expect.as_deref().map(order::without_orders), ..self }
+        let expect = self.expected_of_real_worlds().map(order::without_orders);
+        Self { expect, upgraded_expect: None, ..self }
     }
 
     /// Writes what is seen, as what is expected from here on.
@@ -225,7 +263,7 @@ impl Story {
     /// # Errors
     /// The file cannot be written.
     pub fn bless(&self, played: &Played) -> std::io::Result<()> {
-        fs::write(self.place.join("log.expect"), &played.log)
+        fs::write(self.place.join(self.log_file), &played.log)
     }
 
     /// Returns where two logs part, with a few lines around it; `None` where they differ only in times, log indexes

@@ -33,6 +33,9 @@ pub struct Shape {
     /// The guests are defined and under the start guard, and half of them have autostart.
     #[serde(default)]
     pub defined: bool,
+    /// Set if the cluster is at the newest version and its hosts go through planned stops, slow boots and operators' orders.
+    #[serde(default)]
+    pub lifecycle: Option<Lifecycle>,
     /// The settings profile.
     pub profile: Profile,
     /// Clock rate of each controller, in parts per million off the world's; others after these have none.
@@ -57,6 +60,28 @@ pub struct Shape {
     /// What clients do meanwhile.
     #[serde(default)]
     pub workload: Workload,
+}
+
+/// The part of a shape that is about the hosts' lifecycle.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lifecycle {
+    /// The segment's check interval, if it is not the profile's.
+    pub check_interval: Option<Millis>,
+    /// Whether hosts that are pinged are also pinged on the storage network.
+    pub storage_ping: bool,
+}
+
+impl Lifecycle {
+    /// Three seeds in four have one. Half of those keep the short wait of their profile, under which most fences happen.
+    pub fn of(seed: u64) -> Option<Self> {
+        let mut chance = Chance::new(seed, "lifecycle");
+        let check_interval = match chance.below(4) {
+            0 => Some(Segment::default().check_interval),
+            1 => Some(chance.time(Millis(3300), Millis(10_000))),
+            _ => None,
+        };
+        chance.percent(75).then(|| Self { check_interval, storage_ping: chance.percent(50) })
+    }
 }
 
 /// Clients that write and read through any controller, each one call after the other.
@@ -94,6 +119,17 @@ pub enum Profile {
     Fast,
     /// [`Settings::default`], with a check a second.
     Default,
+}
+
+impl Profile {
+    /// Returns its settings, and a segment with its check interval.
+    pub fn policy(self) -> (Settings, Segment) {
+        let (settings, check_interval) = match self {
+            Self::Fast => (Settings::fast(), Millis(250)),
+            Self::Default => (Settings::default(), Millis(1000)),
+        };
+        (settings, Segment { check_interval, ..Segment::default() })
+    }
 }
 
 /// What happens once everything is healed and well.
@@ -144,6 +180,10 @@ pub enum Kind {
     Guests,
     /// Defined guests are saved, started by hand and requested; hosts reboot while the cluster is disarmed.
     Owners,
+    /// Planned stops, slow boots, switch reboots, probes that cannot be sent, and overloaded controllers.
+    Lifecycle,
+    /// Operators fence, cancel, power on, remove, disarm for a while, and change the segment.
+    Orders,
 }
 
 impl Kind {
@@ -194,6 +234,7 @@ impl Plan {
             ping: Chance::new(seed, "ping").percent(30),
             nova: false,
             defined: false,
+            lifecycle: None,
             profile: if chance.percent(60) { Profile::Fast } else { Profile::Default },
             drift: (0..controllers).map(|_| drift(&mut chance)).collect(),
             host_drift: (0..hosts).map(|_| drift(&mut clocks)).collect(),
@@ -230,6 +271,16 @@ impl Plan {
         self.shape = Shape { nova: true, room_for: None, ..self.shape };
         self.kinds.retain(|kind| *kind != Kind::Hands);
         self.kinds.extend([Kind::Nova, Kind::Guests]);
+        self
+    }
+
+    /// Returns the same plan with the faults of the hosts' lifecycle, if there is one.
+    #[must_use]
+    pub fn with_lifecycle(mut self, lifecycle: Option<Lifecycle>) -> Self {
+        self.shape.lifecycle = lifecycle;
+        if lifecycle.is_some() {
+            self.kinds.extend([Kind::Lifecycle, Kind::Orders]);
+        }
         self
     }
 
@@ -282,13 +333,16 @@ impl Shape {
     /// Returns the settings and the segment.
     pub fn policy(&self) -> (Settings, Segment) {
         let platform = if self.nova { Platform::NovaSharedDisks } else { Platform::Libvirt };
-        let (settings, check_interval) = match self.profile {
-            Profile::Fast => (Settings::fast(), Millis(250)),
-            Profile::Default => (Settings::default(), Millis(1000)),
-        };
+        let (settings, segment) = self.profile.policy();
+        let check_interval = self.lifecycle.and_then(|life| life.check_interval).unwrap_or(segment.check_interval);
         let restarts = Rules { restart_instances: true, max_restart_attempts: 1, ..Rules::default() };
         let rules = if self.nova { restarts } else { Rules::default() };
-        (settings, Segment { check_interval, platform, rules, ..Segment::default() })
+        (settings, Segment { check_interval, platform, rules, ..segment })
+    }
+
+    /// Returns whether its hosts are pinged on the storage network.
+    pub fn storage_ping(&self) -> bool {
+        self.ping && self.lifecycle.is_some_and(|life| life.storage_ping)
     }
 
     /// Returns what kind of guests its hosts have.
@@ -319,6 +373,12 @@ impl fmt::Display for Shape {
         }
         if self.ping {
             f.write_str("; hosts are pinged")?;
+        }
+        if self.storage_ping() {
+            f.write_str(" on two networks")?;
+        }
+        if self.lifecycle.is_some() {
+            write!(f, "; the newest cluster version, a check each {}", self.policy().1.check_interval)?;
         }
         if self.nova {
             f.write_str("; the instances are Nova's")?;
@@ -369,6 +429,7 @@ mod tests {
             outage: Some(Outage::EveryHost(Millis(2500))),
             workload: Workload::default(),
             defined: false,
+            lifecycle: None,
         };
         let plan = Plan { shape, kinds: vec![Kind::Hosts, Kind::Cuts], pause: Millis(1500), chaos: CHAOS };
         assert_eq!(

@@ -36,7 +36,7 @@ fn holds(bounds: Bounds, goals: &[&str]) {
 
 #[test]
 fn a_fence_a_recovery_and_a_return_with_two_leaders_keep_every_promise() {
-    holds(WHOLE, &[RECOVERED, RETURNED, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START, TWO_EXECUTORS]);
+    holds(WHOLE, &[WITHDRAWN, RECOVERED, RETURNED, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START, TWO_EXECUTORS]);
 }
 
 #[test]

@@ -265,8 +265,10 @@ fn most_stories_can_be_played_against_processes() {
     for story in &novas {
         assert_eq!(unable(story).as_deref(), Some("the instances of this world are libvirt's"), "{}", story.name);
     }
-    // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. No other topic may come to need that.
-    let (defined, stories): (Vec<_>, Vec<_>) = stories.into_iter().partition(|story| story.name.starts_with("guests/"));
+    // Nor is one a libvirtd with a start guard; `node/tests/guests` has real ones. The lifecycle of hosts needs that too,
+    // and pings and slow boots. No other topic may come to need it.
+    let (defined, stories): (Vec<_>, Vec<_>) =
+        stories.into_iter().partition(|story| story.name.starts_with("guests/") || story.name.starts_with("hosts/"));
     let is_for_defined_guests = |story| unable(story).as_deref() == Some("its guests are defined");
     assert!(defined.iter().all(is_for_defined_guests) && !stories.iter().any(is_for_defined_guests));
     let able = stories.iter().filter(|story| unable(story).is_none()).count();

@@ -4,6 +4,9 @@
 
 #![expect(clippy::unwrap_used, reason = "a test stops at the first surprise")]
 
+#[path = "stories/overload.rs"]
+mod overload;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
@@ -43,7 +46,8 @@ fn play(story: &Story) -> Result<Shown, String> {
 
 #[test]
 fn every_story_is_told_as_it_is_written_and_together_they_show_every_event_and_reason() {
-    let stories = story::all(&scenarios()).unwrap();
+    let mut stories = story::all(&scenarios()).unwrap();
+    stories.extend(stories.iter().filter_map(Story::upgraded).collect::<Vec<_>>());
     assert!(stories.len() >= STORIES_MIN, "{} stories", stories.len());
     let next = AtomicUsize::new(0);
     let results = Mutex::new((Shown::default(), Vec::new()));

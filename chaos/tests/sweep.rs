@@ -144,6 +144,7 @@ fn a_task_stands_at_every_stall_point() {
     for (shape, errands) in [(Run::of(8).shape, ERRANDS), (tight, STRAY)] {
         let nodes = stalls::Nodes { controllers: 1..=3, hosts: 3 };
         let script: Script = (stalls::everywhere("500ms", nodes) + errands).parse().unwrap();
+        let shape = Shape { lifecycle: None, ..shape };
         let run = Run { shape, chaos: Millis(65_000), script: Some(script), ..Run::of(8) };
         let case = tempfile::NamedTempFile::new().unwrap();
         fs::write(&case, serde_json::to_string(&run).unwrap()).unwrap();

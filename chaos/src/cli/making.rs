@@ -60,7 +60,7 @@ impl Making {
 
     /// Returns the kinds of trouble that its seeds draw from.
     pub(crate) fn kinds(&self) -> Vec<Kind> {
-        let all = Plan { kinds: Kind::ALL.into(), ..Plan::of(0) };
+        let all = Plan { kinds: [&Kind::ALL[..], &[Kind::Lifecycle, Kind::Orders]].concat(), ..Plan::of(0) };
         let all = if self.defined { all.with_defined_guests() } else { all };
         if self.nova { all.on_nova().kinds } else { all.kinds }
     }

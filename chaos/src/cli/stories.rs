@@ -46,7 +46,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         World::Hosts => Some(Real { word: "hosts", place: "on hosts", unable: hosts::unable }),
     };
     match real {
-        None => {}
+        None if args.list => {}
+        None => stories.extend(stories.iter().filter_map(Story::upgraded).collect::<Vec<_>>()),
         Some(real) if args.list => return list_for(&real, &stories),
         Some(real) => return play_in(&real, args, &stories),
     }

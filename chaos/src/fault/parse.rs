@@ -6,8 +6,8 @@ use quorumfence_machine::{ControllerId, HostId, Millis};
 use quorumfence_raft::Point;
 
 use super::{
-    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostBlow, HypervisorTrouble, Kept, Levels, Member,
-    NovaTrouble, Place, Weather, Which,
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostAction, HostBlow, HostDeed, HypervisorTrouble,
+    Kept, Levels, Member, NovaTrouble, Place, PolicyDeed, Weather, Which,
 };
 
 /// A text that is no fault.
@@ -42,7 +42,16 @@ fn read(words: &mut Words<'_>) -> Result<Fault, String> {
         "reject" => place(words).map(Fault::Reject),
         "rejoin" => place(words).map(Fault::Rejoin),
         "weather" => weather(words).map(Fault::Weather),
-        "host" => Ok(Fault::Host(host(words)?, host_blow(words)?)),
+        "host" => {
+            let host = host(words)?;
+            match words.take_all(HostAction::read) {
+                Some(action) => Ok(Fault::Lifecycle(host, action)),
+                None => Ok(Fault::Host(host, host_blow(words)?)),
+            }
+        }
+        "switch-reboot" => switch_reboot(words),
+        "probes" => probes(words),
+        "listeners" => words.expect("late").and_then(|()| time(words)).map(Fault::LateListener),
         "bmc" => Ok(Fault::Bmc(host(words)?, bmc_trouble(words)?)),
         "hypervisor" => Ok(Fault::Hypervisor(host(words)?, hypervisor_trouble(words)?)),
         "nova" => nova_trouble(words).map(Fault::Nova),
@@ -71,6 +80,11 @@ impl<'a> Words<'a> {
 
     fn rest(&mut self) -> Vec<&'a str> {
         self.left.drain(..).collect()
+    }
+
+    /// Consumes the remaining words if `read` accepts them.
+    fn take_all<T>(&mut self, read: fn(&[&str]) -> Option<T>) -> Option<T> {
+        read(self.left.make_contiguous()).inspect(|_| self.left.clear())
     }
 
     fn end(&self) -> Result<(), String> {
@@ -194,6 +208,26 @@ fn weather(words: &mut Words<'_>) -> Result<Weather, String> {
     Ok(Weather { loss_percent, duplicate_percent, delay_max: time(words)? })
 }
 
+fn switch_reboot(words: &mut Words<'_>) -> Result<Fault, String> {
+    let (lasts, mut places) = (time(words)?, vec![place(words)?]);
+    while !words.left.is_empty() {
+        places.push(place(words)?);
+    }
+    Ok(Fault::SwitchReboot(lasts, places))
+}
+
+fn probes(words: &mut Words<'_>) -> Result<Fault, String> {
+    let of = match words.next("a controller's number or 'all'")? {
+        "all" => None,
+        word => Some(ControllerId(number(word, "controller's number")?)),
+    };
+    match words.next("'sendable' or 'unsendable'")? {
+        "sendable" => Ok(Fault::Probes { of, sendable: true }),
+        "unsendable" => Ok(Fault::Probes { of, sendable: false }),
+        other => Err(format!("probes are 'sendable' or 'unsendable', not '{other}'")),
+    }
+}
+
 fn host_blow(words: &mut Words<'_>) -> Result<HostBlow, String> {
     match words.next("what happens to the host")? {
         "power-cut" => Ok(HostBlow::PowerCut),
@@ -265,6 +299,9 @@ fn hands(words: &mut Words<'_>) -> Result<Hands, String> {
 }
 
 fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
+    if let Some(deed) = words.take_all(PolicyDeed::read) {
+        return Ok(Deed::Policy(deed));
+    }
     match words.next("what the operator does")? {
         "arm" => Ok(Deed::Arm),
         "disarm" => Ok(Deed::Disarm),
@@ -287,6 +324,9 @@ fn deed(words: &mut Words<'_>) -> Result<Deed, String> {
         "rotate" => Ok(Deed::Rotate),
         "report" => host(words).map(Deed::Report),
         "regroup" => host(words).map(Deed::Regroup),
-        other => Err(format!("no operator does '{other}'")),
+        other => {
+            let deed = HostDeed::read(other).ok_or_else(|| format!("no operator does '{other}'"))?;
+            Ok(Deed::Host(host(words)?, deed))
+        }
     }
 }

@@ -2,11 +2,17 @@
 
 use quorumfence_machine::Millis;
 
-use super::{Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostBlow, HypervisorTrouble, Member, NovaTrouble, Weather};
+use super::{
+    Blow, BmcTrouble, Deed, DiskTrouble, Fault, HostAction, HostBlow, HypervisorTrouble, Member, NovaTrouble,
+    PolicyDeed, Weather,
+};
 
 impl Fault {
     /// Returns the name of its kind, for counting.
     pub fn kind(&self) -> String {
+        if let Self::SwitchReboot(..) = self {
+            return "switch-reboot".into();
+        }
         let words = self.to_string();
         let is_name = |word: &&str| !word.chars().any(|letter| letter.is_ascii_digit()) && *word != "->";
         words.split(' ').filter(is_name).collect::<Vec<_>>().join(" ")
@@ -27,6 +33,9 @@ impl Fault {
                 | Self::Nova(NovaTrouble::Works)
                 | Self::Operator(Deed::Arm | Deed::EndMaintenance(_))
                 | Self::Member(Member::Promote(_))
+                | Self::Lifecycle(_, HostAction::StartAgent | HostAction::StorageUp)
+                | Self::Probes { sendable: true, .. }
+                | Self::Operator(Deed::Policy(PolicyDeed::SegmentOn | PolicyDeed::LocationOn))
                 | Self::Heal
         )
     }

@@ -28,6 +28,16 @@ impl fmt::Display for Fault {
                 Time(weather.delay_max)
             ),
             Self::Host(host, blow) => write!(f, "host {host} {blow}"),
+            Self::Lifecycle(host, action) => write!(f, "host {host} {action}"),
+            Self::SwitchReboot(lasts, places) => {
+                write!(f, "switch-reboot {}", Time(*lasts))?;
+                places.iter().try_for_each(|place| write!(f, " {place}"))
+            }
+            Self::Probes { of, sendable } => {
+                let state = if *sendable { "sendable" } else { "unsendable" };
+                write!(f, "probes {} {state}", of.map_or(Which::All, Which::One))
+            }
+            Self::LateListener(lasts) => write!(f, "listeners late {}", Time(*lasts)),
             Self::Bmc(host, trouble) => write!(f, "bmc {host} {trouble}"),
             Self::Hypervisor(host, trouble) => write!(f, "hypervisor {host} {trouble}"),
             Self::Nova(trouble) => write!(f, "nova {trouble}"),
@@ -196,6 +206,8 @@ impl fmt::Display for Deed {
             Self::LetIn(name) => write!(f, "let-in {name}"),
             Self::ShowOut(name) => write!(f, "show-out {name}"),
             Self::Overcommit(percent) => write!(f, "overcommit {percent}"),
+            Self::Host(host, deed) => write!(f, "{deed} {host}"),
+            Self::Policy(deed) => deed.fmt(f),
             Self::Rotate => f.write_str("rotate"),
             Self::Report(host) => write!(f, "report {host}"),
             Self::Regroup(host) => write!(f, "regroup {host}"),

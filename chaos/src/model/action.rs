@@ -150,11 +150,10 @@ fn of_host(protocol: &Protocol, world: &World, facts: &Facts, host: HostNumber, 
     if !is_heard && up && !known.condemned {
         out.push(Action::Condemn(host));
     }
-    // While a fence is decided nothing rests on who hears the host.
     let is_news = match known.standing {
         Standing::Up(boot) => boot != row.boot,
-        Standing::Lost(_) | Standing::Fenced(..) => true,
-        Standing::New | Standing::Fencing(..) => false,
+        Standing::Lost(_) | Standing::Fencing(..) | Standing::Fenced(..) => true,
+        Standing::New => false,
     };
     // An agent reports when it connects. That heartbeats are voted on before matters only to a host that is up.
     let is_known = known.reported.is_some_and(|(boot, _)| boot == row.boot);

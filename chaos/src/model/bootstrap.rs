@@ -110,7 +110,13 @@ impl Founding {
             identity: None,
         };
         let levels = vec![Level { devices: vec![device] }];
-        let enrolment = Enrolment { segment: Segment::default().id, ping: None, health: None, levels };
+        let enrolment = Enrolment {
+            segment: Segment::default().id,
+            ping: None,
+            health: None,
+            levels,
+            more_probes: Default::default(),
+        };
         self.change(Change::HostEnrol { host: name.clone(), enrolment });
         self.change(Change::AgentReport { host: name.clone(), report: report(host, boot, host == HostNumber(0)) });
         for controller in voters {

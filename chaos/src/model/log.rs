@@ -81,6 +81,8 @@ pub(super) struct Past {
     pub reboot: bool,
     /// The index of the newest plan.
     pub plan: u64,
+    /// An index above those of every withdrawn fence, which the state no longer holds; 0 if there was none.
+    pub withdrawn: u64,
 }
 
 /// The log.
@@ -170,6 +172,8 @@ fn view(state: &State, now: u8, fresh: u8) -> View {
             boot,
             steady_since: Millis::ZERO,
             next_within: Millis::ZERO,
+            sent: Millis::ZERO,
+            stop: None,
         });
         view.hosts.insert(host.id.clone(), Sight { heartbeat, ..Sight::default() });
     }

@@ -5,7 +5,7 @@
 //! with: decisions and permits count for each host, plans for themselves and above what they rest on. Entries that give
 //! nothing a name have the index of the founding. For the same reason a state forgets its events.
 
-use quorumfence_machine::{Change, LogIndex, Record, State, Token};
+use quorumfence_machine::{Change, HostStep, LogIndex, Record, State, Token};
 
 use super::log::Past;
 use super::world::{HostNumber, INSTANCE};
@@ -19,14 +19,17 @@ const FOUNDED: LogIndex = LogIndex(100);
 /// Returns the index of the next entry.
 pub(super) fn of(state: &State, past: &mut Past, change: &Change) -> LogIndex {
     if let Change::FenceDecide { host, .. } = change {
-        next(state, u64::from(HostNumber::of(host).0))
+        next(state, past, u64::from(HostNumber::of(host).0))
     } else if let Change::PermitGrant { token, .. } = change {
-        next(state, token.0.0 % LANES)
+        next(state, past, token.0.0 % LANES)
     } else if let Change::RecoveryPlan { token, .. } = change {
         let row = state.instance(&INSTANCE);
         let owned = row.map_or(*token, |row| row.token);
         past.plan = above([past.plan, owned.0.0, token.0.0].into_iter(), LANES - 1);
         LogIndex(past.plan)
+    } else if let Change::Host { host, step: HostStep::Withdraw } = change {
+        past.withdrawn = next(state, past, u64::from(HostNumber::of(host).0)).0;
+        FOUNDED
     } else {
         FOUNDED
     }
@@ -39,16 +42,19 @@ pub(super) fn forgetful(state: &State) -> State {
     for record in &mut records {
         if let Record::Cluster(cluster) = record {
             cluster.applied = FOUNDED;
+        } else if let Record::Host(host) = record {
+            // Minimum-healthy and the quarantine of flapping hosts, which read these, are not modelled.
+            (host.life.losses, host.life.returned, host.life.returned_at) = Default::default();
         }
     }
     State::from_records(records)
 }
 
-fn next(state: &State, lane: u64) -> LogIndex {
+fn next(state: &State, past: &Past, lane: u64) -> LogIndex {
     let permits = state.fences().flat_map(|fence| &fence.permits).map(|permit| permit.at);
     let tokens = state.fences().map(|fence| fence.token).map(|Token(at)| at);
     let taken = tokens.chain(permits).map(|at| at.0).filter(|at| at % LANES == lane);
-    LogIndex(above(taken.chain([FOUNDED.0]), lane))
+    LogIndex(above(taken.chain([FOUNDED.0, past.withdrawn]), lane))
 }
 
 fn above(taken: impl Iterator<Item = u64>, lane: u64) -> u64 {

@@ -35,10 +35,22 @@ pub const TWO_EXECUTORS: &str = "two executors act at once";
 pub const TOTAL_LOSS: &str = "everything was lost and the instance runs again at home";
 /// A host rebooted faster than anybody could miss it, and the instance runs again.
 pub const REBOOT: &str = "a reboot that nobody missed was found out, and the instance runs again";
+/// A fence was withdrawn, because its host was heard again.
+pub const WITHDRAWN: &str = "a fence was withdrawn";
 
 /// What must be reached in some state.
-pub const GOALS: [&str; 9] =
-    [RECOVERED, RETURNED, SECOND_FAULT, LATE_OFF, LATE_OFF_TO_NEW_BOOT, LATE_START, TWO_EXECUTORS, TOTAL_LOSS, REBOOT];
+pub const GOALS: [&str; 10] = [
+    RECOVERED,
+    RETURNED,
+    SECOND_FAULT,
+    LATE_OFF,
+    LATE_OFF_TO_NEW_BOOT,
+    LATE_START,
+    TWO_EXECUTORS,
+    TOTAL_LOSS,
+    REBOOT,
+    WITHDRAWN,
+];
 
 pub(super) fn promises() -> Vec<Property<Protocol>> {
     vec![
@@ -72,6 +84,9 @@ pub(super) fn promises() -> Vec<Property<Protocol>> {
         }),
         Property::sometimes(TOTAL_LOSS, |protocol: &Protocol, world: &World| {
             protocol.log.node(world.log).past.total_loss && settled_on(protocol, world) == Some(HostNumber(0))
+        }),
+        Property::sometimes(WITHDRAWN, |protocol: &Protocol, world: &World| {
+            protocol.log.node(world.log).past.withdrawn > 0
         }),
         Property::sometimes(REBOOT, |protocol: &Protocol, world: &World| {
             protocol.log.node(world.log).past.reboot && settled_on(protocol, world).is_some()

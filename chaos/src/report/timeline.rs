@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorumfence_machine::{ControllerId, Event, HostId, InstanceId, Millis};
+use quorumfence_machine::{ControllerId, Event, HostEvent, HostId, InstanceId, Millis};
 
 use crate::observation::{Cause, Observation, Seen, Stop};
 
@@ -232,7 +232,7 @@ impl Desk {
                 track.marks.push(mark(Kind::Start));
             }
             Seen::Ended { instance, host } => self.instances.entry(*instance).or_default().end(at, host.as_str()),
-            Seen::TakenDown { host } => self.hosts.entry(host.clone()).or_default().marks.push(mark(Kind::Other)),
+            Seen::TakenDown { host } | Seen::Host { host, .. } => self.mark_host(host, mark(Kind::Other), None),
 
             Seen::Changed { instance, .. }
             | Seen::Corrupted { instance, .. }
@@ -333,7 +333,9 @@ impl Desk {
             Event::HostLost { host, .. } => (host, Kind::Decision, Some(Some(State::Lost))),
             Event::FenceDecided { host, .. } => (host, Kind::Decision, Some(Some(State::Fencing))),
             Event::HostFenced { host, .. } => (host, Kind::Proof, Some(Some(State::Fenced))),
-            Event::HostRegained { host } | Event::HostAdmitted { host, .. } => (host, Kind::Proof, Some(None)),
+            Event::HostRegained { host }
+            | Event::HostChanged { host, what: HostEvent::Removed }
+            | Event::HostAdmitted { host, .. } => (host, Kind::Proof, Some(None)),
             Event::HostRebooted { host, .. } | Event::HostBooted { host, .. } => (host, Kind::Other, None),
             Event::FenceAttemptFailed { host, .. }
             | Event::FenceNeedsHuman { host, .. }
@@ -344,6 +346,7 @@ impl Desk {
             | Event::HostEnrolled { host, .. }
             | Event::ServiceChanged { host, .. }
             | Event::HostReleased { host }
+            | Event::HostChanged { host, .. }
             | Event::HostReported { host, .. }
             | Event::NotificationSettled { host, .. }
             | Event::EvacuationPlanned { host, .. }
@@ -372,6 +375,7 @@ impl Desk {
             | Event::PlacementChanged { .. }
             | Event::InstanceChanged { .. }
             | Event::Rearmed
+            | Event::PolicyChanged(_)
             | Event::SettingsChanged { .. }
             | Event::ClusterUpgraded { .. }
             | Event::ControllerRetired { .. }
@@ -391,8 +395,13 @@ impl Desk {
             | Event::RecoveryChanged { .. }
             | Event::SegmentDeleted { .. } => return,
         };
-        let track = self.hosts.entry(host.clone()).or_default();
-        track.marks.push(mark(kind));
+        self.mark_host(host, mark(kind), state);
+    }
+
+    /// Marks a host's lane. `state` is what the log makes of the host, if that changes.
+    fn mark_host(&mut self, host: &HostId, mark: Mark, state: Option<Option<State>>) {
+        let (track, at) = (self.hosts.entry(host.clone()).or_default(), mark.at);
+        track.marks.push(mark);
         if let Some(state) = state {
             track.become_in_the_log(at, state);
         }

@@ -44,9 +44,13 @@ impl Cast {
             Fault::Member(Member::Demote(id) | Member::Promote(id) | Member::Remove(id)) => controller(id),
             Fault::Cut { from, to } | Fault::Join { from, to } => place(from).or_else(|| place(to)),
             Fault::Isolate(one) | Fault::Reject(one) | Fault::Rejoin(one) => place(one),
-            Fault::Host(name, _) | Fault::Bmc(name, _) | Fault::Hypervisor(name, _) | Fault::Explain(name) => {
-                host(name)
-            }
+            Fault::SwitchReboot(_, places) => places.iter().find_map(place),
+            Fault::Probes { of, .. } => of.as_ref().and_then(controller),
+            Fault::Host(name, _)
+            | Fault::Lifecycle(name, _)
+            | Fault::Bmc(name, _)
+            | Fault::Hypervisor(name, _)
+            | Fault::Explain(name) => host(name),
             Fault::Instance(name, hands) => {
                 let stranger = (!self.instances.contains(name)).then(|| format!("instance {name}"));
                 stranger.or_else(|| match hands {
@@ -58,6 +62,7 @@ impl Cast {
             Fault::Controller(Which::Leader | Which::All, _)
             | Fault::Member(Member::Add)
             | Fault::Weather(_)
+            | Fault::LateListener(_)
             | Fault::Operator(_)
             | Fault::Heal => None,
         }

@@ -69,8 +69,10 @@ pub struct Machine {
     pub levels: Option<Levels>,
     /// Whether controllers ping it.
     pub ping: bool,
-    /// The controller that runs on it, and goes off and on with it.
-    pub controller: Option<ControllerId>,
+    /// Whether they also ping it on the storage network.
+    pub storage_ping: bool,
+    /// The controllers that run on it, and go off and on with it.
+    pub controllers: Vec<ControllerId>,
     /// What runs there at first.
     pub instances: Vec<Vm>,
 }
@@ -137,6 +139,8 @@ struct File {
     upgraded: bool,
     guests: Option<Guests>,
     #[serde(default)]
+    ping: bool,
+    #[serde(default)]
     clients: bool,
     #[serde(default)]
     founding: bool,
@@ -161,7 +165,11 @@ struct HostRow {
     enrolled: Option<bool>,
     #[serde(default)]
     ping: bool,
+    #[serde(default)]
+    storage_ping: bool,
     controller: Option<u8>,
+    #[serde(default)]
+    controllers: Vec<u8>,
     #[serde(default)]
     reserved: bool,
 }
@@ -246,7 +254,7 @@ impl Scene {
 impl Scene {
     /// Returns the profile that the settings and the segment are of; `None` when the story has others.
     pub fn profile(&self) -> Option<Profile> {
-        let is_of = |profile: &Profile| policy(*profile) == (self.settings.clone(), self.segment.clone());
+        let is_of = |profile: &Profile| profile.policy() == (self.settings.clone(), self.segment.clone());
         [Profile::Fast, Profile::Default].into_iter().find(is_of)
     }
 
@@ -277,7 +285,8 @@ impl Scene {
             memory_mib: shape.memory_mib(),
             levels: Some(Levels(vec![vec![Gear::Bmc]])),
             ping: shape.ping,
-            controller: None,
+            storage_ping: shape.storage_ping(),
+            controllers: Vec::new(),
             instances: (0..shape.instances_per_host).map(vm(number)).collect(),
         };
         Self {
@@ -308,11 +317,10 @@ pub fn changed(settings: &Settings, line: &str) -> Result<Settings, Error> {
     overlay("settings", settings, &change)
 }
 
+/// A file that names no profile and no check interval gets the product's defaults.
 fn policy(profile: Profile) -> (Settings, Segment) {
     match profile {
-        Profile::Fast => {
-            (Settings::fast(), Segment { check_interval: quorumfence_machine::Millis(250), ..Segment::default() })
-        }
+        Profile::Fast => profile.policy(),
         Profile::Default => (Settings::default(), Segment::default()),
     }
 }
@@ -346,8 +354,8 @@ fn machine(file: &File, number: u8) -> Result<Machine, Error> {
         None => vec![Vm::of(format!("vm{number}"))],
         Some(rows) => rows.iter().filter(|row| row.host.as_str() == host).map(Vm::from).collect(),
     };
-    let controller = row.and_then(|row| row.controller);
-    if let Some(stranger) = controller.filter(|id| *id == 0 || *id > file.controllers) {
+    let controllers = || row.into_iter().flat_map(|row| row.controller.iter().chain(&row.controllers)).copied();
+    if let Some(stranger) = controllers().find(|id| *id == 0 || *id > file.controllers) {
         let why = format!("[host.{host}] controller: {stranger} is none of the {} controllers", file.controllers);
         return Err(Error::Contradiction(why));
     }
@@ -355,8 +363,9 @@ fn machine(file: &File, number: u8) -> Result<Machine, Error> {
         number,
         memory_mib: row.and_then(|row| row.memory_mib).unwrap_or(MEMORY_MIB),
         levels: is_enrolled.then_some(levels),
-        ping: row.is_some_and(|row| row.ping),
-        controller: controller.map(|id| ControllerId(id.into())),
+        ping: file.ping || row.is_some_and(|row| row.ping || row.storage_ping),
+        storage_ping: row.is_some_and(|row| row.storage_ping),
+        controllers: controllers().map(|id| ControllerId(id.into())).collect(),
         instances,
     })
 }
@@ -420,7 +429,7 @@ mod tests {
         assert_eq!(host2.levels.as_ref().unwrap().to_string(), "bmc pdu+bmc");
         assert_eq!(host2.instances, [Vm { priority: 900, ha: false, ..Vm::of("db".into()) }]);
         assert_eq!((host2.memory_mib, scene.machines[0].memory_mib), (128, MEMORY_MIB));
-        assert_eq!((host2.controller, scene.machines[0].controller), (Some(ControllerId(3)), None));
+        assert_eq!((&host2.controllers, &scene.machines[0].controllers), (&vec![ControllerId(3)], &vec![]));
         assert!(scene.machines[0].instances.is_empty());
     }
 

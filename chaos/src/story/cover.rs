@@ -33,7 +33,7 @@ kinds! {
     StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
     RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
     NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged
+    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged HostChanged PolicyChanged
 }
 
 kinds! {
@@ -41,7 +41,7 @@ kinds! {
     REASONS, reason, Reason:
     Disarmed Maintenance NotEnrolled NoFencingLevel FencesInFlight StormBrake MinimumHealthy WaitsForNewBoot
     WaitsForPermits WaitsForInstances WaitsForHeartbeats WaitsForCopies NobodyCanTell NeedsHuman ProofNotEnough
-    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService
+    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService Host
 }
 
 kinds! {
@@ -76,6 +76,7 @@ impl Shown {
                 Reason::Parked { why, .. } => Some(parking(why)),
                 Reason::Disarmed
                 | Reason::Maintenance
+                | Reason::Host(_)
                 | Reason::NotEnrolled
                 | Reason::NoFencingLevel
                 | Reason::FencesInFlight { .. }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorumfence_machine::{Event, HostId, Millis};
 
 use super::Scene;
-use crate::observation::{Answer, Observation, Seen};
+use crate::observation::{Answer, HostFact, Observation, Seen};
 use crate::verdict::Broken;
 use crate::world::sim::asides::Aside;
 use crate::world::sim::story::Told;
@@ -51,6 +51,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             }
             Seen::Opened { .. }
             | Seen::Memory { .. }
+            | Seen::Host { fact: HostFact::Probed { .. } | HostFact::AgentStarted | HostFact::Shown { .. }, .. }
             | Seen::Called { .. }
             | Seen::Answered { .. }
             | Seen::Closed
@@ -63,6 +64,7 @@ fn seen(scene: &Scene, told: &Told) -> Vec<(Millis, String)> {
             | Seen::Corrupted { .. }
             | Seen::Changed { .. }
             | Seen::Shown { .. }
+            | Seen::Host { .. }
             | Seen::TakenDown { .. }
             | Seen::RemedyTaken { .. }
             | Seen::EvacuationTaken { .. }

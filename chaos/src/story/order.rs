@@ -200,7 +200,9 @@ const NAMED: [(&str, &str); 3] =
 const OFF_TAKEN: &str = " takes an off order";
 
 /// What is told many times, by whoever is first, or by one world only.
-const CHANCE: [&str; 15] = [
+const CHANCE: [&str; 16] = [
+    // A BMC may be read just before the wait for a silent host ends, or just after.
+    " reads off, so ",
     // Of two hosts between which an instance moved, either may list first.
     " stands on ",
     "join token ",
@@ -224,6 +226,8 @@ fn plain(told: &str) -> Option<String> {
     if CHANCE.iter().any(|part| told.contains(part)) {
         return None;
     }
+    // Only the simulation adds a host's condition to an explanation.
+    let told = told.split_once(", shown as ").map_or(told, |(standing, _)| standing);
     for (begins, instead) in NAMED {
         if told.starts_with(begins) {
             return Some(instead.into());

@@ -10,6 +10,7 @@ mod guilt;
 mod hands;
 mod hosts;
 mod inflict;
+mod lifecycle;
 mod members;
 pub mod network;
 mod nova;
@@ -37,8 +38,9 @@ use tokio::time::Instant;
 
 use crate::chance::Chance;
 use crate::nemesis::Sight;
-use crate::observation::Seen;
+use crate::observation::{HostFact, Seen};
 use crate::story::{Guests, MEMORY_MIB};
+use crate::swarm::Profile;
 use asides::Asides;
 use controllers::{Seat, address};
 pub(super) use hands::{COPY, MOVE_MAX, homes, lay_hands};
@@ -73,6 +75,11 @@ pub struct Sim {
     memory_mib: u64,
     /// Whether it is pinged.
     ping: bool,
+    /// Whether it is also pinged on the storage network.
+    storage_ping: bool,
+    /// Whether the newest cluster version is put in force before the segment is created.
+    upgraded: bool,
+    pending: lifecycle::Pending,
     /// What kind of guests it has.
     guests: Guests,
     members: members::Members,
@@ -135,6 +142,9 @@ impl Sim {
         let clerk = record.clone();
         ether.set_witness(Arc::new(move |event| match event {
             NetworkEvent::OffSent { controller, host } => clerk.see(Seen::OffSent { controller, host }),
+            NetworkEvent::OnSent { controller, host } => {
+                clerk.see(Seen::Host { host, fact: HostFact::OnSent { controller } })
+            }
         }));
         runtime::in_the_world(async move { laboratory.run().await });
         Self {
@@ -148,6 +158,9 @@ impl Sim {
             below: BTreeMap::new(),
             memory_mib: MEMORY_MIB,
             ping: false,
+            storage_ping: false,
+            upgraded: false,
+            pending: lifecycle::Pending::default(),
             guests: Guests::Transient,
             members: members::Members::default(),
             rates: BTreeMap::new(),
@@ -225,8 +238,9 @@ impl Sim {
     }
 
     /// Bootstraps three controllers, `hosts` hosts and one instance on each, and waits until all is green and armed.
+    /// The segment checks once a second.
     pub async fn bootstrap(&mut self, hosts: u8, settings: Settings) -> anyhow::Result<()> {
-        self.bootstrap_with(hosts, settings, Segment::default()).await
+        self.bootstrap_with(hosts, settings, Profile::Default.policy().1).await
     }
 
     /// The same, with a segment of the default name and another policy.
@@ -270,7 +284,7 @@ impl Sim {
     /// Creates the one segment. Nova's instances and defined guests need the newest cluster version, which is put in force as soon as
     /// every controller has said that it speaks it.
     async fn create_segment(&self, segment: Segment) -> anyhow::Result<()> {
-        if self.nova.is_some() || self.guests != Guests::Transient {
+        if self.upgraded || self.nova.is_some() || self.guests != Guests::Transient {
             let upgrade = || async { self.propose(Change::ClusterUpgrade { to: Version::NEWEST }).await.is_ok() };
             ensure!(wait_until(PATIENCE, upgrade).await, "the cluster is not upgraded");
         }

@@ -99,3 +99,12 @@ async fn a_late_order_takes_effect_long_after_its_session_and_its_sender() {
     };
     tokio::time::timeout(PATIENCE, gone).await.expect("the order takes effect");
 }
+
+#[tokio::test]
+async fn the_ipmi_driver_powers_a_host_on() {
+    let bench = BmcBench::start(17).await;
+    bench.laboratory.cut_power(&host());
+    let mut session = bench.open().await;
+    assert_eq!((session.power_on(PATIENCE).await, bench.truth()), (Outcome::Observed(()), Power::On));
+    session.close().await;
+}

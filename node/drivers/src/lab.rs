@@ -156,6 +156,26 @@ impl Laboratory {
         self.world().set_hypervisor(host, mode);
     }
 
+    /// Sets how long a host's next boots take. While it boots it has power, and runs no guest.
+    pub fn set_boot_time(&self, host: &HostId, time: Duration) {
+        self.world().set_boot_time(host, millis(time));
+    }
+
+    /// Completes a boot that is under way.
+    pub fn finish_boot(&self, host: &HostId) {
+        self.world().finish_boot(host);
+    }
+
+    /// Returns whether a host has power and has finished booting.
+    pub fn is_up(&self, host: &HostId) -> bool {
+        self.world().is_up(host)
+    }
+
+    /// Powers a host on in a new boot, unless it is on.
+    pub fn power_on(&self, host: &HostId) {
+        self.world().power_back_on(host);
+    }
+
     /// Returns whether a host has power.
     pub fn is_on(&self, host: &HostId) -> bool {
         self.world().is_on(host)

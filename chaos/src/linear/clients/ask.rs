@@ -25,7 +25,7 @@ pub(super) enum Ask {
     Disarm(pb::Mutation),
     Settings(Box<pb::SettingsSetRequest>),
     Maintenance(pb::HostMaintenanceRequest),
-    Segment(pb::SegmentCreateRequest),
+    Segment(Box<pb::SegmentCreateRequest>),
     Token(pb::TokenCreateRequest),
     Join {
         request: Box<pb::JoinRequest>,
@@ -140,7 +140,7 @@ impl Ask {
             Self::Disarm(mutation) => client.disarm(mutation.clone()).await.map(changed),
             Self::Settings(request) => client.settings_set(*request.clone()).await.map(changed),
             Self::Maintenance(request) => client.host_maintenance(request.clone()).await.map(changed),
-            Self::Segment(request) => client.segment_create(request.clone()).await.map(changed),
+            Self::Segment(request) => client.segment_create((**request).clone()).await.map(changed),
             Self::Token(request) => {
                 let reply = client.token_create(request.clone()).await?.into_inner();
                 let authority = reply.ca_fingerprint.clone().try_into().map(Fingerprint);

@@ -171,7 +171,7 @@ impl Board {
         let operation = Operation::Create(segment_words(&segment));
         let mutation = pb::Mutation { request: self.request(call), reason: String::new() };
         let ask = pb::SegmentCreateRequest { mutation: Some(mutation), segment: Some(segment) };
-        changes(&name, operation, format!("{name} created"), Ask::Segment(ask))
+        changes(&name, operation, format!("{name} created"), Ask::Segment(Box::new(ask)))
     }
 
     fn harmless(&self, call: u64, tokens: u64, chance: &mut Chance) -> Errand {

@@ -100,6 +100,10 @@ impl World {
             | Fault::Reject(_)
             | Fault::Weather(_)
             | Fault::Nova(_)
+            | Fault::Lifecycle(..)
+            | Fault::SwitchReboot(..)
+            | Fault::Probes { .. }
+            | Fault::LateListener(_)
             | Fault::Instance(_, _)
             | Fault::Member(_) => Err(anyhow!("this world cannot do it")),
         }
@@ -181,6 +185,8 @@ impl World {
             | Deed::ShowOut(_)
             | Deed::Rotate
             | Deed::Overcommit(_)
+            | Deed::Host(..)
+            | Deed::Policy(_)
             | Deed::Report(_)
             | Deed::Regroup(_) => {
                 return Err(anyhow!("this world cannot do it"));

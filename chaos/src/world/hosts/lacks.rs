@@ -34,7 +34,7 @@ fn cannot_set(scene: &Scene) -> Option<&'static str> {
     let vms = || machines.iter().flat_map(|machine| &machine.instances);
     let is_other = |machine: &Machine| machine.memory_mib != MEMORY_MIB;
     let has_other_levels = |machine: &Machine| machine.levels != Some(Levels(vec![vec![Gear::Bmc]]));
-    let has_controller = |machine: &Machine| machine.controller.is_some();
+    let has_controller = |machine: &Machine| !machine.controllers.is_empty();
     let is_odd = |vm: &Vm| *vm != Vm { priority: vm.priority, ..Vm::of(vm.name.clone()) };
     [
         (*controllers != CONTROLLERS, "this world has three controllers"),
@@ -114,6 +114,11 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
         Fault::Controller(_, Blow::Wipe) => Some("nobody would replace the controller"),
         Fault::Member(_) => Some("nobody here changes the members; the world of processes does"),
         Fault::Instance(..) => Some("nobody here touches the guests"),
+        Fault::Lifecycle(..)
+        | Fault::SwitchReboot(..)
+        | Fault::Probes { .. }
+        | Fault::LateListener(_)
+        | Fault::Operator(Deed::Host(..) | Deed::Policy(_)) => Some("only the simulation has it"),
         Fault::Nova(_) => Some("the guests of this world are libvirt's"),
         Fault::Controller(_, Blow::PowerCut) => {
             Some("a controller is a process of this machine, whose kernel keeps what it wrote; kill it instead")
@@ -126,20 +131,8 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
         Fault::Isolate(Place::Controller(_)) | Fault::Rejoin(Place::Controller(_)) => {
             Some("the controllers have no cable of their own")
         }
+        Fault::Bmc(..) => Some("a BMC here answers, is silent or is gone"),
         Fault::Weather(_) => Some("the cables lose and delay nothing"),
-        Fault::Bmc(
-            _,
-            BmcTrouble::Ignores
-            | BmcTrouble::RefusesLogin
-            | BmcTrouble::Late(_)
-            | BmcTrouble::Stale
-            | BmcTrouble::Busy
-            | BmcTrouble::PowersBackOn(_)
-            | BmcTrouble::LosesAnswer
-            | BmcTrouble::Restarts(_)
-            | BmcTrouble::Falters
-            | BmcTrouble::Swapped,
-        ) => Some("a BMC here answers, is silent or is gone"),
         Fault::Hypervisor(
             _,
             HypervisorTrouble::Fails

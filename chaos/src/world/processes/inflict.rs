@@ -20,6 +20,11 @@ pub fn supports(fault: &Fault) -> Result<(), &'static str> {
         Fault::Disk(_, DiskTrouble::Flip(Kept::Log | Kept::Meta | Kept::Records)) => {
             Err("nobody outside can tell which byte of RocksDB's files holds what; the disk's own tests flip them")
         }
+        Fault::Lifecycle(..)
+        | Fault::SwitchReboot(..)
+        | Fault::Probes { .. }
+        | Fault::LateListener(_)
+        | Fault::Operator(Deed::Host(..) | Deed::Policy(_)) => Err("only the simulation has it"),
         Fault::Nova(_) => Err("the instances of this world are libvirt's"),
         Fault::Operator(Deed::Enrol(_, levels)) => drives(levels),
         Fault::Operator(Deed::RevokeToken(_)) => Err("the product draws the names of its join tokens"),
@@ -135,7 +140,11 @@ impl Processes {
             Fault::Hypervisor(host, trouble) => self.laboratory.set_hypervisor(host, hypervisor_mode(*trouble)),
             Fault::Operator(deed) => self.act(deed)?,
             // Refused above.
-            Fault::Nova(_) => {}
+            Fault::Lifecycle(..)
+            | Fault::SwitchReboot(..)
+            | Fault::Probes { .. }
+            | Fault::LateListener(_)
+            | Fault::Nova(_) => {}
             Fault::Heal => self.heal()?,
         }
         Ok(true)
@@ -168,6 +177,10 @@ impl Processes {
             | Fault::Explain(_)
             | Fault::Operator(_)
             | Fault::Nova(_)
+            | Fault::Lifecycle(..)
+            | Fault::SwitchReboot(..)
+            | Fault::Probes { .. }
+            | Fault::LateListener(_)
             | Fault::Heal => false,
         }
     }
@@ -233,7 +246,13 @@ impl Processes {
                 return self.operator.begin(&["--yes", "member", "remove", &id.0.to_string()]).context("a deed");
             }
             Deed::RevokeToken(id) => return self.operator.begin(&["token", "revoke", id.as_str()]).context("a deed"),
-            Deed::LetIn(_) | Deed::Rotate | Deed::Overcommit(_) | Deed::Report(_) | Deed::Regroup(_) => {
+            Deed::LetIn(_)
+            | Deed::Rotate
+            | Deed::Overcommit(_)
+            | Deed::Host(..)
+            | Deed::Policy(_)
+            | Deed::Report(_)
+            | Deed::Regroup(_) => {
                 bail!("this world cannot do it")
             }
             Deed::ShowOut(name) => {

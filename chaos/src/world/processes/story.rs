@@ -55,7 +55,7 @@ pub fn unable(story: &Story) -> Option<String> {
     let machine = story.scene.machines.iter().find_map(|machine| {
         let why = match &machine.levels {
             _ if machine.ping => Err("this machine's kernel answers for it, also when it has no power"),
-            _ if machine.controller.is_some() => Err("the controllers run beside the hosts, and not on them"),
+            _ if !machine.controllers.is_empty() => Err("the controllers run beside the hosts, and not on them"),
             Some(levels) => drives(levels),
             None => Ok(()),
         };

@@ -8,6 +8,7 @@ use quorumfence_raft::{Replica, Term};
 
 use super::Sim;
 use super::environment::SimEnvironment;
+use super::lifecycle::condition;
 
 /// One thing that somebody noticed or was told.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -105,6 +106,7 @@ fn standing(replica: &Replica<SimEnvironment>, host: &HostId) -> String {
             HostState::Fencing { token } => format!("being fenced, token {token}"),
             HostState::Fenced { token } => format!("fenced, token {token}"),
         };
-        standing + maintenance
+        let shown = condition(state, host).filter(|_| state.protects_hosts());
+        standing + maintenance + &shown.map(|name| format!(", shown as {name}")).unwrap_or_default()
     })
 }

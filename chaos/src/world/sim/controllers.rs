@@ -108,14 +108,16 @@ impl Sim {
         Ok(())
     }
 
-    /// Lets the controller on a host lose its power with it, and start in the host's next boot.
+    /// Lets the controllers on a host lose their power with it, and start in the host's next boot.
     pub(super) fn tend_controller_on(&mut self, name: &HostId, is_on: bool) {
         let runs_there = |(id, number): (&ControllerId, &u8)| (host(*number) == *name).then_some(*id);
-        let Some(id) = self.below.iter().find_map(runs_there).filter(|id| self.seats.contains_key(id)) else { return };
-        let keep = self.chance.draw();
-        self.crash(id, keep);
-        if is_on {
-            self.start(id, Expect::Existing);
+        let ids: Vec<_> = self.below.iter().filter_map(runs_there).filter(|id| self.seats.contains_key(id)).collect();
+        for id in ids {
+            let keep = self.chance.draw();
+            self.crash(id, keep);
+            if is_on {
+                self.start(id, Expect::Existing);
+            }
         }
     }
 
@@ -123,7 +125,7 @@ impl Sim {
     pub(super) fn start(&mut self, id: ControllerId, expect: Expect) {
         // Controllers are there before the hosts join, which are in their first boot then.
         let boot_of = |number: &u8| match self.hosts.contains_key(&host(*number)) {
-            true => self.laboratory().boot(&host(*number)),
+            true => self.running_boot(&host(*number)),
             false => Some(first_boot(*number)),
         };
         let boot = self.below.get(&id).map(boot_of);

@@ -40,6 +40,7 @@ impl Sim {
             let end = Change::HostMaintenance { host, reason: None };
             drop(self.propose(end).await);
         }
+        self.restore_policy().await;
         if !may_fence {
             drop(self.propose(Change::Arm { reason: "healed".into() }).await);
         }

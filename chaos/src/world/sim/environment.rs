@@ -116,11 +116,8 @@ pub struct SimProbes {
 }
 
 impl Probes for SimProbes {
-    /// An address is a host's name here.
     async fn ping(&self, address: &str, deadline: Duration) -> Outcome<bool> {
-        let Ok(host) = address.parse() else { return Outcome::Refused(Refusal::Unsupported) };
-        let answers = self.ether.ping(self.me, host, deadline).await;
-        if answers { Outcome::Observed(true) } else { Outcome::Unknown(Doubt::Timeout) }
+        self.ether.ping(self.me, address, deadline).await
     }
 
     /// Nobody is enrolled with a health endpoint.

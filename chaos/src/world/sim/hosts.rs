@@ -4,22 +4,26 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
     BootId, Change, Device, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId, InstanceState, Joiner,
-    Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, SystemUuid,
+    Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind, SystemUuid,
 };
 use quorumfence_node::agent::{self, Agent, Controllers};
+use quorumfence_node::environment::AgentEnvironment;
 use quorumfence_raft::Peer;
+use tokio::sync::oneshot;
 
 use super::controllers::address;
 use super::environment::{SimClock, SimEnvironment};
-use super::network::SimLink;
+use super::network::{STORAGE, SimLink};
+use super::record::Record;
 use super::runtime::{Node, Rate, in_the_world, mix};
 use super::{Sim, add};
 use crate::fault::{Gear, Levels};
-use crate::observation::Seen;
+use crate::observation::{HostFact, Seen};
 use crate::story::{Guests, INSTANCES, Machine, Vm};
 
 /// From power to a running agent.
@@ -35,7 +39,7 @@ pub(super) struct Seated {
     /// The agent's process.
     pub(super) node: Arc<Node>,
     /// The boot that the agent runs in; none while it does not.
-    boot: Option<BootId>,
+    pub(super) boot: Option<BootId>,
     /// Agents so far.
     starts: u64,
     /// Boots so far.
@@ -45,8 +49,10 @@ pub(super) struct Seated {
     /// What its agents refused, boot by boot.
     refused: Arc<Mutex<BTreeMap<BootId, Vec<Refused>>>>,
     memory_mib: u64,
-    /// Whether it was enrolled with an address that controllers ping.
-    ping: bool,
+    /// The addresses that controllers ping.
+    pings: Vec<String>,
+    /// Asks the agent to announce a stop and to end.
+    pub(super) stop: Option<oneshot::Sender<StopKind>>,
 }
 
 impl Sim {
@@ -76,7 +82,8 @@ impl Sim {
             memory_mib: self.memory_mib,
             levels: Some(levels),
             ping: self.ping,
-            controller: None,
+            storage_ping: self.storage_ping,
+            controllers: Vec::new(),
             instances: Vec::new(),
         };
         self.seat_host(&machine, domains).await
@@ -93,7 +100,7 @@ impl Sim {
     }
 
     async fn seat_host(&mut self, machine: &Machine, domains: Vec<Domain>) -> anyhow::Result<()> {
-        let Machine { number, memory_mib, ping, .. } = *machine;
+        let Machine { number, memory_mib, ping, storage_ping, .. } = *machine;
         let (host, boot) = (host(number), first_boot(number));
         self.laboratory().add_host(host.clone(), SystemUuid([number; 16]), boot);
         let needs = domains.iter().map(|domain| (domain.instance, domain.memory_mib)).collect();
@@ -117,13 +124,23 @@ impl Sim {
             self.laboratory().install_guard(&host);
         }
         self.join(host.as_str(), Role::Agent, Joiner::Agent { host: host.clone() }).await?;
+        let addresses = [ping.then(|| host.to_string()), storage_ping.then(|| format!("{host}{STORAGE}"))];
+        let pings: Vec<String> = addresses.into_iter().flatten().collect();
+        if ping {
+            self.record.see(Seen::Host {
+                host: host.clone(),
+                fact: HostFact::Probed { networks: 1 + u8::from(storage_ping) },
+            });
+        }
         if let Some(levels) = &machine.levels {
-            self.propose(Change::HostEnrol { host: host.clone(), enrolment: enrolment(number, levels, ping) }).await?;
+            self.propose(Change::HostEnrol { host: host.clone(), enrolment: enrolment(number, levels, &pings) })
+                .await?;
         }
         let node = Node::new(0);
         node.kill();
         let (known, refused) = (Arc::default(), Arc::default());
-        let seated = Seated { number, node, boot: None, starts: 0, boots: 0, known, refused, memory_mib, ping };
+        let seated =
+            Seated { number, node, boot: None, starts: 0, boots: 0, known, refused, memory_mib, pings, stop: None };
         self.hosts.insert(host.clone(), seated);
         self.start_agent(&host, boot, Duration::ZERO);
         Ok(())
@@ -134,10 +151,11 @@ impl Sim {
         self.tend_members();
         self.tend_moves();
         self.tend_servers();
+        self.tend_lifecycle();
         let changed: Vec<(HostId, Option<BootId>)> = self
             .hosts
             .iter()
-            .map(|(host, seated)| (host.clone(), seated.boot, self.laboratory().boot(host)))
+            .map(|(host, seated)| (host.clone(), seated.boot, self.running_boot(host)))
             .filter(|(_, runs, is)| runs != is)
             .map(|(host, _, is)| (host, is))
             .collect();
@@ -159,9 +177,14 @@ impl Sim {
         });
     }
 
+    /// Returns the boot of a host whose operating system runs.
+    pub(super) fn running_boot(&self, host: &HostId) -> Option<BootId> {
+        self.laboratory().boot(host).filter(|_| self.laboratory().is_up(host))
+    }
+
     /// Starts an agent anew in the boot that its host is in.
     pub(super) fn restart_agent(&mut self, host: &HostId) {
-        if let Some(boot) = self.laboratory().boot(host) {
+        if let Some(boot) = self.running_boot(host) {
             self.end_agent(host);
             self.start_agent(host, boot, Duration::from_millis(200));
         }
@@ -200,8 +223,9 @@ impl Sim {
         });
     }
 
-    /// Records what `status` shows about defined guests, for the checker of L4.
+    /// Records what `status` shows about hosts and defined guests, for the checker of L4.
     pub(super) fn record_status(&self) {
+        self.record_conditions();
         let Some(leader) = self.leader().filter(|_| self.guests != Guests::Transient) else { return };
         let shown = self.read(leader, |state| {
             let problems = state.guest_problems();
@@ -260,12 +284,31 @@ impl Sim {
             }),
             laboratory: false,
         };
-        let starting = Arc::clone(&node);
+        let (stop, stopped) = oneshot::channel();
+        seated.stop = Some(stop);
+        let (starting, record) = (Arc::clone(&node), self.record.clone());
         node.spawn(async move {
             tokio::time::sleep(after).await;
-            starting.spawn(async move { drop(Agent::<SimEnvironment>::start(setup)) });
+            starting.spawn(run_agent(setup, stopped, record));
         });
     }
+}
+
+/// Runs an agent as `agent run` does: on a stop signal it announces the stop, and its process ends.
+async fn run_agent(setup: agent::Setup<SimEnvironment>, stopped: oneshot::Receiver<StopKind>, record: Record) {
+    let (host, process) = (setup.host.clone(), Arc::clone(&setup.clock.node));
+    let agent = Agent::start(setup);
+    record.see(Seen::Host { host: host.clone(), fact: HostFact::AgentStarted });
+    let Ok(kind) = stopped.await else { return };
+    let acknowledged = announce(&agent, kind).await;
+    record.see(Seen::Host { host, fact: HostFact::StopAnnounced { kind, acknowledged } });
+    agent.shutdown().await;
+    process.kill();
+}
+
+/// Generic, because the compiler cannot show for a concrete runtime that its timeout is Send.
+fn announce<E: AgentEnvironment>(agent: &Agent<E>, kind: StopKind) -> BoxFuture<'_, usize> {
+    Box::pin(agent.announce_stop(kind))
 }
 
 /// Returns the name of host `number`.
@@ -310,14 +353,17 @@ pub(in crate::world) fn next_boot(number: u8, boots: u64) -> BootId {
 impl Sim {
     /// Returns the enrolment of a host with these levels.
     pub(super) fn enrolled_with(&self, host: &HostId, levels: &Levels) -> Option<Enrolment> {
-        self.hosts.get(host).map(|seated| enrolment(seated.number, levels, seated.ping))
+        self.hosts.get(host).map(|seated| enrolment(seated.number, levels, &seated.pings))
     }
 }
 
-fn enrolment(number: u8, levels: &Levels, ping: bool) -> Enrolment {
+fn enrolment(number: u8, levels: &Levels, pings: &[String]) -> Enrolment {
     let level = |gear: &Vec<Gear>| Level { devices: gear.iter().map(|gear| device(number, gear)).collect() };
     let levels = levels.0.iter().map(level).collect();
-    Enrolment { segment: Segment::default().id, ping: ping.then(|| host(number).to_string()), health: None, levels }
+    let mut enrolment =
+        Enrolment { segment: Segment::default().id, ping: None, health: None, levels, more_probes: Default::default() };
+    enrolment.set_probes(pings.to_vec(), Vec::new());
+    enrolment
 }
 
 fn device(number: u8, gear: &Gear) -> Device {

@@ -14,6 +14,7 @@ use quorumfence_storage::Column;
 use super::asides::Aside;
 use super::disk::Trouble;
 use super::environment::WALL;
+use super::lifecycle::policy_changes;
 use super::network::{Place as Spot, Weather as Sky};
 use super::nova::Nova;
 use super::workload::hand_over;
@@ -23,6 +24,7 @@ use crate::fault::{
 };
 use crate::observation::Seen;
 use crate::story;
+use crate::swarm::Profile;
 
 impl Sim {
     /// Does what a fault says.
@@ -52,6 +54,10 @@ impl Sim {
             Fault::Rejoin(place) => self.ether.heal_place(&spot(place)),
             Fault::Weather(weather) => self.ether.set_weather(sky(*weather)),
             Fault::Host(host, blow) => self.strike_host(host, *blow),
+            Fault::Lifecycle(host, action) => self.act_on_host(host, *action),
+            Fault::SwitchReboot(lasts, places) => self.reboot_switch(*lasts, places),
+            Fault::Probes { of, sendable } => self.ether.set_probes(*of, *sendable),
+            Fault::LateListener(lasts) => self.ether.delay_listeners((*lasts).into()),
             Fault::Bmc(host, trouble) => self.trouble_bmc(host, *trouble),
             Fault::Hypervisor(host, trouble) => self.laboratory().set_hypervisor(host, hypervisor(*trouble)),
             Fault::Nova(trouble) => self.nova.iter().for_each(|nova| nova.set_trouble(*trouble)),
@@ -84,6 +90,10 @@ impl Sim {
             | Fault::Rejoin(_)
             | Fault::Weather(_)
             | Fault::Host(..)
+            | Fault::Lifecycle(..)
+            | Fault::SwitchReboot(..)
+            | Fault::Probes { .. }
+            | Fault::LateListener(_)
             | Fault::Bmc(..)
             | Fault::Hypervisor(..)
             | Fault::Nova(_)
@@ -167,7 +177,7 @@ impl Sim {
         }
     }
 
-    fn act(&self, deed: &Deed) {
+    fn act(&mut self, deed: &Deed) {
         let Person { name, reason } = self.operator;
         let (by, reason) = (Actor::Operator(name.into()), reason.to_string());
         let change = match deed {
@@ -197,6 +207,8 @@ impl Sim {
             Deed::Upgrade => Change::ClusterUpgrade { to: Version::NEWEST },
             Deed::Retire(id) => Change::ControllerRetire { controller: *id },
             Deed::LetIn(name) => return self.ask(by, admission(name)),
+            Deed::Host(host, deed) => Change::Host { host: host.clone(), step: self.host_step(host, *deed, reason) },
+            Deed::Policy(deed) => return self.ask(by, policy_changes(*deed)),
             Deed::Rotate => return self.ask(by, rotation()),
             Deed::ShowOut(name) => return self.ask(by, dismissal(name)),
             Deed::Report(host) => {
@@ -229,7 +241,7 @@ impl Sim {
     }
 
     /// Returns the boot that a person sees who looks at a host now.
-    fn told_boot(&self, host: &HostId) -> Option<BootId> {
+    pub(super) fn told_boot(&self, host: &HostId) -> Option<BootId> {
         let id = self.leader().or_else(|| self.ids().first().copied())?;
         self.read(id, |state| state.host(host)?.agent.as_ref().map(|agent| agent.boot)).flatten()
     }
@@ -248,6 +260,7 @@ impl Sim {
     /// Mends everything, starts whoever stopped, and opens the brakes.
     fn heal(&mut self) {
         self.ether.heal_all();
+        self.heal_lifecycle();
         self.ether.set_weather(Sky::FAIR);
         let hosts: Vec<HostId> = self.hosts.keys().cloned().collect();
         for host in &hosts {
@@ -330,7 +343,7 @@ fn dismissal(name: &PersonId) -> Vec<Change> {
 /// Returns what takes a host into a segment of its own for a moment.
 fn regrouping(host: &HostId, platform: Platform) -> Vec<Change> {
     let id = "elsewhere".parse().expect("a name");
-    let (old, new) = (Segment::default().id, Segment { id, platform, ..Segment::default() });
+    let (old, new) = (Segment::default().id, Segment { id, platform, ..Profile::Default.policy().1 });
     let id = new.id.clone();
     let place = |segment| Change::HostPlace { host: host.clone(), segment, label: Label::default(), is_there: false };
     let release = || Change::HostRelease { host: host.clone() };

@@ -5,6 +5,8 @@
 mod bmc;
 mod link;
 mod nova;
+mod overload;
+mod probes;
 #[cfg(test)]
 mod tests;
 mod transport;
@@ -20,6 +22,7 @@ pub use bmc::SimBmc;
 pub use link::SimLink;
 pub use nova::SimNova;
 use openraft_rt::AsyncRuntime;
+pub(super) use probes::STORAGE;
 use quorumfence_drivers::lab::Laboratory;
 use quorumfence_machine::{ControllerId, HostId};
 use quorumfence_node::controller::Controller;
@@ -38,6 +41,8 @@ pub enum Place {
     Controller(ControllerId),
     /// A host.
     Host(HostId),
+    /// A host's address on the storage network.
+    Storage(HostId),
     /// The BMC of a host. It has power when its host has none.
     Bmc(HostId),
     /// Nova's API.
@@ -65,6 +70,13 @@ impl Weather {
 pub enum NetworkEvent {
     /// A controller sends an off order to a BMC, whether or not it will arrive.
     OffSent {
+        /// Who sends it.
+        controller: ControllerId,
+        /// The host whose BMC is meant.
+        host: HostId,
+    },
+    /// The same for a power-on order.
+    OnSent {
         /// Who sends it.
         controller: ControllerId,
         /// The host whose BMC is meant.
@@ -103,6 +115,10 @@ struct Inner {
     swapped: BTreeSet<HostId>,
     /// Lines that carry nothing, from one place to another.
     cut: BTreeSet<(Place, Place)>,
+    /// Controllers that cannot send probes; `None` stands for all.
+    unsendable: BTreeSet<Option<ControllerId>>,
+    /// Set from the first overload of a run on.
+    overload: Option<overload::Overload>,
     weather: Weather,
     witness: Option<Witness>,
     trace: Vec<String>,
@@ -118,6 +134,8 @@ impl Ether {
             cut: BTreeSet::new(),
             weather: Weather::FAIR,
             witness: None,
+            unsendable: BTreeSet::new(),
+            overload: None,
             trace: Vec::new(),
         };
         let hardware = laboratory.clone();
@@ -231,7 +249,7 @@ impl Ether {
     /// Returns whether a place has no power or no process.
     fn is_dark(&self, place: &Place) -> bool {
         match place {
-            Place::Host(host) => !self.laboratory.is_on(host),
+            Place::Host(host) | Place::Storage(host) => !self.laboratory.is_up(host),
             Place::Controller(id) => !self.lock().stations.contains_key(id),
             Place::Bmc(_) | Place::Nova => false,
         }
@@ -272,13 +290,6 @@ impl Ether {
         let arrived = !passage.is_lost && !self.is_dark(to) && !self.is_cut(from, to);
         self.note(format_args!("{from:?} -> {to:?} {what} {}", if arrived { "arrived" } else { "lost" }));
         arrived
-    }
-
-    /// Returns whether a host answers. Its kernel does, as long as it has power, whatever its agent does.
-    pub(super) async fn ping(self: &Arc<Self>, from: ControllerId, host: HostId, deadline: Duration) -> bool {
-        let (from, to) = (Place::Controller(from), Place::Host(host));
-        let errand = Errand { from, to, what: "ping".into(), arrives: Arrives::Once };
-        self.ask(errand, deadline, || async { Some(()) }).await.is_some()
     }
 
     /// Sends a request and waits for its first answer until the deadline; afterwards nobody knows what became of it.

@@ -204,7 +204,7 @@ impl Nova {
     pub(super) fn tend(&self, work: &ServiceWork) -> Outcome<ServiceState> {
         let mut database = self.database();
         let Some(row) = database.hosts.get_mut(&work.host) else { return Outcome::Refused(Refusal::Unsupported) };
-        let is_on = self.laboratory.is_on(&work.host);
+        let is_on = self.laboratory.is_up(&work.host);
         if work.returns && !is_on {
             return Outcome::Observed(ServiceState::NotRestarted);
         }
@@ -273,7 +273,7 @@ impl Nova {
 
     /// Returns when a host's compute service spoke last.
     pub(super) fn heard(&self, host: &HostId) -> Outcome<String> {
-        let spoke = self.laboratory.is_on(host).then(|| self.laboratory.now().0 / SPEAKS.0);
+        let spoke = self.laboratory.is_up(host).then(|| self.laboratory.now().0 / SPEAKS.0);
         Outcome::Observed(spoke.map_or_else(|| "long ago".into(), |spoke| spoke.to_string()))
     }
 
@@ -328,7 +328,7 @@ impl Nova {
         let need = database.servers.get(&instance).map_or(0, |server| server.domain.memory_mib);
         // It would choose a host that died a moment ago, too, and wait for it.
         let has_room = |(host, row): &(&HostId, &ComputeHost)| {
-            self.laboratory.is_on(host) && !row.is_forced_down && database.taken(host) + need <= row.memory_mib
+            self.laboratory.is_up(host) && !row.is_forced_down && database.taken(host) + need <= row.memory_mib
         };
         let asked = database.migrations_of(instance).last().and_then(|(_, row)| row.to.as_ref());
         let may_be =
@@ -345,7 +345,7 @@ impl Nova {
         let is_forced_down = database.hosts.get(host).is_none_or(|row| row.is_forced_down);
         let went_off = |fact: &Fact| matches!(&fact.what, Happening::PowerOff { host: of, .. } if of == host);
         let off = self.laboratory.facts().into_iter().rev().find(went_off).map(|fact| fact.at);
-        let speaks = self.laboratory.is_on(host) || off.is_some_and(|off| self.laboratory.now() < off + DOWN_AFTER);
+        let speaks = self.laboratory.is_up(host) || off.is_some_and(|off| self.laboratory.now() < off + DOWN_AFTER);
         !is_forced_down && speaks
     }
 

@@ -20,7 +20,7 @@ use crate::journal::Journal;
 use crate::nemesis::Nemesis;
 use crate::observation::{Observation, Seen};
 use crate::script::{Action, Script};
-use crate::swarm::{LastBlow, Outage, Plan, Shape};
+use crate::swarm::{LastBlow, Lifecycle, Outage, Plan, Shape};
 use crate::verdict::Broken;
 
 /// Between two looks of the nemesis.
@@ -100,7 +100,7 @@ impl Run {
         let plan = Plan::of(self.seed);
         let plan = if self.shape.nova { plan.on_nova() } else { plan };
         let plan = if self.shape.defined { plan.with_defined_guests() } else { plan };
-        Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }
+        Plan { shape: self.shape.clone(), chaos: self.chaos, ..plan }.with_lifecycle(self.shape.lifecycle)
     }
 
     /// Returns the run of a seed with defined guests under the start guard.
@@ -109,6 +109,7 @@ impl Run {
     }
 
     fn planned(seed: u64, plan: Plan) -> Self {
+        let plan = plan.with_lifecycle(Lifecycle::of(seed));
         Self { seed, shape: plan.shape, chaos: plan.chaos, script: None }
     }
 }
@@ -175,6 +176,8 @@ impl Sim {
         self.options = Options { snapshot_after: shape.snapshot_after, log_kept, crowd, ..Options::default() };
         self.memory_mib = shape.memory_mib();
         self.ping = shape.ping;
+        self.storage_ping = shape.storage_ping();
+        self.upgraded = shape.lifecycle.is_some();
         self.guests = shape.guests();
         for (drift, id) in shape.drift.iter().zip(1..) {
             self.rates.insert(ControllerId(id), Rate::new(*drift));
@@ -382,7 +385,13 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
     // What a monitor reported is looked into for a few seconds, and then the history says what came of it.
     let is_answered = state.notifications().all(|row| row.settled.is_some());
     let has_left = |row: &Evacuation| row.planned_at.is_some() && row.evacuees.values().all(is_over);
-    agreed && !is_asked && is_answered && state.instances().all(is_placed) && state.evacuations().all(has_left)
+    let is_idle = state.hosts().all(|host| host.life.power.is_none());
+    agreed
+        && is_idle
+        && !is_asked
+        && is_answered
+        && state.instances().all(is_placed)
+        && state.evacuations().all(has_left)
 }
 
 pub(in crate::world) fn due(

@@ -81,8 +81,9 @@ impl Sim {
         for (drift, id) in scene.drift.iter().zip(1..) {
             self.rates.insert(quorumfence_machine::ControllerId(id), Rate::new(*drift));
         }
-        let below = |machine: &Machine| Some((machine.controller?, machine.number));
-        self.below = scene.machines.iter().filter_map(below).collect();
+        for Machine { controllers, number, .. } in &scene.machines {
+            self.below.extend(controllers.iter().map(|id| (*id, *number)));
+        }
         let (settings, segment) = (scene.settings.clone(), scene.segment.clone());
         self.record.see(Seen::Opened { run: "story".into(), settings: settings.clone(), segment: segment.clone() });
         self.host_nova(&segment);

@@ -116,5 +116,15 @@ impl FenceSession for LaboratoryBmc {
         .await
     }
 
+    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+        self.answer(deadline, |bmc, mode| {
+            if mode != BmcMode::Ignores {
+                bmc.laboratory.power_on(&bmc.host);
+            }
+            (mode != BmcMode::LosesAnswer).then_some(Outcome::Observed(()))
+        })
+        .await
+    }
+
     async fn close(self) {}
 }

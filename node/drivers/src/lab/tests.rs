@@ -450,3 +450,16 @@ async fn a_volume_is_corrupted_by_two_writers_at_once_and_by_nothing_else() {
     what.retain(|what| matches!(what, Happening::Corrupted { .. }));
     assert_eq!(what, [Happening::Corrupted { instance: VM, writers: [third, host()] }]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_is_powered_on_reads_on_while_it_boots() {
+    let laboratory = laboratory();
+    laboratory.set_boot_time(&host(), Duration::from_secs(180));
+    laboratory.cut_power(&host());
+    let mut session = session(&laboratory).await;
+    assert_eq!(session.power_on(DEADLINE).await, Outcome::Observed(()));
+    sleep(Duration::from_secs(179)).await;
+    assert_eq!((session.power(DEADLINE).await, laboratory.is_up(&host())), (Outcome::Observed(Power::On), false));
+    sleep(Duration::from_secs(1)).await;
+    assert!(laboratory.is_up(&host()));
+}

@@ -1,5 +1,6 @@
 //! The state of the simulated hardware.
 
+mod boot;
 mod defined;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,8 @@ enum Due {
     Off(HostId),
     /// The power comes back by itself.
     On(HostId),
+    /// The operating system comes up, if the host is still in this boot.
+    Booted { host: HostId, boot: BootId },
     /// A watchdog runs out, if the host is still in this boot.
     Expiry { host: HostId, boot: BootId },
     /// A hypervisor starts an instance, if the host is still in this boot.
@@ -52,6 +55,9 @@ struct Machine {
     id: SystemUuid,
     boot: Option<BootId>,
     last_boot: BootId,
+    /// From power to a running operating system.
+    boot_time: Millis,
+    is_booting: bool,
     bmc: BmcMode,
     /// Until when it starts anew.
     bmc_away_until: Millis,
@@ -95,6 +101,8 @@ impl World {
             id,
             boot: Some(boot),
             last_boot: boot,
+            boot_time: Millis::ZERO,
+            is_booting: false,
             bmc: BmcMode::default(),
             bmc_away_until: Millis::ZERO,
             bmc_asked: 0,
@@ -185,6 +193,11 @@ impl World {
             match next.remove() {
                 Due::Off(host) => self.power_off(&host, Cause::Bmc),
                 Due::On(host) => self.power_back_on(&host),
+                Due::Booted { host, boot } => {
+                    if self.boot(&host) == Some(boot) {
+                        self.finish_boot(&host);
+                    }
+                }
                 Due::Expiry { host, boot } => {
                     if self.boot(&host) == Some(boot) {
                         self.power_off(&host, Cause::Watchdog);
@@ -274,7 +287,7 @@ impl World {
             Due::Start { host, boot, domain, .. } | Due::GiveUp { host, boot, domain } => {
                 (host == at && Some(*boot) == present).then_some(domain)
             }
-            Due::Off(_) | Due::On(_) | Due::Expiry { .. } | Due::Stop { .. } => None,
+            Due::Off(_) | Due::On(_) | Due::Booted { .. } | Due::Expiry { .. } | Due::Stop { .. } => None,
         })
     }
 
@@ -337,30 +350,9 @@ impl World {
         }
     }
 
-    pub(super) fn power_on(&mut self, host: &HostId, boot: BootId) {
-        self.forget_return(host);
-        let Some(machine) = self.hosts.get_mut(host) else { return };
-        if machine.boot.is_none() {
-            machine.boot = Some(boot);
-            machine.last_boot = boot;
-            self.note(Happening::PowerOn { host: host.clone(), boot });
-            self.start_at_boot(host);
-        }
-    }
-
-    fn power_back_on(&mut self, host: &HostId) {
-        if let Some(boot) = self.hosts.get(host).map(|machine| next_boot(machine.last_boot)) {
-            self.power_on(host, boot);
-        }
-    }
-
-    fn forget_return(&mut self, host: &HostId) {
-        self.due.retain(|_, due| !matches!(due, Due::On(of) if of == host));
-    }
-
     /// Starts an instance where it does not run already. Does nothing on a host without power.
     pub(super) fn start(&mut self, host: &HostId, domain: Domain, token: Option<Token>) {
-        let Some(machine) = self.hosts.get_mut(host).filter(|machine| machine.boot.is_some()) else { return };
+        let Some(machine) = self.hosts.get_mut(host).filter(|machine| machine.is_up()) else { return };
         let instance = domain.instance;
         if machine.incoming.contains_key(&instance) {
             return;
@@ -401,7 +393,7 @@ impl World {
         let (Some((from, machine)), None) = (homes.next(), homes.next()) else { return };
         let may_move = from != to && self.moves_to(instance).is_none() && machine.can_move();
         let domain = machine.running.get(&instance).filter(|_| may_move).cloned();
-        let target = self.hosts.get_mut(to).filter(|machine| machine.boot.is_some() && machine.can_move());
+        let target = self.hosts.get_mut(to).filter(|machine| machine.is_up() && machine.can_move());
         if let (Some(mut domain), Some(target)) = (domain, target) {
             (domain.autostart, domain.details.booted) = (false, false);
             target.incoming.insert(instance, domain);
@@ -487,11 +479,4 @@ impl World {
         self.facts.push(Fact { at: self.now, what });
         self.news.send_replace(self.facts.len());
     }
-}
-
-/// Returns the boot after `last`: a step of a linear congruential generator, whose period is all boot ids.
-fn next_boot(last: BootId) -> BootId {
-    const MULTIPLIER: u128 = 0x2360_ed05_1fc6_5da4_4385_df64_9fcc_f645;
-    const INCREMENT: u128 = 0x5851_f42d_4c95_7f2d_1405_7b7e_f767_814f;
-    BootId(u128::from_be_bytes(last.0).wrapping_mul(MULTIPLIER).wrapping_add(INCREMENT).to_be_bytes())
 }

@@ -95,5 +95,10 @@ impl FenceSession for SimBmc {
         self.ask("off", deadline, |bmc| async move { bmc.power_off(PATIENCE).await }).await
     }
 
+    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+        self.ether.tell(NetworkEvent::OnSent { controller: self.controller, host: self.host.clone() });
+        self.ask("on", deadline, |bmc| async move { bmc.power_on(PATIENCE).await }).await
+    }
+
     async fn close(self) {}
 }

@@ -11,16 +11,18 @@
 mod tests;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{BootId, Doubt, Holding, HostId, InstanceId, Outcome};
 use quorumfence_node::agent::{AgentMessage, ControllerMessage};
-use quorumfence_node::controller::Backlog;
+use quorumfence_node::controller::{Backlog, Controller};
 use quorumfence_node::environment::{Link, LinkError};
 use quorumfence_raft::Peer;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 
+use super::super::environment::SimEnvironment;
 use super::super::runtime::{Node, in_the_world};
 use super::{Arrives, Errand, Ether, Place, Station};
 
@@ -55,27 +57,15 @@ impl Link for SimLink {
         if !self.ether.carry(&here, &there, "connect").await {
             return Err(LinkError("no route".into()));
         }
+        self.ether.wait_for_listener().await;
+        self.ether.wait_for_reader(&self.host).await;
         let station = self.ether.station(controller.id).filter(|station| station.controller.is_some());
         let Some(Station { node, controller: Some(attended), .. }) = station else {
             return Err(LinkError("connection refused".into()));
         };
-        let (to_controller, mut heard) = mpsc::channel(LINE_MAX);
+        let (to_controller, heard) = mpsc::channel(LINE_MAX);
         let (to_agent, said) = mpsc::channel(LINE_MAX);
-        let host = self.host.clone();
-        node.spawn(async move {
-            let mut attendance = attended.attend(host, Backlog::default());
-            while let Some(answer) = tokio::select! {
-                biased;
-                errand = attendance.errand() => errand.map(Some),
-                message = heard.recv() => message.map(|message| attendance.hear(message)),
-            } {
-                if let Some(message) = answer
-                    && to_agent.send(message).await.is_err()
-                {
-                    return;
-                }
-            }
-        });
+        node.spawn(self.clone().serve(attended, heard, to_agent));
         let ether = Arc::clone(&self.ether);
         let stream =
             Arc::new(Stream { ether, host: self.host.clone(), boot, here, there, node, closed: Notify::new() });
@@ -105,6 +95,44 @@ impl Link for SimLink {
             Some(Ok(holder)) => Outcome::Observed(holder),
             Some(Err(_)) => Outcome::Unknown(Doubt::Unreachable),
             None => Outcome::Unknown(Doubt::Timeout),
+        }
+    }
+}
+
+impl SimLink {
+    /// Serves the controller's end of a connection.
+    async fn serve(
+        self,
+        controller: Controller<SimEnvironment>,
+        mut heard: mpsc::Receiver<AgentMessage>,
+        to_agent: mpsc::Sender<ControllerMessage>,
+    ) {
+        let has_unread = Arc::new(AtomicBool::new(false));
+        let unread = Arc::clone(&has_unread);
+        let mut attendance = controller.attend(self.host.clone(), Backlog::new(move || unread.load(Ordering::SeqCst)));
+        loop {
+            let answer = tokio::select! {
+                biased;
+                errand = attendance.errand() => {
+                    let Some(errand) = errand else { return };
+                    Some(errand)
+                }
+                message = heard.recv() => {
+                    let Some(message) = message else { break };
+                    has_unread.store(true, Ordering::SeqCst);
+                    self.ether.wait_for_reader(&self.host).await;
+                    has_unread.store(false, Ordering::SeqCst);
+                    attendance.hear(message)
+                }
+            };
+            if let Some(message) = answer
+                && to_agent.send(message).await.is_err()
+            {
+                break;
+            }
+        }
+        if heard.is_closed() && self.ether.reports_hang_ups() {
+            attendance.hang_up();
         }
     }
 }

@@ -200,9 +200,8 @@ fn a_host_that_is_heard_by_nobody_is_fenced_though_it_hears_everybody() {
         }
         sim.wait_for("the recovery of vm2", |state| settled_elsewhere(state, instance(2))).await?;
         assert_eq!(offs(&sim), [host(2)]);
-        let hosts: Vec<HostId> =
-            heard.lock().unwrap().iter().map(|NetworkEvent::OffSent { host, .. }| host.clone()).collect();
-        assert_eq!(hosts, [host(2)]);
+        let heard = heard.lock().unwrap();
+        assert!(matches!(&heard[..], [NetworkEvent::OffSent { host: to, .. }] if *to == host(2)), "{heard:?}");
         Ok(())
     })
     .unwrap();

@@ -62,6 +62,17 @@ impl Wired {
         }
     }
 
+    pub(super) async fn power_on(self, deadline: Duration) -> Outcome<()> {
+        match self {
+            Self::Bmc(mut bmc) => bmc.power_on(deadline).await,
+            Self::Outlet(laboratory, host) => {
+                laboratory.power_on(&host);
+                Outcome::Observed(())
+            }
+            Self::Stranger => Outcome::Observed(()),
+        }
+    }
+
     pub(super) async fn power_off(self, deadline: Duration) -> Outcome<()> {
         match self {
             Self::Bmc(mut bmc) => bmc.power_off(deadline).await,

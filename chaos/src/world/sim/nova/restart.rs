@@ -40,7 +40,7 @@ impl Nova {
         let Some(server) = database.servers.get(&instance).filter(|_| !database.is_moving(instance)) else {
             return Outcome::Refused(Refusal::Hypervisor);
         };
-        let works = |host| self.laboratory.is_on(host) && self.is_up(&database, host);
+        let works = |host| self.laboratory.is_up(host) && self.is_up(&database, host);
         let to = match work.restart.remedy {
             _ if !works(&server.host) || database.trouble == NovaTrouble::Fails => None,
             Remedy::Reboot => Some(server.host.clone()),

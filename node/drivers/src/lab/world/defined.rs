@@ -80,7 +80,9 @@ impl World {
     pub(in crate::lab) fn start_by_hand(&mut self, host: &HostId, domain: Domain) {
         let Some(machine) = self.hosts.get_mut(host) else { return };
         let instance = domain.instance;
-        let Some(boot) = machine.boot.filter(|_| !machine.running.contains_key(&instance)) else { return };
+        let Some(boot) = machine.boot.filter(|_| machine.is_up() && !machine.running.contains_key(&instance)) else {
+            return;
+        };
         let domain = machine.disk.definitions.get(&instance).cloned().unwrap_or(Domain {
             autostart: false,
             details: GuestDetails { transient: true, ..domain.details },

@@ -58,6 +58,7 @@ fn beat(sequence: u64) -> AgentMessage {
         laboratory: false,
         next_within: Millis(0),
         autostarts: 0,
+        stop: None,
         hypervisor_down: Default::default(),
     })
 }
@@ -73,6 +74,7 @@ fn ack(sequence: u64) -> ControllerMessage {
         list_as_of: None,
         applied: LogIndex(0),
         renew: None,
+        stop_logged: None,
         custody: Default::default(),
     })
 }

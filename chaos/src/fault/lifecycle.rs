@@ -1,0 +1,167 @@
+//! Faults and operators' commands about a host's lifecycle, with their words in scripts.
+
+use std::fmt;
+
+use quorumfence_machine::Millis;
+
+use super::{Time, duration};
+
+/// What happens to a host's agent, boot or second network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HostAction {
+    /// Its next boots take this long. Meanwhile its BMC reads On, and nothing else of it answers.
+    BootTime(Millis),
+    /// Its agent announces a stop and ends.
+    StopAgent,
+    /// Its agent ends without an announcement.
+    KillAgent,
+    /// Its agent starts, unless it is running.
+    StartAgent,
+    /// Its agent announces a stop, ends and starts again.
+    PlannedRestart,
+    /// Its agent announces a shutdown, and the host reboots without reading Off.
+    PlannedReboot,
+    /// Its agent announces a shutdown, and the host powers off.
+    Shutdown,
+    /// Its address on the storage network stops answering.
+    StorageDown,
+    /// That address answers again.
+    StorageUp,
+    /// All controllers are too busy to read its agent's connection for this long.
+    Unread(Millis),
+}
+
+impl HostAction {
+    pub(super) fn read(words: &[&str]) -> Option<Self> {
+        match words {
+            ["boot-time", time] => duration(time).map(Self::BootTime),
+            ["stop-agent"] => Some(Self::StopAgent),
+            ["kill-agent"] => Some(Self::KillAgent),
+            ["start-agent"] => Some(Self::StartAgent),
+            ["planned-restart"] => Some(Self::PlannedRestart),
+            ["planned-reboot"] => Some(Self::PlannedReboot),
+            ["shutdown"] => Some(Self::Shutdown),
+            ["storage-down"] => Some(Self::StorageDown),
+            ["storage-up"] => Some(Self::StorageUp),
+            ["unread", time] => duration(time).map(Self::Unread),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for HostAction {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::BootTime(time) => write!(f, "boot-time {}", Time(*time)),
+            Self::StopAgent => f.write_str("stop-agent"),
+            Self::KillAgent => f.write_str("kill-agent"),
+            Self::StartAgent => f.write_str("start-agent"),
+            Self::PlannedRestart => f.write_str("planned-restart"),
+            Self::PlannedReboot => f.write_str("planned-reboot"),
+            Self::Shutdown => f.write_str("shutdown"),
+            Self::StorageDown => f.write_str("storage-down"),
+            Self::StorageUp => f.write_str("storage-up"),
+            Self::Unread(time) => write!(f, "unread {}", Time(*time)),
+        }
+    }
+}
+
+/// What an operator orders for one host.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum HostDeed {
+    /// `host fence`.
+    Fence,
+    /// The same, although a majority may hear the host.
+    ForceFence,
+    /// `fence cancel`.
+    Cancel,
+    /// `host power on`.
+    PowerOn,
+    /// Ends its quarantine.
+    EndQuarantine,
+    /// `host remove`. If that is accepted, the machine is taken away.
+    Remove,
+}
+
+impl HostDeed {
+    pub(super) fn read(word: &str) -> Option<Self> {
+        match word {
+            "fence" => Some(Self::Fence),
+            "force-fence" => Some(Self::ForceFence),
+            "cancel-fence" => Some(Self::Cancel),
+            "power-on" => Some(Self::PowerOn),
+            "end-quarantine" => Some(Self::EndQuarantine),
+            "remove" => Some(Self::Remove),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for HostDeed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Fence => f.write_str("fence"),
+            Self::ForceFence => f.write_str("force-fence"),
+            Self::Cancel => f.write_str("cancel-fence"),
+            Self::PowerOn => f.write_str("power-on"),
+            Self::EndQuarantine => f.write_str("end-quarantine"),
+            Self::Remove => f.write_str("remove"),
+        }
+    }
+}
+
+/// What an operator changes about the segment or its location.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum PolicyDeed {
+    /// Switches HA off for the segment.
+    SegmentOff,
+    /// Switches it on.
+    SegmentOn,
+    /// The segment powers fenced hosts on again.
+    PowerOn,
+    /// It leaves them off.
+    LeaveOff,
+    /// Sets the grace of a planned stop.
+    StopGrace(Millis),
+    /// Creates a location, whose switch the segment inherits.
+    JoinLocation,
+    /// Takes the segment out of the location, and deletes that.
+    LeaveLocation,
+    /// Switches HA off for the location.
+    LocationOff,
+    /// Switches it on.
+    LocationOn,
+}
+
+impl PolicyDeed {
+    pub(super) fn read(words: &[&str]) -> Option<Self> {
+        match words {
+            ["segment", "off"] => Some(Self::SegmentOff),
+            ["segment", "on"] => Some(Self::SegmentOn),
+            ["segment", "powers-on"] => Some(Self::PowerOn),
+            ["segment", "leaves-off"] => Some(Self::LeaveOff),
+            ["segment", "stop-grace", time] => duration(time).map(Self::StopGrace),
+            ["location", "join"] => Some(Self::JoinLocation),
+            ["location", "leave"] => Some(Self::LeaveLocation),
+            ["location", "off"] => Some(Self::LocationOff),
+            ["location", "on"] => Some(Self::LocationOn),
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for PolicyDeed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::SegmentOff => f.write_str("segment off"),
+            Self::SegmentOn => f.write_str("segment on"),
+            Self::PowerOn => f.write_str("segment powers-on"),
+            Self::LeaveOff => f.write_str("segment leaves-off"),
+            Self::StopGrace(time) => write!(f, "segment stop-grace {}", Time(*time)),
+            Self::JoinLocation => f.write_str("location join"),
+            Self::LeaveLocation => f.write_str("location leave"),
+            Self::LocationOff => f.write_str("location off"),
+            Self::LocationOn => f.write_str("location on"),
+        }
+    }
+}

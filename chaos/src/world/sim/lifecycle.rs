@@ -1,0 +1,223 @@
+//! Host lifecycle in the simulation: planned stops, slow boots, switch reboots and operators' orders.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorumfence_machine::{
+    BootId, Change, HostId, HostStep, Inheritable, LocationId, LocationPolicy, Millis, PolicyChange, PolicyField,
+    Segment, SegmentPatch, State, StopKind,
+};
+
+use super::Sim;
+use crate::fault::{Fault, HostAction, HostDeed, Place, PolicyDeed};
+use crate::observation::{HostFact, Seen};
+
+/// From the stop signal until the service manager goes on, and kills an agent that has not ended.
+const STOP_TIME: Millis = Millis(3000);
+
+/// Faults that have begun and are not complete.
+#[derive(Debug, Default)]
+pub(super) struct Pending {
+    stops: BTreeMap<HostId, Stopping>,
+    /// When each place on a rebooting switch is reachable again.
+    links: BTreeMap<Place, Millis>,
+    /// Hosts whose removal was requested.
+    removals: BTreeSet<HostId>,
+    /// Slow boots that have been recorded.
+    boots: BTreeSet<BootId>,
+}
+
+#[derive(Debug)]
+struct Stopping {
+    until: Millis,
+    boot: BootId,
+    then: AfterStop,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum AfterStop {
+    Stay,
+    StartAgent,
+    Reboot,
+    PowerOff,
+}
+
+impl Sim {
+    pub(super) fn act_on_host(&mut self, host: &HostId, action: HostAction) {
+        match action {
+            HostAction::BootTime(time) => self.laboratory().set_boot_time(host, time.into()),
+            HostAction::StopAgent => self.begin_stop(host, StopKind::Agent, AfterStop::Stay),
+            HostAction::PlannedRestart => self.begin_stop(host, StopKind::Agent, AfterStop::StartAgent),
+            HostAction::PlannedReboot => self.begin_stop(host, StopKind::Host, AfterStop::Reboot),
+            HostAction::Shutdown => self.begin_stop(host, StopKind::Host, AfterStop::PowerOff),
+            HostAction::KillAgent => self.kill_agent(host),
+            HostAction::StartAgent => self.ensure_agent(host),
+            HostAction::StorageDown => self.ether.set_storage_link(host, false),
+            HostAction::StorageUp => self.ether.set_storage_link(host, true),
+            HostAction::Unread(time) => self.ether.delay_reads(host, time.into()),
+        }
+    }
+
+    fn begin_stop(&mut self, host: &HostId, kind: StopKind, then: AfterStop) {
+        let Some(boot) = self.running_boot(host) else { return };
+        if let Some(stop) = self.hosts.get_mut(host).and_then(|seated| seated.stop.take()) {
+            // An agent that has ended announces nothing.
+            stop.send(kind).unwrap_or_default();
+        }
+        let until = self.laboratory().now() + STOP_TIME;
+        self.pending.stops.entry(host.clone()).or_insert(Stopping { until, boot, then });
+    }
+
+    fn finish_stop(&mut self, host: &HostId, stop: &Stopping) {
+        if self.running_boot(host) != Some(stop.boot) {
+            return;
+        }
+        match stop.then {
+            // An agent that was started meanwhile got no signal.
+            AfterStop::Stay if self.hosts.get(host).is_some_and(|seated| seated.stop.is_some()) => {}
+            AfterStop::Stay => self.kill_agent(host),
+            AfterStop::StartAgent => self.restart_agent(host),
+            AfterStop::PowerOff => self.cut_power(host),
+            AfterStop::Reboot => {
+                self.cut_power(host);
+                self.restore_power(host);
+            }
+        }
+    }
+
+    fn kill_agent(&mut self, host: &HostId) {
+        if let Some(seated) = self.hosts.get_mut(host) {
+            seated.node.kill();
+            seated.stop = None;
+        }
+    }
+
+    fn ensure_agent(&mut self, host: &HostId) {
+        let boot = self.running_boot(host);
+        if self.hosts.get(host).is_some_and(|seated| seated.stop.is_none() && seated.boot == boot) {
+            self.restart_agent(host);
+        }
+    }
+
+    pub(super) fn reboot_switch(&mut self, lasts: Millis, places: &[Place]) {
+        for place in places {
+            self.inflict(&Fault::Isolate(place.clone()));
+            self.pending.links.insert(place.clone(), self.laboratory().now() + lasts);
+        }
+    }
+
+    /// Completes the faults whose time has come.
+    pub(super) fn tend_lifecycle(&mut self) {
+        let now = self.laboratory().now();
+        for (host, stop) in self.pending.stops.extract_if(.., |_, stop| stop.until <= now).collect::<Vec<_>>() {
+            self.finish_stop(&host, &stop);
+        }
+        for (place, _) in self.pending.links.extract_if(.., |_, until| *until <= now).collect::<Vec<_>>() {
+            self.inflict(&Fault::Rejoin(place));
+        }
+        for host in self.hosts.keys().filter(|host| !self.ether.laboratory.is_up(host)) {
+            if self.ether.laboratory.boot(host).is_some_and(|boot| self.pending.boots.insert(boot)) {
+                self.record.see(Seen::Host { host: host.clone(), fact: HostFact::Booting });
+            }
+        }
+        for host in self.pending.removals.clone() {
+            if self.leader().and_then(|id| self.read(id, |state| state.host(&host).is_none())) == Some(true) {
+                self.pending.removals.remove(&host);
+                self.cut_power(&host);
+                self.hosts.remove(&host);
+            }
+        }
+    }
+
+    /// Completes every stop and boot, and starts the agents that were stopped.
+    pub(super) fn heal_lifecycle(&mut self) {
+        self.pending.links.clear();
+        self.ether.set_probes(None, true);
+        self.ether.end_overload();
+        for (host, stop) in std::mem::take(&mut self.pending.stops) {
+            self.finish_stop(&host, &stop);
+        }
+        for host in self.hosts.keys().cloned().collect::<Vec<_>>() {
+            self.laboratory().set_boot_time(&host, Duration::ZERO);
+            self.laboratory().finish_boot(&host);
+            self.ensure_agent(&host);
+        }
+    }
+
+    pub(super) fn host_step(&mut self, host: &HostId, deed: HostDeed, reason: String) -> HostStep {
+        match deed {
+            HostDeed::Fence | HostDeed::ForceFence => {
+                HostStep::Fence { reason, boot: self.told_boot(host), force: deed == HostDeed::ForceFence }
+            }
+            HostDeed::Cancel => HostStep::Cancel { reason },
+            HostDeed::PowerOn => HostStep::PowerOn,
+            HostDeed::EndQuarantine => HostStep::EndQuarantine,
+            HostDeed::Remove => {
+                self.pending.removals.insert(host.clone());
+                HostStep::Remove
+            }
+        }
+    }
+
+    /// Switches the segment on again. A seed also ends its power-on policy, so that its last host can stay off.
+    pub(super) async fn restore_policy(&self) {
+        let policy = |state: &State| Some(state.segment(&Segment::default().id)?.policy.clone());
+        let Some(policy) = self.leader().and_then(|id| self.read(id, policy)).flatten() else { return };
+        let deeds = [
+            (!policy.enabled).then_some(PolicyDeed::SegmentOn),
+            (policy.power_on && self.usual.is_some()).then_some(PolicyDeed::LeaveOff),
+        ];
+        for change in deeds.into_iter().flatten().flat_map(policy_changes) {
+            drop(self.propose(change).await);
+        }
+    }
+
+    /// Records the condition that the leader shows for each host.
+    pub(super) fn record_conditions(&self) {
+        let Some(leader) = self.leader() else { return };
+        for host in self.hosts.keys() {
+            let shown = self.read(leader, |state| state.protects_hosts().then(|| condition(state, host)));
+            if let Some(condition) = shown.flatten() {
+                self.record.see(Seen::Host {
+                    host: host.clone(),
+                    fact: HostFact::Shown { condition: condition.map(String::from) },
+                });
+            }
+        }
+    }
+}
+
+/// Returns the name of a host's condition as of the newest entry.
+pub(super) fn condition(state: &State, host: &HostId) -> Option<&'static str> {
+    Some(state.host_condition(state.host(host)?, state.cluster()?.clock)?.kind.name())
+}
+
+pub(super) fn policy_changes(deed: PolicyDeed) -> Vec<Change> {
+    let site: LocationId = "site".parse().expect("a name");
+    let Segment { id, failure_threshold, evacuation_enabled, .. } = Segment::default();
+    let segment = |patch| PolicyChange::Segment { segment: id, patch };
+    let switch = |on| Inheritable { enabled: Some(on), ..Inheritable::default() };
+    let same = SegmentPatch::default();
+    let changes = match deed {
+        PolicyDeed::SegmentOff => vec![segment(SegmentPatch { own: switch(false), ..same })],
+        PolicyDeed::SegmentOn => vec![segment(SegmentPatch { own: switch(true), ..same })],
+        PolicyDeed::PowerOn => vec![segment(SegmentPatch { power_on: Some(true), ..same })],
+        PolicyDeed::LeaveOff => vec![segment(SegmentPatch { power_on: Some(false), ..same })],
+        PolicyDeed::StopGrace(grace) => vec![segment(SegmentPatch { stop_grace: Some(grace), ..same })],
+        PolicyDeed::JoinLocation => vec![
+            PolicyChange::LocationCreate(LocationPolicy {
+                id: site.clone(),
+                enabled: true,
+                failure_threshold,
+                evacuation_enabled,
+            }),
+            segment(SegmentPatch { location: Some(site), inherit: [PolicyField::Enabled].into(), ..same }),
+        ],
+        PolicyDeed::LeaveLocation => {
+            vec![segment(SegmentPatch { leave_location: true, ..same }), PolicyChange::LocationDelete(site)]
+        }
+        PolicyDeed::LocationOff => vec![PolicyChange::Location { location: site, patch: switch(false) }],
+        PolicyDeed::LocationOn => vec![PolicyChange::Location { location: site, patch: switch(true) }],
+    };
+    changes.into_iter().map(Change::Policy).collect()
+}
