@@ -36,10 +36,10 @@ lane_filter() {
         binaries drivers::ipmi chaos::bmc node::demo_embedded
         tests_of drivers lab::remote::
         tests_of node controller::tests:: leader::tests::
-        tests_of node::cli enrolling::
+        tests_of node::cli enrolling:: powering::
         ;;
     cli)
-        tests_of node::cli seen::a_person_sees doctoring:: measuring:: auditing::the_reason_for_taking \
+        tests_of node::cli seen::a_person_sees conditions:: doctoring:: measuring:: auditing::the_reason_for_taking \
             reloading::a_connection_is_used_again service::a_service_manager_hears_no_sign \
             watching::connections_that_say_nothing watching::a_controller_is_ready_while
         tests_of node::readme every_command_of_the_readme

@@ -123,6 +123,9 @@ impl Fencing {
         let decide = Change::FenceDecide { host: host("a"), lost_at: log.last() };
         let Ok(Reply::Fence(token)) = log.apply(Actor::Controller(ME), decide) else { panic!("it is decided") };
         log.state.apply_voters(log.last(), &[ME, OTHER, THIRD].into());
+        // A permit needs the votes of a majority of the present voters.
+        let votes = vec![each(|_| Verdict::Unreachable).remove(0)];
+        log.apply(Actor::Controller(OTHER), Change::Votes { controller: OTHER, votes }).unwrap();
         let mut fencing = Self { log, token };
         let permit = fencing.permit(ME);
         let outcomes = vec![Outcome::Unknown(Doubt::Timeout)];

@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorumfence_machine::{
-    Availability, Change, ClusterTime, Decision, Destination, Host, HostState, Instance, InstanceId, InstanceState,
-    Label, LogIndex, Millis, Parking, Reason, Record, Recovery, RecoveryStage, Segment, State, Token, View, decide,
+    Availability, CastVote, Change, ClusterTime, Decision, Destination, Evidence, Host, HostState, Instance,
+    InstanceId, InstanceState, Label, LogIndex, Millis, Parking, Reason, Record, Recovery, RecoveryStage, Segment,
+    State, Token, Verdict, View, decide,
 };
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::sample::{Log, boot, enrolment, host, instance, report};
+use crate::sample::{Log, ME, boot, enrolment, host, instance, report};
 
 const HOSTS: u32 = 10_000;
 
@@ -43,7 +44,9 @@ fn a_brake_that_holds_thousands_of_hosts_is_looked_at_once() {
             0..4000 => HostState::Up { boot: boot(1) },
             _ => HostState::Lost { boot: boot(1), at: LogIndex(9) },
         };
-        let (id, votes) = (host(&format!("h{number}")), Default::default());
+        let verdict = if number < 4000 { Verdict::Alive { boot: boot(1) } } else { Verdict::Unreachable };
+        let vote = CastVote { verdict, at: LogIndex(9), clock: ClusterTime(0), evidence: Evidence::default() };
+        let (id, votes) = (host(&format!("h{number}")), [(ME, vote)].into());
         let enrolment = Some(enrolment(id.as_str(), "secret"));
         Record::Host(Host {
             id,

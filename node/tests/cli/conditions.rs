@@ -1,6 +1,5 @@
 //! Host problems as an operator sees them (L4), and the preview of `arm`: real controllers and agents, and `ipmi_sim`.
 
-use std::io::Write;
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -9,7 +8,7 @@ use super::bmc::Bmc;
 use super::enrolling::MACHINE;
 use super::hints::hints;
 use super::lab::{Lab, Ran, write};
-use super::watching::{Port, eventually, watched};
+use super::watching::{Port, watched};
 
 /// `host1` has a BMC and the protected guest `test`. `host2` has neither, and stays up.
 struct Site {
@@ -148,19 +147,13 @@ fn a_host_that_only_answers_probes_comes_to_need_a_person_also_when_a_follower_i
 }
 
 #[test]
-fn arm_names_the_host_that_it_powers_off_and_asks_only_at_a_terminal() {
+fn arm_names_the_host_that_it_powers_off_and_does_not_prompt_at_a_terminal() {
     let mut site = Site::start("1s");
     assert_eq!(site.arming_sets_off(), json!([]));
     site.lose_host1();
     assert_eq!((site.check(), site.lab.run(&["status"]).code), (4, 0));
     site.exports("host_needs_person{host=\"host1\",problem=\"silent\"} 1");
     assert_eq!(site.arming_sets_off(), on_host1("power_off"));
-
-    let (asking, mut keyboard) = site.lab.start_on_a_terminal(&words("arm --reason done"), "screen");
-    let screen = site.lab.path("screen");
-    eventually("it asks", || std::fs::read_to_string(&screen).ok().filter(|text| text.contains("Type the name")));
-    writeln!(keyboard, "no").expect("it reads");
-    assert_eq!((site.lab.ended(asking), &site.lab.items(&["status"])[0]["armed"]), (Some(1), &json!(false)));
 
     let armed = site.lab.run(&words("arm --reason done"));
     assert_eq!((armed.code, armed.out.lines().count()), (0, 1), "{armed:?}");
@@ -176,6 +169,9 @@ fn arm_names_the_host_that_it_powers_off_and_asks_only_at_a_terminal() {
     }
     site.exports("fences_paused 1");
     assert_eq!(site.arming_sets_off(), on_host1("power_off"));
+
+    let (script, _keyboard) = site.lab.start_on_a_terminal(&words("arm --reason done"), "screen");
+    assert_eq!((site.lab.ended(script), &site.lab.items(&["status"])[0]["armed"]), (Some(0), &json!(true)));
 }
 
 #[test]

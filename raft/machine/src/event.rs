@@ -235,7 +235,7 @@ impl fmt::Display for Event {
             Self::HostAdmitted { host, boot } => write!(f, "host {host} admitted, boot {boot}"),
             Self::VoteCast { controller, host, verdict } => write!(f, "{controller} votes: {host} {verdict}"),
             Self::HostLost { host, votes, voters } => write!(f, "host {host} lost by {votes} of {voters} votes"),
-            Self::HostRegained { host } => write!(f, "host {host} seen again before a decision"),
+            Self::HostRegained { host } => write!(f, "host {host} is up again; nothing was moved"),
             Self::HostRebooted { host, boot } => write!(f, "host {host} rebooted by itself, boot {boot}"),
             Self::FenceDecided { host, token } => write!(f, "fence {host} decided, token {token}"),
             Self::PermitGranted { host, token, executor, level, attempt } => {

@@ -2,7 +2,7 @@
 
 mod preview;
 
-use std::io::{IsTerminal, Write, stderr, stdin, stdout};
+use std::io::{Write, stderr};
 use std::time::Duration;
 
 use quorumfence_machine::{Change, LogIndex};
@@ -12,7 +12,6 @@ use tokio::time::timeout;
 
 use self::preview::Preview;
 use super::super::client::Client;
-use super::super::confirm::typed_name;
 use super::super::foresight::{self, DryRun, Foreseen, foreseen_with_effects};
 use super::super::once::Once;
 use super::super::output::{self, Format, Printed};
@@ -56,6 +55,7 @@ impl<T: Printed> Printed for WithPreview<'_, T> {
 }
 
 /// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while much is broken.
+/// It never prompts, because scripts run on terminals too.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let status = status::glance(&mut client, false).await?;
@@ -72,7 +72,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     // A dry run that fails does not stop the command. If the change is refused too, that is the only error.
     if foreseen.is_ok() {
         show(&preview, globals);
-        confirm(&preview, &status.cluster.unwrap_or_default().name, globals)?;
     }
     let reply = client.change(request, |mut client, request| async move { client.arm(request).await }).await?;
     if foreseen.is_err() {
@@ -121,17 +120,6 @@ fn show(preview: &Preview, globals: &Globals) {
         && let Err(error) = stderr().write_all(preview.text(globals.output).as_bytes())
     {
         tracing::debug!(%error, "the preview cannot be written");
-    }
-}
-
-/// Lets a person at a terminal back out of a power-off. A command with any stream redirected is taken for a script.
-fn confirm(preview: &Preview, cluster: &str, globals: &Globals) -> Result<(), Failure> {
-    let is_interactive = stdin().is_terminal() && stdout().is_terminal() && stderr().is_terminal();
-    match preview.power_offs() {
-        hosts @ 1.. if is_interactive && is_for_people(globals) => {
-            typed_name(globals, cluster, &format!("Arming cuts the power of {hosts} host(s)."))
-        }
-        _ => Ok(()),
     }
 }
 

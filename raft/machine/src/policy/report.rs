@@ -99,7 +99,7 @@ impl fmt::Display for Reason {
             Self::MinimumHealthy { healthy, hosts, percent } => {
                 write!(f, "only {healthy} of {hosts} hosts would stay healthy; the segment keeps {percent} %")
             }
-            Self::WaitsForNewBoot => f.write_str("fenced; run 'quorumfence host power on HOST', and it rejoins by itself"),
+            Self::WaitsForNewBoot => f.write_str("fenced; it rejoins by itself after its next boot. If it is off, run 'quorumfence host power on HOST'"),
             Self::WaitsForPermits => f.write_str("a late order of its fence may still arrive; admission waits"),
             Self::WaitsForInstances { left } => {
                 write!(f, "{left} of its instances have no new home yet; admission waits")
@@ -123,13 +123,13 @@ impl fmt::Display for Reason {
             Self::NobodyCanTell { host } => {
                 write!(
                     f,
-                    "most controllers do not hear it, and too few can say that it is dead: who hears hardly any host may be cut off itself. If it is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
+                    "most controllers do not hear it, and too few can say that it is dead: they have not heard it since they started, or may be cut off themselves. If it hangs, use 'host fence'. If it is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
                 )
             }
             Self::BreaksQuorum { remain, needed } => {
                 write!(
                     f,
-                    "a controller that may run on it is needed: without it {remain} would answer, and a quorum is {needed}; bring back the controllers that do not answer"
+                    "a controller that may run on it is needed: without it {remain} would answer, and a quorum is {needed}; bring back any controller that does not answer, or run more of them elsewhere"
                 )
             }
             Self::Parked { instances, why } => write!(f, "{instances} instance(s) parked: {why}"),

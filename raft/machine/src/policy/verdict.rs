@@ -112,7 +112,7 @@ impl Case<'_> {
         } else if now - view.last_heard(sight).max(answered.unwrap_or_default()) <= threshold {
             Some(Uncertainty::Waiting)
         } else {
-            is_recent(sight.probe_failed, ANSWER_FRESH).then_some(Uncertainty::ProbeFailed)
+            is_recent(sight.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
         }
     }
 

@@ -8,7 +8,7 @@ use super::apply::Effect;
 use super::{Certificates, Host, HostState, Instance, State, recovery, segment};
 use crate::{
     Actor, Announcement, CertificatesEnd, ClusterTime, Event, GuestEvent, HostEvent, HostId, HostStep, InstanceState,
-    LogIndex, Millis, Rejected, Reply, SegmentPolicy, StopKind, Version,
+    LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Version,
 };
 
 /// A host that is lost this often within [`FLAP_WINDOW`] is quarantined.
@@ -120,7 +120,7 @@ pub(super) fn returned(state: &mut State, at: LogIndex, name: &HostId) {
     let boot = host.up_boot();
     let life = &mut *host.life;
     life.announcement.take_if(|announcement| Some(announcement.boot) != boot);
-    life.power.take_if(|job| job.power == crate::Power::Off);
+    life.power.take_if(|job| job.power == Power::Off || !job.by_operator);
     (life.order, life.cancelled, life.returned, life.returned_at) = (None, false, clock, at);
 }
 

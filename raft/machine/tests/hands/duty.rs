@@ -110,13 +110,13 @@ impl Life {
         let (executor, life) = (work.executor.unwrap_or(VOTERS[0]), self.cluster.state.settings().permit_life);
         let permit = self.apply(Change::PermitGrant { token, executor, level, life });
         let Some(reply @ (Reply::Permit(permit) | Reply::ReadPermit(permit))) = permit else { return };
-let ordered = reply == Reply::Permit(permit);
+        let ordered = reply == Reply::Permit(permit);
         let is_answered = self.is_calm || !self.chance.one_in(4);
         if (is_answered || self.chance.one_in(2)) && ordered {
             self.power_off(at);
         }
         let reads = if self.machines[at].boot.is_none() { 2 } else { 0 };
-let off = OffSeen { reads, sessions: reads, ordered };
+        let off = OffSeen { reads, sessions: reads, ordered };
         let outcome = if is_answered { Outcome::Observed(off) } else { Outcome::Unknown(Doubt::Timeout) };
         self.proposed.push_back(Change::FenceResult { token, permit, outcomes: vec![outcome] });
     }

@@ -43,10 +43,6 @@ impl From<pb::ArmEffect> for EffectView {
 }
 
 impl Preview {
-    pub(super) fn power_offs(&self) -> usize {
-        self.sets_off.iter().flatten().filter(|effect| effect.action == "power_off").count()
-    }
-
     pub(super) fn text(&self, format: Format) -> String {
         let mut lines: Vec<String> =
             self.objections.iter().map(|what| format!("The doctor objects: {what}.")).collect();
