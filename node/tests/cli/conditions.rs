@@ -1,6 +1,5 @@
 //! Host problems as an operator sees them (L4), and the preview of `arm`: real controllers and agents, and `ipmi_sim`.
 
-
 use rustix::process::Signal;
 use serde_json::{Value, json};
 

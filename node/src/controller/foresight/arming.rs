@@ -60,11 +60,15 @@ fn fence(after: &State, host: &Host, report: &Report) -> Option<pb::ArmEffect> {
     let fenced = |action, why| effect(host, action, why, recovered(after, host));
     Some(match host.state {
         HostState::New | HostState::Up { .. } => return None,
-        HostState::Lost { .. } => match report.hosts.get(&host.id)?.first()? {
+        HostState::Lost { .. } => {
+            let reason = report.hosts.get(&host.id)?.first()?;
             // The projection ends before a device answers, but this limit lifts as soon as one does.
-            Reason::FencesInFlight { .. } => fenced("power_off", "after other fences, as far as the limits allow"),
-            reason => held(reason),
-        },
+            if matches!(reason, Reason::FencesInFlight { .. }) {
+                fenced("power_off", "after other fences, as far as the limits allow")
+            } else {
+                held(reason)
+            }
+        }
         HostState::Fencing { token } => match after.fence_hold(after.fence(&token)?) {
             Some(reason) => held(&reason),
             None => fenced(if after.may_power_off(token) { "power_off" } else { "recover" }, ""),
