@@ -49,6 +49,8 @@ struct Database {
     servers: BTreeMap<InstanceId, Server>,
     /// In the order of the calls. The first is number 1.
     migrations: Vec<Migration>,
+    /// When the last order that it holds back is carried out.
+    late_until: Millis,
 }
 
 #[derive(Debug)]
@@ -153,11 +155,12 @@ impl Nova {
     /// Returns whether every server runs where Nova has it, but for those on a host that stays off.
     pub(super) fn is_well(&self, stays_off: Option<&HostId>) -> bool {
         let database = self.database();
-        database.servers.iter().all(|(id, server)| {
-            let runs_on = self.laboratory.runs_on(*id);
-            let is_at_home = runs_on == [server.host.clone()] || (runs_on.len() == 1 && database.is_broken(*id));
-            !database.is_moving(*id) && (is_at_home || Some(&server.host) == stays_off)
-        })
+        database.late_until <= self.laboratory.now()
+            && database.servers.iter().all(|(id, server)| {
+                let runs_on = self.laboratory.runs_on(*id);
+                let is_at_home = runs_on == [server.host.clone()] || (runs_on.len() == 1 && database.is_broken(*id));
+                !database.is_moving(*id) && (is_at_home || Some(&server.host) == stays_off)
+            })
     }
 
     /// Answers a question; `None` is silence.
@@ -183,6 +186,8 @@ impl Nova {
                 None
             }
             NovaTrouble::Late(time) => {
+                let until = self.database().late_until.max(self.laboratory.now() + time);
+                self.database().late_until = until;
                 sleep(time.into()).await;
                 Some(act(self))
             }

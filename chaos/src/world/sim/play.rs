@@ -385,7 +385,12 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
     // What a monitor reported is looked into for a few seconds, and then the history says what came of it.
     let is_answered = state.notifications().all(|row| row.settled.is_some());
     let has_left = |row: &Evacuation| row.planned_at.is_some() && row.evacuees.values().all(is_over);
-    let is_idle = state.hosts().all(|host| host.life.power.is_none());
+    // An agent drops the results of finished requests with its next periodic report.
+    let has_results = |host: &Host| {
+        host.up_boot().is_some()
+            && host.agent.iter().flat_map(|agent| agent.details.iter()).any(|all| !all.results.is_empty())
+    };
+    let is_idle = state.hosts().all(|host| host.life.power.is_none() && !has_results(host));
     agreed
         && is_idle
         && !is_asked
