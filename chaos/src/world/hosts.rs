@@ -210,6 +210,10 @@ impl World {
         let witness = Witness::open()?;
         let wanted = Wanted { program, profile, guests, records, witness: &witness.socket() };
         let cluster = Cluster::open(&wanted).map_err(told)?;
+        if let Seen::Opened { segment, .. } = &opening.opened {
+            let interval = format!("--check-interval={}ms", segment.check_interval.0);
+            cluster.operate(&["segment", "set", "demo", &interval], converge::PATIENCE.into()).map_err(told)?;
+        }
         let mut facts = Facts::default();
         let ready = wall();
         facts.look(&cluster, ready);
