@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Event, GuestEvent, HostId, InstanceId, Millis};
+use quorumfence_machine::{Event, GuestAction, GuestEvent, HostId, InstanceId, Millis};
 
 use crate::fault::{Fault, HostAction, Place};
 use crate::invariants::Promise;
@@ -36,6 +36,8 @@ struct Guest {
     has_died: bool,
     /// An operator has stopped or forgotten it.
     is_given_up: bool,
+    /// An operator has asked to start it after that. Such a start is tried once, and its failure is the command's error.
+    is_asked_back: bool,
 }
 
 impl Visible {
@@ -82,7 +84,12 @@ impl Promise for Visible {
                 if let Event::InstanceChanged { instance, what: GuestEvent::Requested(action), .. } = event
                     && let Some(is_to_run) = action.power()
                 {
-                    self.guests.entry(*instance).or_default().is_given_up = !is_to_run;
+                    let guest = self.guests.entry(*instance).or_default();
+                    guest.is_asked_back = (guest.is_given_up || guest.is_asked_back) && *action == GuestAction::Start;
+                    guest.is_given_up = !is_to_run;
+                } else if let Event::InstanceChanged { instance, what: GuestEvent::Failed(_), .. } = event {
+                    let guest = self.guests.entry(*instance).or_default();
+                    guest.is_given_up |= guest.is_asked_back;
                 } else if let Event::InstanceChanged { instance, what: GuestEvent::Forgotten(_), .. } = event {
                     self.guests.entry(*instance).or_default().is_given_up = true;
                 }
@@ -91,6 +98,7 @@ impl Promise for Visible {
             let guest = self.guests.entry(*instance).or_default();
             guest.hosts.insert(host.clone());
             (guest.changed_at, guest.has_died) = (observation.at, false);
+            guest.is_asked_back = false;
         } else if let Seen::Ended { instance, host } = &observation.seen {
             let guest = self.guests.entry(*instance).or_default();
             guest.hosts.remove(host);
