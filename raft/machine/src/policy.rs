@@ -25,6 +25,7 @@ pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
 pub use drain::{DrainStep, plan_drain};
 pub(crate) use drain::{copied_files, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned};
+pub(crate) use liveness::silence_min;
 pub use liveness::{
     CALL_AGAIN, CAST_AGAIN, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
 };

@@ -160,7 +160,7 @@ impl Segment {
 }
 
 /// Returns after how long without a heartbeat a host is called silent, whatever its segment's threshold.
-pub(super) fn silence_min(settings: &Settings) -> Millis {
+pub(crate) fn silence_min(settings: &Settings) -> Millis {
     settings.suspect_after.max(settings.heartbeat_interval.times(BEATS_MISSED_MIN))
 }
 

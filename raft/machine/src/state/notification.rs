@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::apply::Effect;
 use super::indexed::Grouped;
 use super::{Digest, Fence, Host, HostState, State, digest, recovery, restart, service};
-use crate::policy::silence_that_condemns;
+use crate::policy::{silence_min, silence_that_condemns};
 use crate::{
     ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
     Token, Verdict, WallMillis,
@@ -201,7 +201,7 @@ impl State {
 
     /// Returns what came of an open notification; `None` while that is not certain.
     ///
-    /// The report itself proves nothing. A host that was not condemned twice as long as silence would have needed lives.
+    /// The report itself proves nothing. A host lives if it is still heard after twice the time that silence takes to show in the votes.
     pub(crate) fn finding(&self, row: &Notification, clock: ClusterTime) -> Option<Finding> {
         let age = clock.since(row.clock);
         let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
@@ -229,13 +229,18 @@ impl State {
         match host.state {
             HostState::New => Some(Finding::NotWatched),
             HostState::Lost { .. } | HostState::Up { .. } if host.maintenance.is_some() => Some(Finding::Maintenance),
-            HostState::Up { .. } if age >= silence_that_condemns(self, host).times(2) && self.is_heard(host) => {
+            HostState::Up { .. } if age >= self.time_to_notice(host).times(2) && self.is_heard(host) => {
                 Some(Finding::HostLives)
             }
             HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => {
                 expired
             }
         }
+    }
+
+    /// From cluster version 4 on, votes show silence long before the segment's threshold.
+    fn time_to_notice(&self, host: &Host) -> Millis {
+        if self.protects_hosts() { silence_min(&self.settings()) } else { silence_that_condemns(self, host) }
     }
 
     /// Returns whether a majority hears a host in the boot in which it is up.
