@@ -126,6 +126,7 @@ struct Judged {
     reach: Vec<reach::Ask>,
     suspects: Vec<HostId>,
     settings: Settings,
+    stagger_ends: Option<Millis>,
 }
 
 impl<E: Environment> Watch<E> {
@@ -175,6 +176,9 @@ impl<E: Environment> Watch<E> {
         self.rested = now + JUDGE_PAUSE.max(took.times(1 + REST));
         self.tick = tick(&judged.settings);
         self.next_judgement = now + self.tick;
+        if let Some(due) = judged.stagger_ends {
+            self.next_judgement = self.next_judgement.min(due.max(self.rested));
+        }
         self.note_suspects(judged.suspects, now);
         self.propose(judged.votes);
         let deadline: Duration = judged.settings.device_deadline.into();
@@ -248,7 +252,8 @@ impl<E: Environment> Watch<E> {
             let mut bmc = self.bmc.suspects(&named.collect::<Vec<_>>(), rank, now);
             bmc.extend(self.bmc.sweep(state, rank, now));
             let reach = self.reach.due(state, view, now);
-            Judged { votes, bmc, reach, suspects, settings: state.settings() }
+            let stagger_ends = self.bmc.stagger_ends(&suspects, rank, now);
+            Judged { votes, bmc, reach, suspects, settings: state.settings(), stagger_ends }
         })
     }
 
@@ -303,7 +308,8 @@ impl<E: Environment> Watch<E> {
             if let Some(reading) = seen.reading() {
                 board.view.read_power(host, reading);
             }
-            if seen.ask.why == bmc::Why::Sweep {
+            let was_unfenceable = board.readiness.get(host).is_some_and(|last| last.unfenceable_since.is_some());
+            if seen.is_complete() || (was_unfenceable && seen.is_fenceable()) {
                 let readiness = seen.readiness(wall, board.readiness.get(host));
                 board.readiness.insert(host.clone(), readiness);
             }

@@ -120,6 +120,11 @@ impl Seen {
         })
     }
 
+    /// Returns whether every level was read, so that the result says whether the host can be fenced.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.levels.len() == self.ask.levels.len()
+    }
+
     /// Returns what people see of a slow look.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
         let devices = self.ask.levels.iter().flat_map(|level| &level.devices);
@@ -192,6 +197,12 @@ impl Plan {
         asks
     }
 
+    /// Returns when this voter's stagger ends for a new suspect. The next tick may be several times as far away.
+    pub(crate) fn stagger_ends(&self, suspects: &[HostId], rank: u64, now: Millis) -> Option<Millis> {
+        let since = suspects.iter().filter_map(|host| self.hosts.get(host)?.suspect_since);
+        since.map(|since| since + STAGGER.times(rank)).filter(|due| *due > now).min()
+    }
+
     /// Returns the hosts whose turn of the slow schedule came, and marks them as being asked.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<Ask> {
         let (mut asks, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
@@ -229,7 +240,9 @@ impl Plan {
             Why::Suspect => now + turn.pause,
             Why::Sweep => now + PAUSE_AFTER_SWEEP,
         };
-        turn.next_sweep = now + SWEEP_INTERVAL;
+        // A device that went silent with its host is checked again as soon as the host is heard.
+        let is_in_doubt = seen.ask.why == Why::Suspect && !seen.is_fenceable();
+        turn.next_sweep = if is_in_doubt { now } else { now + SWEEP_INTERVAL };
         turn.asked = Some(seen.ask.levels.clone());
         let asked_under = enrolment.filter(|enrolment| enrolment.levels == seen.ask.levels);
         if seen.credentials_refused() {
