@@ -23,7 +23,8 @@ const HOSTS_NAMED: usize = 5;
 /// A restart of libvirtd, as in a package upgrade, is over within this time.
 const HYPERVISOR_RESTART: Millis = Millis(30_000);
 
-const CONFIRM_DEAD: &str = "Power it off by hand, then run 'quorumfence host confirm-dead {host} --reason TEXT'.";
+const CONFIRM_DEAD: &str = "No fencing level has proven it off. Repair the device ('quorumfence fence test {host}'), or power \
+    the host off by hand and run 'quorumfence host confirm-dead {host} --reason TEXT'.";
 
 /// A kind of problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -199,7 +200,8 @@ fn fenced(state: &State, host: &Host, now: Now) -> Option<Problem> {
     } else if host.life.power.is_some() {
         (false, "Its power is being switched; 'quorumfence host power status {host}' reads it.")
     } else {
-        let is_expected = host.maintenance.is_some() || (powers_on && lasted < state.stop_grace(host));
+        let is_expected =
+            host.maintenance.is_some() || (powers_on && !fence.control.stays_off && lasted < state.stop_grace(host));
         let can_switch = state.protects_hosts() && !host.enrolment.as_ref()?.levels.is_empty();
         let advice = if can_switch {
             "If it is still off, run 'quorumfence host power on {host}'; it rejoins by itself."
@@ -240,6 +242,10 @@ fn advice_for_silence(state: &State, host: &Host, needs_person: bool) -> &'stati
         Some(fence) if fence.stage == Stage::NeedsHuman => CONFIRM_DEAD,
         Some(_) if !state.protects_hosts() => "It is being fenced.",
         Some(_) => "It is being fenced; 'quorumfence fence cancel {host}' stops that.",
+        None if host.maintenance.is_some() && needs_person => {
+            "It is in maintenance, so the guests that were left on it are not recovered. If it is dead, run 'quorumfence \
+             host fence {host} --reason TEXT'."
+        }
         None if host.maintenance.is_some() => "It is in maintenance, so it is not fenced.",
         None if state.cluster().is_some_and(|cluster| !cluster.armed) => {
             "The cluster is disarmed; 'quorumfence arm --reason TEXT --dry-run' shows what arming would do."

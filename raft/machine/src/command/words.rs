@@ -16,7 +16,7 @@ impl fmt::Display for Change {
             Self::Arm { reason } => write!(f, "arm: {reason}"),
             Self::Disarm { reason } => write!(f, "disarm: {reason}"),
             Self::DisarmFor { reason, lasts } => write!(f, "disarm for {lasts}: {reason}"),
-            Self::InstanceRequest { instance, action } => write!(f, "request {action} for instance {instance}"),
+            Self::InstanceRequest { instance, action } => write!(f, "act on instance {instance}: {action}"),
             Self::InstanceForget { instance } => write!(f, "forget instance {instance}"),
             Self::SegmentPlacement { segment, overcommit_percent, shared_storage } => {
                 write!(
@@ -25,7 +25,7 @@ impl fmt::Display for Change {
                     crate::Placement::describe(*overcommit_percent, shared_storage.as_ref())
                 )
             }
-            Self::Host { host, step } => write!(f, "host {host}: {step}"),
+            Self::Host { host, step } => write!(f, "act on host {host}: {step}"),
             Self::Policy(change) => change.fmt(f),
             Self::Rearm => f.write_str("arm again"),
             Self::ReasonGive { wish, reason } => write!(f, "note the reason to {wish}: {reason}"),

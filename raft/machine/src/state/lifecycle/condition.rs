@@ -54,11 +54,14 @@ impl State {
                 kind == ConditionKind::Degraded && clock.since(since) > SETTLE
             }
         };
-        condition(
-            kind,
-            since,
-            host.maintenance.is_none() && (is_overdue || (is_stuck && kind != ConditionKind::Rebooting)),
-        )
+        let needs_person = if host.maintenance.is_some() {
+            // Guests that were left on it are down, and the cluster will not recover them.
+            host.agent.as_ref().is_some_and(|agent| !agent.running.is_empty())
+                && clock.since(since) > self.stop_grace(host)
+        } else {
+            is_overdue || (is_stuck && kind != ConditionKind::Rebooting)
+        };
+        condition(kind, since, needs_person)
     }
 }
 

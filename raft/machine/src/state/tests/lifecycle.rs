@@ -208,3 +208,15 @@ fn a_host_is_removed_only_without_running_protected_guests_and_its_agent_is_shut
     assert_eq!((rig.state.host(&host(1)), rig.state.instance(&instance(1))), (None, None));
     assert_eq!(rig.state.certificates_of(&Actor::Agent(host(1))).unwrap().refused, Some(LogIndex(rig.index)));
 }
+
+#[test]
+fn a_host_that_stays_silent_in_maintenance_needs_a_person_only_if_guests_were_left_on_it() {
+    let needs_person = |running: &[u8], minutes: u64| {
+        let mut rig = rig();
+        rig.report(1, 1, running);
+        rig.ok(Change::HostMaintenance { host: host(1), reason: Some("work".into()) });
+        rig.vote_all(1, Verdict::Unreachable);
+        rig.state.host_condition(first(&rig), ClusterTime(minutes * 60_000)).unwrap().needs_person
+    };
+    assert_eq!([needs_person(&[1], 14), needs_person(&[1], 16), needs_person(&[], 16)], [false, true, false]);
+}
