@@ -14,7 +14,7 @@ use quorumfence_chaos::world::hosts::log::{runs, two_writers};
 use quorumfence_chaos::world::hosts::{Run, Staged, play, records, tell, unable};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::Millis;
-use quorumfence_node::demo::hosts::{GuestSpec, Host, Options, Rig};
+use quorumfence_node_demo::hosts::{GuestSpec, Host, Options, Rig};
 
 /// Guests boot in seconds where the processor is free.
 const PATIENCE: Duration = Duration::from_secs(240);

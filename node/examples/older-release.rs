@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::Context;
 use quorumfence_machine::Version;
-use quorumfence_node::{config, telemetry, wiring};
+use quorumfence_node_server::{config, telemetry};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -13,6 +13,6 @@ async fn main() -> anyhow::Result<()> {
     // As the product is called: controller run --config FILE
     let path = std::env::args().next_back().context("no configuration was named")?;
     let config = config::Controller::load(Path::new(&path))?;
-    let running = wiring::controller::start_release(&config, Version::FIRST).await?;
+    let running = quorumfence_node_server::daemon::controller::start_release(&config, Version::FIRST).await?;
     Ok(running.until_stopped(|| config::Controller::load(Path::new(&path))).await?)
 }

@@ -4,34 +4,27 @@
 //! for people or, with `-o json`, a document whose shape stays. Every failure says what happened, what it means and
 //! what to do, and ends the process with the [`Exit`] code that scripts can rely on.
 
-pub mod client;
 pub mod commands;
 mod confirm;
-mod duration;
-mod failure;
-mod foresight;
-pub(crate) mod join;
+mod dry_run;
 pub mod listing;
-mod once;
-pub mod output;
-mod places;
-mod progress;
+mod paths;
 #[cfg(test)]
 mod reference;
+mod request_id;
 mod trail;
-mod view;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
 use clap::Parser;
-
-use self::client::Client;
-pub use self::failure::{Exit, Failure};
-use self::output::Format;
-use crate::cluster::operator::{self, Context};
-use crate::telemetry;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_pki::operator;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::telemetry;
 
 /// High availability for virtual machines: finds dead hosts by a quorum, proves them off, restarts their instances.
 #[derive(Debug, Parser)]
@@ -52,7 +45,7 @@ pub struct Globals {
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     pub output: Format,
     /// How long to try or to wait, such as 500ms, 30s or 5m.
-    #[arg(long, global = true, value_parser = duration::parse, default_value = "30s", value_name = "TIME")]
+    #[arg(long, global = true, value_parser = quorumfence_node_client::duration::parse, default_value = "30s", value_name = "TIME")]
     pub timeout: Duration,
     /// Do not ask for confirmation.
     #[arg(long, global = true)]
@@ -93,7 +86,7 @@ pub fn main() -> ExitCode {
     if !matches!(cli.command, commands::Command::Demo(_)) {
         telemetry::start(cli.globals.log);
     }
-    crate::wiring::process::forbid_core_dumps();
+    quorumfence_node_server::daemon::process::forbid_core_dumps();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     // With its LIFO slot tokio runs a task that is woken before all that wait: of many proposals each would be written alone.
     #[cfg(tokio_unstable)]
@@ -104,7 +97,7 @@ pub fn main() -> ExitCode {
     };
     let tells_its_progress = cli.command.tells_its_progress();
     let run = || runtime.block_on(cli.command.run(&cli.globals));
-    let ended = if tells_its_progress { run() } else { progress::during(run) };
+    let ended = if tells_its_progress { run() } else { quorumfence_node_client::output::progress::during(run) };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -12,8 +12,8 @@ use quorumfence_drivers::hypervisor::libvirt::Libvirt;
 use quorumfence_drivers::order::Hypervisor;
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{InstanceId, InstanceState, Outcome, Power};
-use quorumfence_node::demo::hosts::judge::two_at_once;
-use quorumfence_node::demo::hosts::{GuestSpec, Host, Options, Rig};
+use quorumfence_node_demo::hosts::overlap::two_at_once;
+use quorumfence_node_demo::hosts::{GuestSpec, Host, Options, Rig};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 

@@ -17,11 +17,11 @@ mod clock;
 mod codec;
 mod environment;
 mod error;
+mod failpoint;
 mod membership;
 mod network;
 pub mod offline;
 mod options;
-mod point;
 mod replica;
 mod trail;
 mod types;
@@ -40,7 +40,6 @@ pub use network::{
 pub use openraft_rt::AsyncRuntime as Runtime;
 pub use openraft_rt_tokio::TokioRuntime;
 pub use options::Options;
-pub use point::{Point, UnknownPoint};
 pub use quorumfence_storage::{Expect, Fatal, Folder, Identity, Kv, Rocks, SNAPSHOTS_KEPT_MIN, SnapshotFiles};
 pub use replica::{
     Backup, BackupError, Follower, Leadership, Members, Passage, Replica, Said, Setup, Status, TakeError, Witness,
@@ -48,3 +47,5 @@ pub use replica::{
 pub use trail::{Audited, Link, NoLink};
 pub use types::{Peer, Term};
 pub use version::TooOld;
+
+pub use self::failpoint::{Point, UnknownPoint};

@@ -5,22 +5,22 @@
 
 mod damage;
 mod order;
-mod restore;
-mod survivor;
+pub mod restore;
+pub mod survivor;
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+pub use damage::{Damage, Harm};
 use openraft::EntryPayload;
 use openraft_rt_tokio::TokioRuntime;
+use order::Positions;
 use prost::Message;
 use quorumfence_machine::{ControllerId, LogIndex, Record, State};
 use quorumfence_proto::pb;
 use quorumfence_storage::{self as storage, Contents, Folder, Identity, Rocks, Snapshot, Snapshots, Stored};
-
-pub use damage::{Damage, Harm};
 pub use restore::{Beginning, Restoration, RestoreError, restore};
 pub use survivor::survivor;
 
@@ -28,7 +28,6 @@ use crate::codec::{Codec, anchor, log_id_from_pb, row_from_value, snapshot, stor
 use crate::error::chain;
 use crate::types::{Entry, LogId, StoredMembership, TypeConfig};
 use crate::{CodecError, Link, Peer, Said, Term};
-use order::Positions;
 
 type Config = TypeConfig<TokioRuntime>;
 

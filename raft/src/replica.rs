@@ -1,41 +1,40 @@
 //! The replica: one member of the group, with the replicated state in memory.
 
-mod ask;
+mod apply_observer;
 mod backup;
+mod batching;
 mod builder;
-mod end;
-mod groups;
 mod handle;
 mod jobs;
 mod leadership;
 mod members;
-mod speech;
+mod request;
+mod shutdown;
 mod start;
 mod state_machine;
 mod status;
-mod witness;
+mod version_negotiation;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use quorumfence_machine::{ClusterTime, ControllerId, LogIndex, State};
-use quorumfence_storage::{DurableLog, Expect, Fatal, Identity};
-use tokio::sync::watch;
-
 pub use backup::{Backup, BackupError, TakeError};
-pub(crate) use end::End;
+use leadership::ClusterClock;
 pub use leadership::Leadership;
 pub use members::Members;
+use quorumfence_machine::{ClusterTime, ControllerId, LogIndex, State};
+use quorumfence_storage::{DurableLog, Expect, Fatal, Identity};
+use state_machine::{Shared, StateMachine};
 pub use status::{Follower, Status};
-pub use witness::{Passage, Said, Witness};
+use tokio::sync::watch;
 
+pub use self::apply_observer::{Passage, Said, Witness};
+use self::batching::{Groups, Waiting};
+pub(crate) use self::shutdown::End;
 use crate::codec::Codec;
 use crate::types::TypeConfig;
 use crate::{Audited, Environment, OpenError, Options, Runtime};
-use groups::{Groups, Waiting};
-use leadership::ClusterClock;
-use state_machine::{Shared, StateMachine};
 
 /// What a replica is opened with.
 pub struct Setup<E: Environment> {

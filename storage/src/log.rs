@@ -11,27 +11,27 @@ use std::marker::PhantomData;
 use std::ops::{Bound, RangeBounds};
 use std::sync::{Arc, Weak};
 
+use flush::Waiter;
 use openraft::alias::{LogIdOf, MpscSenderOf};
 use openraft::async_runtime::MpscSender;
 use openraft::entry::RaftEntry;
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::type_config::TypeConfigExt;
 use openraft::{OptionalSend, RaftLogReader, RaftTypeConfig};
+pub use progress::Committed;
+use shared::Shared;
+pub(crate) use shared::decode;
 
 use crate::codec::{seal, unseal};
 use crate::error::{BoxError, Error};
 use crate::key::{committed, vote};
 use crate::kv::{Batch, Column, Kv};
 use crate::store::Store;
-use flush::Waiter;
-pub use progress::Committed;
-use shared::Shared;
-pub(crate) use shared::decode;
 
-mod borders;
+mod bounds;
+mod entry_cache;
 mod flush;
 mod progress;
-mod recent;
 mod shared;
 
 /// Writers wait when this many appends wait for one sync; openraft has far fewer in flight.
@@ -92,7 +92,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> LogStore<C, K, E>
     ///
     /// MUST be called inside `C::AsyncRuntime`, where it starts the flusher. The flusher ends when this log is dropped.
     pub fn open(store: Store<K>) -> Result<Self, Error> {
-        let borders = borders::read::<C, K, E>(&store)?;
+        let borders = bounds::read::<C, K, E>(&store)?;
         let (waiters, queue) = C::mpsc(WAITERS_MAX);
         // Nobody joins the flusher: openraft drops the log when it shuts down and cannot wait here.
         drop(C::spawn(flush::run::<C, K>(store.clone(), queue)));

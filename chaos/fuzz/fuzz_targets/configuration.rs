@@ -8,8 +8,8 @@ use std::path::Path;
 
 use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::hypervisor::nova::clouds::Cloud;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::config;
+use quorumfence_node_pki::token::JoinToken;
+use quorumfence_node_server::config;
 use serde::Serialize;
 
 libfuzzer_sys::fuzz_target!(|input: &[u8]| read(input));

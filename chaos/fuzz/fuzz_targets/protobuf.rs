@@ -8,8 +8,10 @@ use std::task::{Context, Poll, Waker};
 
 use prost::Message;
 use quorumfence_machine::{AgentReport, Answer, Command, Holding, Order, Record, Rejected, Reply};
-use quorumfence_node::frames::Frames;
-use quorumfence_node::frames::message::{agent_from_wire, agent_to_wire, controller_from_wire, controller_to_wire};
+use quorumfence_node_server::agent_protocol::codec::Frames;
+use quorumfence_node_server::agent_protocol::message::{
+    agent_from_wire, agent_to_wire, controller_from_wire, controller_to_wire,
+};
 use quorumfence_proto::{convert, pb};
 
 libfuzzer_sys::fuzz_mutator!(|room: &mut [u8], size: usize, size_max: usize, seed: u32| {

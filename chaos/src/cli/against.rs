@@ -9,7 +9,7 @@ use quorumfence_chaos::fault;
 use quorumfence_chaos::linear::clients::{Cluster, Plan, Workload, run as serve};
 use quorumfence_chaos::linear::judge;
 use quorumfence_machine::Millis;
-use quorumfence_node::cluster::operator;
+use quorumfence_node_pki::operator;
 
 use super::say;
 

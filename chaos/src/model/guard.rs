@@ -74,10 +74,10 @@ guards! {
     ResultOfItsFence, "result-of-its-fence", "raft/machine/src/state/fence.rs, result",
         "fencing/an-old-result-meets-a-new-fence", Bounds { beginning: Beginning::LateResult, ..within(2, 2, 4, 1) };
     /// An executor looks at its leadership and its permit right before it sends off.
-    PermitBeforeOff, "permit-before-off", "node/src/executor/fence.rs, switch_off",
+    PermitBeforeOff, "permit-before-off", "node/core/src/controller/executor/fence.rs, switch_off",
         "partitions/leader-paused-past-its-permit", Bounds { steps: 2, ..within(2, 2, 8, 2) };
     /// Nothing is switched off without a permit that a quorum committed.
-    PermitFromTheLog, "permit-from-the-log", "node/src/executor/fence.rs, ask_permit",
+    PermitFromTheLog, "permit-from-the-log", "node/core/src/controller/executor/fence.rs, ask_permit",
         "fencing/no-quorum-grants-its-permit", Bounds { steps: 1, ..within(2, 2, 8, 2) };
     /// A host starts nothing by itself when it boots.
     NoAutostart, "no-autostart", "node/drivers/src/hypervisor/libvirt, transient domains",
@@ -95,7 +95,7 @@ guards! {
     RefusalIsFinal, "refusal-is-final", "raft/machine/src/agent.rs, close",
         "recovery/refused-and-ordered-once-more", fenced(1, 3, 3, 1);
     /// What an agent refused it refuses also after its restart.
-    RefusalOutlivesAgent, "refusal-outlives-agent", "node/src/agent.rs, keep",
+    RefusalOutlivesAgent, "refusal-outlives-agent", "node/core/src/agent.rs, keep",
         "recovery/refused-by-the-agent-before", Bounds { agents_restart: true, ..fenced(2, 3, 3, 3) };
     /// An instance that is assigned is not assigned again until that start has ended.
     OneAssignment, "one-assignment", "raft/machine/src/state/recovery.rs, check_move",

@@ -26,9 +26,9 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, ensure};
 use quorumfence_machine::{ControllerId, HostId, InstanceId, Millis, Power, Segment, WallMillis};
-use quorumfence_node::cli::Failure;
-use quorumfence_node::config;
-use quorumfence_node::demo::cluster::{Cluster, Wanted, missing};
+use quorumfence_node_client::Failure;
+use quorumfence_node_demo::cluster::{Cluster, Wanted, missing};
+use quorumfence_node_server::config;
 use quorumfence_raft::{Clock, SystemClock};
 
 use self::clients::Clients;

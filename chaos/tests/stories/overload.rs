@@ -1,4 +1,4 @@
-//! The overload rules of `node/src/watch/behind.rs`: each delays the loss of a host, compared with a run without the overload.
+//! The overload rules of `node/core/src/controller/failure_detector/overload_guard.rs`: each delays the loss of a host, compared with a run without the overload.
 
 use quorumfence_chaos::observation::Seen;
 use quorumfence_chaos::story::{Ending, Scene};

@@ -1,4 +1,4 @@
-//! Which package may use which: `architecture.md` section 2, enforced on the manifests and on the judge's imports.
+//! Which package may use which: `deploy/docs/architecture.md`, enforced on the manifests and on the judge's imports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,10 +24,15 @@ const STORAGE: &str = "quorumfence-storage";
 const RAFT: &str = "quorumfence-raft";
 const DRIVERS: &str = "quorumfence-drivers";
 const NODE: &str = "quorumfence-node";
+const CORE: &str = "quorumfence-node-core";
+const PKI: &str = "quorumfence-node-pki";
+const CLIENT: &str = "quorumfence-node-client";
+const SERVER: &str = "quorumfence-node-server";
+const DEMO: &str = "quorumfence-node-demo";
 const CHAOS: &str = "quorumfence-chaos";
 const FUZZ: &str = "quorumfence-fuzz";
 
-const WALLS: [Wall; 8] = [
+const WALLS: [Wall; 13] = [
     Wall { package: MACHINE, ours: &[], others: Others::Only(&["serde", "thiserror"]) },
     Wall { package: PROTO, ours: &[MACHINE], others: Others::Without(&["openraft", "rocksdb", "librocksdb"]) },
     Wall { package: STORAGE, ours: &[], others: Others::Without(&["tonic", "axum"]) },
@@ -37,15 +42,44 @@ const WALLS: [Wall; 8] = [
         ours: &[MACHINE],
         others: Others::Without(&["openraft", "rocksdb", "librocksdb", "tonic"]),
     },
-    Wall { package: NODE, ours: &[MACHINE, PROTO, RAFT, DRIVERS], others: Others::Without(&["rocksdb", "librocksdb"]) },
+    Wall {
+        package: CORE,
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS],
+        others: Others::Only(&["futures-util", "thiserror", "tokio", "tracing"]),
+    },
+    Wall {
+        package: PKI,
+        ours: &[MACHINE, DRIVERS],
+        others: Others::Without(&["axum", "clap", "rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: CLIENT,
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, PKI],
+        others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: SERVER,
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT],
+        others: Others::Without(&["rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: DEMO,
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER],
+        others: Others::Without(&["axum", "rocksdb", "librocksdb"]),
+    },
+    Wall {
+        package: NODE,
+        ours: &[MACHINE, PROTO, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO],
+        others: Others::Without(&["rocksdb", "librocksdb"]),
+    },
     Wall {
         package: CHAOS,
-        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, NODE],
+        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO],
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
     Wall {
         package: FUZZ,
-        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, NODE],
+        ours: &[MACHINE, PROTO, STORAGE, RAFT, DRIVERS, CORE, PKI, CLIENT, SERVER, DEMO],
         others: Others::Without(&["rocksdb", "librocksdb"]),
     },
 ];
@@ -62,6 +96,16 @@ const HIDDEN_FROM_THE_WITNESS: [&str; 5] = [
     "crate::hypervisor::libvirt",
     "crate::hypervisor::nova",
     "crate::watchdog::linux",
+];
+
+/// Borders inside a crate, which no manifest shows: a module, and what it may not name.
+const MODULE_BORDERS: [(&str, &[&str]); 6] = [
+    (WITNESS, &HIDDEN_FROM_THE_WITNESS),
+    ("node/core/src/controller/executor", &["leader::", "follower_tasks::"]),
+    ("node/core/src", &["tokio::net", "tokio::fs", "std::fs", "TcpStream", "UdpSocket"]),
+    ("node/server/src/service", &["tonic", "axum", "hyper::", "crate::api", "crate::net", "crate::daemon"]),
+    ("node/server/src/api/grpc", &[".propose("]),
+    ("node/server/src/api/masakari", &[".propose("]),
 ];
 
 pub(crate) fn check(files: &[SourceFile]) -> Vec<Finding> {
@@ -121,13 +165,12 @@ fn dependencies(manifest: &toml::Table) -> BTreeMap<String, &str> {
 }
 
 fn imports(file: &SourceFile) -> Vec<Finding> {
-    let hidden: &[&str] = if JUDGE.iter().any(|place| lies_in(&file.path, place)) {
-        &HIDDEN_FROM_THE_JUDGE
-    } else if lies_in(&file.path, WITNESS) {
-        &HIDDEN_FROM_THE_WITNESS
-    } else {
+    let borders = JUDGE.iter().map(|place| (*place, HIDDEN_FROM_THE_JUDGE.as_slice())).chain(MODULE_BORDERS);
+    let hidden: Vec<&str> =
+        borders.filter(|(place, _)| lies_in(&file.path, place)).flat_map(|(_, names)| names).copied().collect();
+    if hidden.is_empty() {
         return Vec::new();
-    };
+    }
     let code = code_only(&file.text);
     let lines = code.lines().zip(1..);
     lines
@@ -203,6 +246,18 @@ mod tests {
             assert_eq!(imports(&file), [file.finding(3, "quorumfence_raft may not be named here")]);
         }
         assert_eq!(imports(&sample("chaos/src/world/sim.rs", text)), []);
+    }
+
+    #[test]
+    fn a_crossed_border_inside_a_crate_is_found() {
+        for (path, text, name) in [
+            ("node/server/src/service/hosts.rs", "use tonic::Status;", "tonic"),
+            ("node/core/src/controller/executor.rs", "leader::run();", "leader::"),
+            ("node/core/src/controller/executor.rs", "use tokio::net::TcpListener;", "tokio::net"),
+        ] {
+            let file = sample(path, text);
+            assert_eq!(imports(&file), [file.finding(1, format!("{name} may not be named here"))]);
+        }
     }
 
     #[test]

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use prost::Message;
-use quorumfence_node::bench::load::{Asked, Subject};
-use quorumfence_node::cli::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_demo::bench::load::{Asked, Subject};
 use tempfile::TempDir;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};

@@ -13,9 +13,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use quorumfence_node::bench::load::{Asked, Figures, Load, Subject};
-use quorumfence_node::bench::process::usage;
-use quorumfence_node::cli::{Exit, Failure};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_demo::bench::load::{Asked, Figures, Load, Subject};
+use quorumfence_node_demo::bench::process::usage;
 
 use self::etcd::{Etcd, Wire};
 use self::ours::Ours;

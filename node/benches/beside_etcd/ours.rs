@@ -4,12 +4,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::bench::commits::{Commits, Traces};
-use quorumfence_node::cli::client::Client;
-use quorumfence_node::cli::{Exit, Failure};
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::config::Profile;
-use quorumfence_node::demo::controllers::{Controllers, Site};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_demo::bench::commits::{Commits, Traces};
+use quorumfence_node_demo::controllers::{Controllers, Site};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::config::Profile;
 use quorumfence_proto::pb;
 
 use crate::{Group, PATIENCE};

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorumfence_node::bench::load::{Asked, Figures, Load};
-use quorumfence_node::bench::process::Usage;
+use quorumfence_node_demo::bench::load::{Asked, Figures, Load};
+use quorumfence_node_demo::bench::process::Usage;
 
 /// Who was measured.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -30,7 +30,9 @@ mod status;
 mod store;
 mod token;
 
-use super::{Failure, Globals};
+use quorumfence_node_client::Failure;
+
+use super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -114,7 +116,7 @@ pub enum Command {
     #[command(subcommand)]
     Bench(bench::Verb),
     /// Show a host's death and its guests' recovery, on this machine.
-    Demo(crate::demo::Args),
+    Demo(quorumfence_node_demo::Args),
 }
 
 impl Command {
@@ -160,7 +162,7 @@ impl Command {
             Self::Manual(args) => manual::run(&args),
             Self::Store(verb) => verb.run(globals),
             Self::Bench(verb) => verb.run(globals).await,
-            Self::Demo(args) => crate::demo::run(args, globals).await,
+            Self::Demo(args) => quorumfence_node_demo::run(args, globals.output).await,
         }
     }
 }

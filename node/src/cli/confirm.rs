@@ -2,11 +2,12 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use quorumfence_node_client::client::mutation;
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
-use super::client::mutation;
-use super::progress::Pause;
-use super::{Exit, Failure, Globals};
+use super::Globals;
 
 /// Why something is taken away.
 #[derive(Debug, clap::Args)]

@@ -3,76 +3,14 @@
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
 
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::columns::{Column, Listed, list, usual};
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::{Exit, Failure, duration, output};
 use tokio::time::sleep;
 
-use super::client::Client;
-use super::output::{self, Format, Printed, table};
-use super::progress::Pause;
-use super::{Exit, Failure, Globals, duration};
-
-/// One column of a listing.
-#[derive(Debug)]
-pub struct Column<T> {
-    name: &'static str,
-    place: Place,
-    cell: fn(&T) -> String,
-}
-
-/// Where a column is seen when nobody chose any.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
-    Everywhere,
-    Wide,
-}
-
-impl<T> Column<T> {
-    /// Creates a column that is always shown.
-    pub const fn new(name: &'static str, cell: fn(&T) -> String) -> Self {
-        Self { name, place: Place::Everywhere, cell }
-    }
-
-    /// Creates a column that is shown with `-o wide`, or when it is asked for.
-    pub const fn wide(name: &'static str, cell: fn(&T) -> String) -> Self {
-        Self { name, place: Place::Wide, cell }
-    }
-
-    /// Returns the name as it is typed: without capitals and spaces.
-    fn key(&self) -> String {
-        self.name.to_ascii_lowercase().replace(' ', "-")
-    }
-}
-
-/// Something that is listed, one a line.
-pub trait Listed: Printed + Sized + 'static {
-    /// Its columns, in order.
-    const COLUMNS: &'static [Column<Self>];
-    /// What people read when there is none.
-    const NONE: &'static str;
-}
-
-/// Returns a listing for people.
-pub fn listing<T: Listed>(format: Format, items: &[T]) -> String {
-    rows(&usual(format), items)
-}
-
-fn usual<T: Listed>(format: Format) -> Vec<&'static Column<T>> {
-    T::COLUMNS.iter().filter(|column| column.place == Place::Everywhere || format == Format::Wide).collect()
-}
-
-/// Returns what a verb prints whose whole answer is a list.
-pub(super) fn list<T: Listed>(format: Format, columns: &[&Column<T>], items: &[T]) -> String {
-    match T::COLUMNS.first().filter(|_| format == Format::Name) {
-        Some(name) => items.iter().map(|item| (name.cell)(item) + "\n").collect(),
-        None => rows(columns, items),
-    }
-}
-
-/// Returns a listing with these columns.
-fn rows<T: Listed>(columns: &[&Column<T>], items: &[T]) -> String {
-    let names: Vec<&str> = columns.iter().map(|column| column.name).collect();
-    let row = |item: &T| columns.iter().map(|column| (column.cell)(item)).collect();
-    table(&names, items.iter().map(row).collect(), T::NONE)
-}
+use super::Globals;
 
 /// What every verb understands that shows something.
 #[derive(Debug, clap::Args)]
@@ -179,6 +117,8 @@ pub(super) fn chosen<T: Listed>(format: Format, names: &[String]) -> Result<Vec<
 #[cfg(test)]
 mod tests {
     use serde::Serialize;
+
+    use quorumfence_node_client::output::columns::listing;
 
     use super::*;
 

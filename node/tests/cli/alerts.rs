@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::Command;
 
-use quorumfence_node::config::{Agent, Controller, File};
+use quorumfence_node_server::config::{Agent, Controller, File};
 
 use super::watching::{AGENT, CONTROLLER};
 

@@ -5,11 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::{ControllerId, LogIndex};
-use quorumfence_node::cluster::directory::ControllerDirectory;
-use quorumfence_node::cluster::identity::{Identity, Peer, PendingIdentity};
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::directory::ControllerDirectory;
+use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::token::JoinToken;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;

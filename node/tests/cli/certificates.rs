@@ -3,12 +3,12 @@
 use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::authority::NODE_LIFE;
-use quorumfence_node::cluster::directory::{AgentDirectory, ControllerDirectory};
-use quorumfence_node::cluster::identity::{Identity, Peer, PendingIdentity};
-use quorumfence_node::cluster::validity::RENEWAL_GRACE;
-use quorumfence_node::frames::Frames;
-use quorumfence_node::wiring::dial::{connect, open_line};
+use quorumfence_node_client::dial::{connect, open_line};
+use quorumfence_node_pki::authority::NODE_LIFE;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity};
+use quorumfence_node_pki::validity::RENEWAL_GRACE;
+use quorumfence_node_server::agent_protocol::codec::Frames;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::renewal_client::RenewalClient;
 use serde_json::Value;

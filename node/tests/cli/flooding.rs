@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::identity::Peer;
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 
@@ -18,7 +18,7 @@ async fn a_flood_of_lists_is_refused_though_its_reader_hangs_up_between_them() {
     let token = lab.must(&["token", "create", "--role", "read-only"]);
     let join = ["--token", token.trim(), "--controller", &known, "--name", "wall", "--context", "wall.toml"];
     lab.must(&[&["operator", "join", "--read-only"][..], &join].concat());
-    quorumfence_node::cluster::install_crypto();
+    quorumfence_node_pki::install_crypto();
     let identity = Context::load(&lab.path("wall.toml")).expect("it was written").identity;
     let mut refused = None;
     for _ in 0..20 {

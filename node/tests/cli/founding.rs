@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::time::SystemTime;
 
 use quorumfence_machine::ClusterId;
-use quorumfence_node::cluster::authority::Authority;
+use quorumfence_node_pki::authority::Authority;
 
 use super::lab::{Lab, failed, free_address, write};
 

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorumfence_machine::{JoinTokenId, Rejected};
-use quorumfence_node::cluster::directory::AgentDirectory;
-use quorumfence_node::cluster::identity::PendingIdentity;
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::directory::AgentDirectory;
+use quorumfence_node_pki::identity::PendingIdentity;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
 use quorumfence_proto::pb::join_client::JoinClient;
 use quorumfence_proto::{pb, status};
 use serde_json::{Value, json};

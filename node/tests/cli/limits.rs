@@ -6,12 +6,12 @@ use futures_util::StreamExt;
 use futures_util::stream::{self, FuturesUnordered};
 use prost::Message;
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::directory::{AgentDirectory, ControllerDirectory};
-use quorumfence_node::cluster::identity::{Identity, Peer};
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node_pki::identity::{Identity, Peer};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -51,7 +51,7 @@ struct Callers {
 
 impl Callers {
     fn gather() -> Self {
-        quorumfence_node::cluster::install_crypto();
+        quorumfence_node_pki::install_crypto();
         let (lab, address) = Lab::with_one_controller();
         let token = join_host(&lab, &address).trim().parse().expect("a token");
         let agent = AgentDirectory::open(&lab.path("a1")).and_then(|directory| directory.identity());

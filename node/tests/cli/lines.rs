@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::directory::{AgentDirectory, ControllerDirectory};
-use quorumfence_node::cluster::identity::Identity;
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::frames::{Frames, PROTOCOL};
-use quorumfence_node::wiring::dial::open_line;
+use quorumfence_node_client::dial::open_line;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node_pki::identity::{AGENT_PROTOCOL, Identity};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::agent_protocol::codec::Frames;
 use quorumfence_proto::pb::{self, agent_frame, controller_frame, holder_answer};
 use quorumfence_raft::Peer;
 use rustix::net::sockopt;
@@ -41,7 +41,7 @@ impl Line {
             .add(CertificateDer::from_pem_slice(member.authority_pem().as_bytes()).expect("PEM"))
             .expect("an authority");
         let mut config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        config.alpn_protocols = vec![PROTOCOL.into()];
+        config.alpn_protocols = vec![AGENT_PROTOCOL.into()];
         let (name, stream) =
             ("controller-1".try_into().expect("a name"), TcpStream::connect(address).await.expect("it runs"));
         let stream = TlsConnector::from(std::sync::Arc::new(config)).connect(name, stream).await;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::identity::Peer;
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_health::pb::HealthCheckRequest;

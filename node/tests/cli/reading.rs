@@ -1,7 +1,7 @@
 //! What a linearizable read says of how far it has seen (S7).
 
-use quorumfence_node::cli::client::Client;
-use quorumfence_node::cluster::operator::Context;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 
 use super::lab::{Lab, write};
@@ -10,7 +10,7 @@ use super::service::PATIENCE;
 /// Another controller may have told of that entry already (found by the world of processes).
 #[tokio::test]
 async fn a_status_counts_a_leaders_first_entry_before_consensus_hears_that_it_is_applied() {
-    quorumfence_node::cluster::install_crypto();
+    quorumfence_node_pki::install_crypto();
     let mut lab = Lab::empty();
     lab.found();
     let process = lab.start_controller("c1");

@@ -1,9 +1,9 @@
 //! Requests that come twice, of those verbs that are more or less than one command of the log.
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::identity::Peer;
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
@@ -111,7 +111,7 @@ pub(crate) fn named(byte: u8) -> pb::Mutation {
 
 /// Calls a controller without the command line, which would ask first what became of a request.
 pub(crate) async fn operator(lab: &Lab, id: u64, address: &str) -> ClusterClient<Channel> {
-    quorumfence_node::cluster::install_crypto();
+    quorumfence_node_pki::install_crypto();
     let identity = Context::load(&lab.path("operator.toml")).expect("it was written").identity;
     let tls = identity.client_tls(&Peer::Controller(ControllerId(id)));
     ClusterClient::new(connect(address, tls, PATIENCE).await.expect("it listens"))

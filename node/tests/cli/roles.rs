@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use prost::Message;
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::directory::{AgentDirectory, ControllerDirectory};
-use quorumfence_node::cluster::identity::{Identity, Peer};
-use quorumfence_node::cluster::operator::Context;
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::cluster::token::JoinToken;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node_pki::identity::{Identity, Peer};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
 use tonic::Code;
 use tonic::body::Body;
 use tonic::codegen::http;

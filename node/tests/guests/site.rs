@@ -4,9 +4,9 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use quorumfence_node::config::Profile;
-use quorumfence_node::demo::cluster::Cluster;
-use quorumfence_node::demo::hosts::Host;
+use quorumfence_node_demo::cluster::Cluster;
+use quorumfence_node_demo::hosts::Host;
+use quorumfence_node_server::config::Profile;
 use serde_json::Value;
 
 pub(crate) const PROGRAM: &str = env!("CARGO_BIN_EXE_quorumfence");

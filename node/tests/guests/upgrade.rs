@@ -5,8 +5,8 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
-use quorumfence_node::config::Profile;
-use quorumfence_node::demo::cluster::Cluster;
+use quorumfence_node_demo::cluster::Cluster;
+use quorumfence_node_server::config::Profile;
 
 use crate::site::{PROGRAM, Site, disk, guest, has, printed, until};
 

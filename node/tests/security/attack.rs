@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::authority::Fingerprint;
-use quorumfence_node::cluster::identity::{Identity, Peer};
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::frames::Frames;
-use quorumfence_node::wiring::dial::{connect, open_line};
+use quorumfence_node_client::dial::{connect, open_line};
+use quorumfence_node_pki::authority::Fingerprint;
+use quorumfence_node_pki::identity::{Identity, Peer};
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_server::agent_protocol::codec::Frames;
 use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, pb};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpSocket, TcpStream};

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use quorumfence_drivers::lab::{Laboratory, Pace, remote};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, SystemUuid};
-use quorumfence_node::cluster::authority::Fingerprint;
-use quorumfence_node::cluster::directory::AgentDirectory;
-use quorumfence_node::cluster::operator::Context;
+use quorumfence_node_pki::authority::Fingerprint;
+use quorumfence_node_pki::directory::AgentDirectory;
+use quorumfence_node_pki::operator::Context;
 use tokio::net::UnixListener;
 use tokio::runtime::{Builder, Runtime};
 

@@ -4,8 +4,8 @@ mod authority;
 mod join;
 mod probes;
 mod report;
+mod text;
 mod vote;
-mod words;
 
 use std::collections::BTreeSet;
 

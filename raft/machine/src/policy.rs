@@ -7,11 +7,11 @@ mod admission;
 mod capacity;
 mod drain;
 mod eligibility;
-mod evacuation;
 mod fencing;
 pub(crate) mod guard;
 mod lifecycle;
 mod liveness;
+mod openstack;
 mod placement;
 mod quorum;
 mod recovery;
@@ -55,7 +55,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
         admission::decide(state, host, view, now, clock, &mut decision);
     }
     recovery::decide(state, view, now, clock, &mut decision);
-    evacuation::decide(state, &mut decision);
+    openstack::decide(state, &mut decision);
     for row in state.open_notifications() {
         if state.finding(row, clock).is_some() {
             decision.propose(Change::NotificationSettle { notification: row.at });

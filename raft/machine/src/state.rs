@@ -10,7 +10,6 @@ mod changes;
 mod check;
 mod cluster;
 mod digest;
-mod evacuation;
 mod facts;
 mod fence;
 mod guest;
@@ -19,12 +18,10 @@ mod indexed;
 mod instance;
 pub(crate) mod lifecycle;
 mod location;
-mod notification;
+mod openstack;
 mod recovery;
 mod reserve;
-mod restart;
 mod segment;
-mod service;
 mod settings;
 mod table;
 #[cfg(test)]
@@ -42,7 +39,6 @@ pub use check::Flaw;
 pub(crate) use cluster::REARMED;
 pub use cluster::{Cluster, Controller, JoinToken, JoinTokenState, NEVER_ARMED, REQUESTS_MAX, Rearm, StoredReply};
 pub use digest::Digest;
-pub use evacuation::{Evacuation, EvacuationStage, Evacuee, Route, Teller};
 pub use facts::AgentFacts;
 pub(crate) use fence::unclear_since;
 pub use fence::{Fence, Permit, Proof, ProofClass, Stage};
@@ -52,11 +48,12 @@ pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
-pub use notification::{Notification, Settled};
 pub(crate) use recovery::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
 
+pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, Route, Teller};
+pub use self::openstack::notification::{Notification, Settled};
 use crate::{
     Actor, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState, JoinTokenId,
     LocationId, LocationPolicy, LogIndex, RequestId, Segment, SegmentId, Token, Version, Work,
@@ -81,7 +78,7 @@ pub struct State {
     events: Table<u64, EventRecord>,
     certificates: Table<Actor, Certificates>,
     authority: Table<(), AuthorityRecord>,
-    notifications: Indexed<LogIndex, Notification, notification::Group>,
+    notifications: Indexed<LogIndex, Notification, openstack::notification::Group>,
     evacuations: Table<Token, Evacuation>,
     locations: Table<LocationId, LocationPolicy>,
 }
@@ -101,9 +98,9 @@ impl State {
     pub fn work(&self) -> Vec<Work> {
         let mut work = fence::work(self);
         work.extend(recovery::work(self));
-        work.extend(evacuation::work(self));
-        work.extend(service::work(self));
-        work.extend(restart::work(self));
+        work.extend(openstack::evacuation::work(self));
+        work.extend(openstack::service::work(self));
+        work.extend(openstack::restart::work(self));
         work.extend(lifecycle::power::work(self));
         work.sort();
         work

@@ -1,3 +1,3 @@
 //! Tests of the machine as a whole. What one module does alone is tested beside it.
 
-mod words;
+mod text;

@@ -8,15 +8,15 @@ use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBCompressionType,
     DBRecoveryMode, ErrorKind, InfoLogger, IteratorMode, LogLevel, Options, ReadOptions, WriteBatch,
 };
+use stream::Stream;
 use tokio::sync::oneshot;
 
+use self::offline::Still;
 use super::{Batch, Column, Kv, Op, Pair, Pairs, Range};
 use crate::error::Error;
 use crate::store::chain;
-use still::Still;
-use stream::Stream;
 
-mod still;
+mod offline;
 mod stream;
 mod tail;
 mod torn;

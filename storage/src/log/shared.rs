@@ -6,8 +6,8 @@ use openraft::RaftTypeConfig;
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
 
-use super::borders::Borders;
-use super::recent::Recent;
+use super::bounds::Borders;
+use super::entry_cache::Recent;
 use super::{EntryCodec, put_meta};
 use crate::codec::{corrupt, seal, unseal};
 use crate::error::Error;

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, EventRecord, Rejected, Version};
-use quorumfence_node::cluster::authority::Fingerprint;
-use quorumfence_node::cluster::pin::fetch_authority;
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::authority::Fingerprint;
+use quorumfence_node_pki::pin::fetch_authority;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;

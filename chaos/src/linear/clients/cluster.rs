@@ -6,9 +6,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::identity::Peer;
-use quorumfence_node::cluster::operator::{self, Context};
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::status::{self, Detail};
 use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, pb};

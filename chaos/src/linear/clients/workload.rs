@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use quorumfence_machine::{Segment, Settings};
-use quorumfence_node::cluster::authority::Fingerprint;
-use quorumfence_node::cluster::identity::PendingIdentity;
+use quorumfence_node_pki::authority::Fingerprint;
+use quorumfence_node_pki::identity::PendingIdentity;
 use quorumfence_proto::pb;
 
 use super::super::history::{Object, Operation};

@@ -106,7 +106,7 @@ impl World {
             return Ok(Some("a client waits for an answer".into()));
         }
         let off = self.dark().map_err(|error| format!("{error:#}"))?;
-        let hosts = self.cluster.rig().hosts().iter().map(quorumfence_node::demo::hosts::Host::id);
+        let hosts = self.cluster.rig().hosts().iter().map(quorumfence_node_demo::hosts::Host::id);
         if let Some(host) = hosts.into_iter().find(|host| off.contains(host) || !self.ledger.stands(host)) {
             return Ok(Some(format!("{host} is not back")));
         }

@@ -14,8 +14,8 @@ use std::path::Path;
 
 use anyhow::Context;
 use quorumfence_machine::{HostId, InstanceId, WallMillis};
-use quorumfence_node::demo::cluster::Cluster;
-use quorumfence_node::demo::hosts::Host;
+use quorumfence_node_demo::cluster::Cluster;
+use quorumfence_node_demo::hosts::Host;
 
 use crate::observation::{Cause, Seen};
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow};
 use quorumfence_machine::{ControllerId, HostId, Millis, Power, WallMillis};
-use quorumfence_node::demo::hosts::Host;
+use quorumfence_node_demo::hosts::Host;
 
 use super::{World, told, wall};
 use crate::fault::{Blow, BmcTrouble, Deed, Fault, HostBlow, HypervisorTrouble, Place, Which};

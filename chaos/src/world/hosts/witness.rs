@@ -6,7 +6,8 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, anyhow, ensure};
 use quorumfence_machine::{ControllerId, LogIndex, WallMillis};
-use quorumfence_node::wiring::testimony::{self, Line, Said};
+use quorumfence_node_server::telemetry::apply_observer;
+use quorumfence_node_server::telemetry::apply_observer::{Line, Said};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -86,7 +87,7 @@ impl Witness {
 
 /// Returns when this machine booted. Whoever is interrupted between the two clocks finds too early a moment, so it looks twice.
 fn booted() -> anyhow::Result<Duration> {
-    let look = || SystemTime::UNIX_EPOCH.elapsed().map(|wall| wall - Duration::from_nanos(testimony::now()));
+    let look = || SystemTime::UNIX_EPOCH.elapsed().map(|wall| wall - Duration::from_nanos(apply_observer::now()));
     Ok(look()?.max(look()?))
 }
 

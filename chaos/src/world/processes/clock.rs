@@ -12,7 +12,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, ensure};
 use quorumfence_machine::ControllerId;
-use quorumfence_node::wiring::testimony;
+use quorumfence_node_server::telemetry::apply_observer;
 
 const LIBRARY: &str = include_str!("clock/bend.c");
 
@@ -72,7 +72,8 @@ impl Workshop {
     /// Makes the clocks of a controller's machine, which are right from here on but for their rate.
     pub(super) fn clock(&self, id: ControllerId, rate_ppm: i32) -> anyhow::Result<(Clock, Bend)> {
         let number = i64::try_from(id.0).context("a controller's number")?;
-        let bend = Bend { anchor_ns: testimony::now(), suspended_ns: number * SUSPENDED_NS, rate_ppm: rate_ppm.into() };
+        let bend =
+            Bend { anchor_ns: apply_observer::now(), suspended_ns: number * SUSPENDED_NS, rate_ppm: rate_ppm.into() };
         let path = self.place.join(format!("clock-{}", id.0));
         let anchor = i64::try_from(bend.anchor_ns).context("the time since boot")?;
         let numbers = [anchor, bend.suspended_ns, bend.rate_ppm, 0];
@@ -129,10 +130,10 @@ mod tests {
         let place = tempfile::tempdir().unwrap();
         let (mut clock, bend) = Workshop::open(place.path()).unwrap().clock(ControllerId(2), 500_000).unwrap();
         let wall_before = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_nanos();
-        let before = testimony::now();
+        let before = apply_observer::now();
         clock.jump(-3_600_000).unwrap();
         let (wall, _, since_boot) = told(&clock);
-        let after = testimony::now();
+        let after = apply_observer::now();
         assert!((wall + 3600 * SECOND - i64::try_from(wall_before).unwrap()).abs() < 20 * SECOND);
         assert!(since_boot > i64::try_from(before).unwrap() + 2 * SUSPENDED_NS);
         let straight = bend.straight(since_boot.try_into().unwrap());
@@ -141,7 +142,7 @@ mod tests {
         let (again, monotonic, boot) = told(&clock);
         assert!((again - wall - 3600 * SECOND).abs() < 20 * SECOND);
         // Half as fast again: between the two looks it has run away from this kernel's by half of the time.
-        let gone = i64::try_from(testimony::now() - bend.anchor_ns).unwrap();
+        let gone = i64::try_from(apply_observer::now() - bend.anchor_ns).unwrap();
         let ahead = boot - bend.suspended_ns - i64::try_from(bend.anchor_ns).unwrap();
         assert!(ahead > gone - SECOND / 2 && ahead < gone + gone / 2 + 1, "{ahead} {gone}");
         assert!(monotonic < boot);

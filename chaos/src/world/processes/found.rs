@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
 use quorumfence_machine::{ControllerId, HostId, Segment, Settings};
-use quorumfence_node::config;
+use quorumfence_node_server::config;
 use quorumfence_proto::pb;
 
 use super::controllers::Seat;

@@ -11,7 +11,7 @@ use std::process::Child;
 
 use anyhow::Context;
 use quorumfence_machine::ControllerId;
-use quorumfence_node::cluster::directory::ControllerDirectory;
+use quorumfence_node_pki::directory::ControllerDirectory;
 use quorumfence_proto::pb::MemberRole;
 
 use super::Processes;

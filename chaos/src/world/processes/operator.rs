@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use quorumfence_machine::{ControllerId, HostId, Settings};
-use quorumfence_node::cluster::identity::Peer;
-use quorumfence_node::cluster::operator::{CONTEXT_VARIABLE, Context};
-use quorumfence_node::wiring::dial::connect;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::{CONTEXT_VARIABLE, Context};
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::{ReadRequest, StatusReply};
 use tokio::time::{sleep, timeout};

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::ensure;
 use quorumfence_drivers::lab::{Happening, Laboratory};
 use quorumfence_machine::{BootId, ControllerId, Destination, Event, HostId, InstanceId, LogIndex, Millis};
-use quorumfence_node::wiring::testimony::{self, Line, Said};
+use quorumfence_node_server::telemetry::apply_observer;
+use quorumfence_node_server::telemetry::apply_observer::{Line, Said};
 
 use super::clock::Bend;
 use crate::observation::{Observation, Seen};
@@ -67,17 +68,17 @@ pub(super) struct Judged {
 
 impl Record {
     pub(super) fn begin() -> Self {
-        Self { origin: testimony::now(), inner: Arc::default() }
+        Self { origin: apply_observer::now(), inner: Arc::default() }
     }
 
     /// Returns the time of the run.
     pub(super) fn now(&self) -> Millis {
-        self.millis(testimony::now())
+        self.millis(apply_observer::now())
     }
 
     /// Writes down what happens at this moment.
     pub(super) fn see(&self, seen: Seen) {
-        let at = testimony::now();
+        let at = apply_observer::now();
         self.lock().seen.push((at, seen));
     }
 
@@ -89,7 +90,7 @@ impl Record {
         end();
         let ended = |what: &Happening| matches!(what, Happening::Ended { instance: gone, .. } if *gone == instance);
         let effect = laboratory.facts_from(known).into_iter().find(|fact| ended(&fact.what));
-        let at = effect.map_or_else(testimony::now, |fact| self.nanos(fact.at));
+        let at = effect.map_or_else(apply_observer::now, |fact| self.nanos(fact.at));
         self.lock().seen.push((at, word));
     }
 

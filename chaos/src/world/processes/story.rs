@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::ensure;
 use quorumfence_machine::{HostId, Millis, Reason, Settings, Version};
-use quorumfence_node::wiring::testimony;
+use quorumfence_node_server::telemetry::apply_observer;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::pb::host_state::Kind;
@@ -20,8 +20,7 @@ use super::{Opening, Processes};
 use crate::fault::Fault;
 use crate::journal::Journal;
 use crate::story::{self, Cue, Ending, Prompter, Story};
-use crate::swarm::Profile;
-use crate::swarm::Workload;
+use crate::swarm::{Profile, Workload};
 use crate::world::sim::asides::Aside;
 use crate::world::sim::story::Told;
 
@@ -160,7 +159,7 @@ impl Processes {
             return Ok(());
         };
         self.tasks.spawn(async move {
-            let id = [testimony::now().to_be_bytes(); 2].concat();
+            let id = [apply_observer::now().to_be_bytes(); 2].concat();
             let mutation = Some(pb::Mutation { request: id, reason: String::new() });
             let request = pb::SettingsSetRequest { mutation, settings: Some(settings.into()), from: None };
             let asked: Result<_, Status> = async { lines.to(leader).await?.settings_set(request).await }.await;

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use quorumfence_machine::{BootId, ClusterId, ControllerId, HostId, LogIndex};
-use quorumfence_node::controller::{self, Controller};
+use quorumfence_node_core::controller;
+use quorumfence_node_core::controller::Controller;
 use quorumfence_raft::{Expect, Fatal, Identity, Replica};
 use tokio::time::Instant;
 

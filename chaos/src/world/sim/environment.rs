@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft_rt::AsyncRuntime;
 use quorumfence_drivers::lab::LaboratoryHypervisor;
 use quorumfence_machine::{ControllerId, Device, Doubt, Driver, HostId, Millis, Outcome, Refusal, WallMillis};
-use quorumfence_node::environment::{AgentEnvironment, Devices, Environment, Probes};
+use quorumfence_node_core::environment::{AgentEnvironment, Devices, Environment, Probes};
 use quorumfence_raft::{Clock, Point};
 use tokio::time::Instant;
 

@@ -11,8 +11,10 @@ use quorumfence_machine::{
     BootId, Change, Device, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId, InstanceState, Joiner,
     Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind, SystemUuid,
 };
-use quorumfence_node::agent::{self, Agent, Controllers};
-use quorumfence_node::environment::AgentEnvironment;
+use quorumfence_node_core::agent;
+use quorumfence_node_core::agent::Agent;
+use quorumfence_node_core::environment::AgentEnvironment;
+use quorumfence_node_core::message::Controllers;
 use quorumfence_raft::Peer;
 use tokio::sync::oneshot;
 

@@ -25,7 +25,7 @@ use openraft_rt::AsyncRuntime;
 pub(super) use probes::STORAGE;
 use quorumfence_drivers::lab::Laboratory;
 use quorumfence_machine::{ControllerId, HostId};
-use quorumfence_node::controller::Controller;
+use quorumfence_node_core::controller::Controller;
 use quorumfence_raft::Replica;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};

@@ -6,7 +6,7 @@
 pub mod clouds;
 pub mod credential;
 mod departures;
-pub mod examination;
+pub mod diagnostics;
 mod http;
 mod messages;
 mod reading;

@@ -6,19 +6,21 @@ use std::io::{Write, stderr};
 use std::time::Duration;
 
 use quorumfence_machine::{Change, LogIndex};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::{Exit, Failure, output, view};
 use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Serialize;
 use tokio::time::timeout;
 
 use self::preview::Preview;
-use super::super::client::Client;
-use super::super::foresight::{self, DryRun, Foreseen, foreseen_with_effects};
-use super::super::once::Once;
-use super::super::output::{self, Format, Printed};
-use super::super::progress::Pause;
-use super::super::{Exit, Failure, Globals, view};
+use super::super::Globals;
 use super::doctor::{self, Devices};
 use super::status;
+use crate::cli::dry_run;
+use crate::cli::dry_run::{DryRun, Foreseen, foreseen_with_effects};
+use crate::cli::request_id::Once;
 
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +66,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let foreseen = foresee(&mut client, &reason, &mut preview).await;
     if args.dry_run.is_wanted {
         let document = foreseen?;
-        let text = foresight::text(&document) + &preview.text(globals.output);
+        let text = dry_run::text(&document) + &preview.text(globals.output);
         return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
     }
     // What the doctor finds may be another thing the next time.

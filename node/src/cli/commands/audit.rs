@@ -2,14 +2,16 @@
 
 mod export;
 mod verify;
+mod view;
 
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::understood;
+use quorumfence_node_client::view::carried;
 use quorumfence_proto::pb;
 use quorumfence_raft::{Audited, Link};
 use tonic::Streaming;
 
-use super::super::client::understood;
-use super::super::view::carried;
-use super::super::{Failure, Globals};
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

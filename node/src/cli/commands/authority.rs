@@ -4,7 +4,9 @@ mod retire;
 mod rotate;
 mod show;
 
-use super::super::{Failure, Globals};
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

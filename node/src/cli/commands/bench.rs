@@ -4,9 +4,10 @@ mod commit;
 mod hosts;
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use quorumfence_node_client::Failure;
+use quorumfence_node_demo::bench::hosts::worker;
 
-use super::super::{Failure, Globals};
-use crate::bench::hosts::crew;
+use super::super::Globals;
 
 /// What to measure.
 #[derive(Debug, clap::Subcommand)]
@@ -32,7 +33,7 @@ impl Verb {
         match self {
             Self::Commit(args) => commit::run(args, globals).await,
             Self::Hosts(args) => hosts::run(args, globals).await,
-            Self::Agents => crew::obey().await,
+            Self::Agents => worker::obey().await,
         }
     }
 }

@@ -4,11 +4,12 @@ mod list;
 mod revoke;
 mod rotate;
 
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
-use super::super::client::Client;
-use super::super::{Failure, Globals};
-use crate::cluster::identity::Peer;
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -32,7 +33,7 @@ impl Verb {
 }
 
 fn member(text: &str) -> Result<Peer, String> {
-    text.parse().map_err(|error: crate::cluster::identity::Error| error.to_string())
+    text.parse().map_err(|error: quorumfence_node_pki::identity::Error| error.to_string())
 }
 
 /// Ends what a member has, and returns the entry that did it.
@@ -53,6 +54,6 @@ async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateR
 }
 
 fn bearer(report: &pb::CertificateReport) -> Result<Peer, Failure> {
-    let of = super::super::view::carried(report.of.clone())?;
-    super::super::client::understood::<_, quorumfence_machine::Actor>(of).map(Peer::from)
+    let of = quorumfence_node_client::view::carried(report.of.clone())?;
+    quorumfence_node_client::client::understood::<_, quorumfence_machine::Actor>(of).map(Peer::from)
 }

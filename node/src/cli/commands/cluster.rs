@@ -10,7 +10,9 @@ mod status;
 mod successor;
 mod upgrade;
 
-use super::super::{Failure, Globals};
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

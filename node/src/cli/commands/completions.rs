@@ -2,9 +2,9 @@
 
 use clap::CommandFactory;
 use clap_complete::Shell;
+use quorumfence_node_client::{Failure, output};
 
-use super::super::output;
-use super::super::{Cli, Failure};
+use super::super::Cli;
 
 /// Arguments of `completions`.
 #[derive(Debug, clap::Args)]

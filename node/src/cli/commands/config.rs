@@ -7,11 +7,12 @@ mod validate;
 
 use std::path::Path;
 
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::config::layers::Places;
+use quorumfence_node_server::config::{Agent, Controller, Error, OpenStack, layers};
 use serde::Serialize;
 
-use super::super::{Exit, Failure, Globals};
-use crate::config::layers::{self, Places};
-use crate::config::{Agent, Controller, Error, OpenStack};
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

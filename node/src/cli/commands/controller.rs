@@ -6,9 +6,10 @@ mod run;
 use std::io::Write;
 use std::path::Path;
 
+use quorumfence_node_client::{Exit, Failure};
 use serde::Serialize;
 
-use super::super::{Exit, Failure, Globals};
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Change, Millis, Version};
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Failure, duration};
 use quorumfence_proto::pb;
 
-use super::super::foresight::{DryRun, foresee};
-use super::super::once::Once;
-use super::super::view::print_change;
-use super::super::{Failure, Globals, duration};
+use super::super::Globals;
 use super::status;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]

@@ -22,17 +22,18 @@ use std::fmt::Write;
 use quorumfence_machine::{
     ControllerId, GuestProblem, Host, HostId, Instance, Millis, Outcome, Power, Segment, Settings, Version,
 };
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::{Format, Printed, table};
+use quorumfence_node_client::view::age;
+use quorumfence_node_client::view::problem::{HostProblemView, named};
+use quorumfence_node_client::view::targets::TargetsView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
 use self::grouping::{Likeness, grouped};
-use super::super::client::Client;
+use super::super::Globals;
 use super::super::listing::Look;
-use super::super::output::{Format, Printed, table};
-use super::super::view::age;
-use super::super::view::problem::{HostProblemView, named};
-use super::super::view::targets::TargetsView;
-use super::super::{Exit, Failure, Globals};
 
 /// Rows of a table of hosts, unless it is wide. With more hosts than this, those that are well are left out.
 const HOSTS_SHOWN: usize = 20;

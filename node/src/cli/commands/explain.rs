@@ -4,17 +4,19 @@ mod host;
 mod instance;
 
 use quorumfence_machine::{EventRecord, Fence, Version};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::columns::listing;
+use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::view::event::EventView;
+use quorumfence_node_client::view::fence::FenceView;
+use quorumfence_node_client::view::host::{HostView, host_facts};
+use quorumfence_node_client::view::instance::{InstanceView, instance_facts};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::client::Client;
-use super::super::listing::{Look, listing};
-use super::super::output::{Format, Printed};
-use super::super::view::event::EventView;
-use super::super::view::fence::FenceView;
-use super::super::view::host::{HostView, host_facts};
-use super::super::view::instance::{InstanceView, instance_facts};
-use super::super::{Exit, Failure, Globals};
+use super::super::Globals;
+use super::super::listing::Look;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -19,13 +19,14 @@ mod show;
 use std::time::Duration;
 
 use quorumfence_machine::{Host, HostId, Millis};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
-use super::super::client::{Client, understood};
-use super::super::view::carried;
-use super::super::view::host::HostView;
-use super::super::{Exit, Failure, Globals};
+use super::super::Globals;
 
 /// Pause between two looks at a host that is waited for.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);

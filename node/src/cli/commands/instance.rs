@@ -11,9 +11,11 @@ mod show;
 mod start;
 mod stop;
 
-use super::super::{Failure, Globals};
 pub(super) use guest::Guest;
 pub(super) use list::listed;
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -2,7 +2,9 @@
 
 mod transfer;
 
-use super::super::{Failure, Globals};
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

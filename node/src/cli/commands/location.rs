@@ -1,18 +1,19 @@
 //! `quorumfence location`: groups of segments that inherit a policy.
 
 use quorumfence_machine::{Change, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, Segment};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::view::location::LocationView;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
 use super::policy::{self, InheritableArgs};
 use super::segment;
-use crate::cli::client::{Client, understood};
+use crate::cli::Globals;
 use crate::cli::confirm::{Why, typed_name};
-use crate::cli::foresight::{DryRun, foresee};
+use crate::cli::dry_run::{DryRun, foresee};
 use crate::cli::listing::LookAtList;
-use crate::cli::once::Once;
-use crate::cli::view::location::LocationView;
-use crate::cli::view::print_change;
-use crate::cli::{Exit, Failure, Globals};
+use crate::cli::request_id::Once;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use clap::CommandFactory;
+use quorumfence_node_client::{Exit, Failure, output};
 
-use super::super::output;
-use super::super::{Cli, Exit, Failure};
+use super::super::Cli;
 
 /// Arguments of `manual`.
 #[derive(Debug, clap::Args)]

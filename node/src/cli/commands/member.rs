@@ -8,8 +8,10 @@ mod remove;
 mod replace;
 mod vote;
 
-use super::super::{Failure, Globals};
 pub(super) use list::listed;
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -4,8 +4,10 @@ mod bootstrap_credential;
 
 use std::path::Path;
 
-use super::super::{Exit, Failure, Globals};
-use crate::config::{Controller, OpenStack};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::config::{Controller, OpenStack};
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -5,10 +5,11 @@ mod join;
 
 use std::path::Path;
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure};
 use serde::Serialize;
 
-use super::super::output::Printed;
-use super::super::{Exit, Failure, Globals};
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -1,11 +1,12 @@
 //! What the commands for segments and locations share: the values that can be inherited, and sending a change.
 
 use quorumfence_machine::{Inheritable, PolicyChange};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
-use crate::cli::client::Client;
+use crate::cli::Globals;
 use crate::cli::confirm::typed_name;
-use crate::cli::{Exit, Failure, Globals};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Switch {

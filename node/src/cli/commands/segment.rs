@@ -8,10 +8,12 @@ mod recovery;
 mod set;
 mod values;
 
-use super::super::{Failure, Globals};
 pub(super) use list::listed;
+use quorumfence_node_client::Failure;
 pub(super) use recovery::Selection;
 pub(super) use values::{fields, wait};
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

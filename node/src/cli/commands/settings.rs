@@ -6,7 +6,9 @@ mod policy;
 mod set;
 mod show;
 
-use super::super::{Failure, Globals};
+use quorumfence_node_client::Failure;
+
+use super::super::Globals;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

@@ -3,18 +3,20 @@
 use std::cell::Cell;
 
 use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::columns::listing;
+use quorumfence_node_client::output::{Format, Printed, facts};
+use quorumfence_node_client::view::dash;
+use quorumfence_node_client::view::fence::FenceView;
+use quorumfence_node_client::view::member::MemberView;
+use quorumfence_node_client::view::problem::{HostProblemGroupView, named};
+use quorumfence_node_client::view::settings::SettingsView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::client::{Client, understood};
-use super::super::listing::{Look, listing};
-use super::super::output::{Format, Printed, facts};
-use super::super::view::dash;
-use super::super::view::fence::FenceView;
-use super::super::view::member::MemberView;
-use super::super::view::problem::{HostProblemGroupView, named};
-use super::super::view::settings::SettingsView;
-use super::super::{Exit, Failure, Globals};
+use super::super::Globals;
+use super::super::listing::Look;
 use super::member::listed;
 
 /// Guests and fences that the table names; `-o wide` names all.

@@ -3,16 +3,19 @@
 mod compact;
 mod inspect;
 mod verify;
+pub(super) mod view;
 
 use std::path::PathBuf;
 
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
+use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::Identity;
 use quorumfence_raft::offline::{Error, Place, Survey};
 
-use super::super::view::store::StoreView;
-use super::super::{Exit, Failure, Globals, places};
-use crate::cluster::directory::{ControllerDescription, ControllerDirectory};
-use crate::wiring::controller;
+use self::view::StoreView;
+use super::super::Globals;
+use crate::cli::paths;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]
@@ -39,7 +42,7 @@ impl Verb {
 #[derive(Debug, clap::Args)]
 pub(super) struct Whose {
     /// Where the controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
+    #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     pub(super) data_dir: PathBuf,
 }
 

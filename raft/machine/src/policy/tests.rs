@@ -1,10 +1,10 @@
 //! What one controller concludes from its evidence, and what the leader proposes.
 
-mod brakes;
+mod capacity;
 mod evidence;
+mod limits;
 mod moves;
 mod quorum;
-mod room;
 mod site;
 
 use crate::state::tests_rig::{Rig, boot, host, instance};

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use super::openstack::{evacuation, notification, restart, service};
 use super::{
     Cluster, Controller, EVENTS_MAX, JoinToken, NEVER_ARMED, REQUESTS_MAX, Rearm, State, StoredReply, authority,
-    certificates, cluster, evacuation, fence, guest, host, lifecycle, location, notification, recovery, restart,
-    segment, service, vote,
+    certificates, cluster, fence, guest, host, lifecycle, location, recovery, segment, vote,
 };
 use crate::{
     Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,

@@ -1,20 +1,19 @@
 //! Fences: from the decision over permits and attempts to the proof.
 
 mod attempt;
+mod confirmation;
 mod permit;
-mod word;
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use std::collections::BTreeSet;
-
 use self::attempt::Failed;
+pub(crate) use self::confirmation::unclear_since;
+pub(super) use self::confirmation::{Word, confirm_dead};
 pub use self::permit::Permit;
 pub(super) use self::permit::{Request, grant};
-pub(crate) use self::word::unclear_since;
-pub(super) use self::word::{Word, confirm_dead};
 use super::apply::Effect;
 use super::{AgentFacts, Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};

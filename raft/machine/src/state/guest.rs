@@ -4,7 +4,7 @@ mod boot;
 mod copies;
 mod custody;
 mod migration;
-mod request;
+pub(super) mod request;
 mod status;
 
 use std::borrow::Cow;

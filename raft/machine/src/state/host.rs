@@ -11,9 +11,9 @@ use serde::{Deserialize, Serialize};
 pub(super) use self::enrolment::{Login, change_login, enrol};
 pub(super) use self::group::Group;
 use super::apply::Effect;
+use super::openstack::{evacuation, service};
 use super::{
-    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, evacuation, guest, instance, lifecycle,
-    recovery, service,
+    AgentFacts, Fence, Instance, RecoveryStage, Stage, State, certificates, guest, instance, lifecycle, recovery,
 };
 use crate::{
     Added, AgentReport, Availability, BootId, ClusterTime, ControllerId, Enrolment, Event, Evidence, HostId, HostLife,

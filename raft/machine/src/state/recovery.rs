@@ -4,18 +4,18 @@ mod death;
 
 use std::collections::BTreeSet;
 
+pub(crate) use self::death::waits_for_lists;
+pub(super) use self::death::{keep_unsettled, may_have_died, remember_deaths, settle_deaths, to_be_listed};
 use super::apply::Effect;
+use super::openstack::evacuation;
 use super::{
-    AgentFacts, Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, evacuation, guest,
-    instance, reserve,
+    AgentFacts, Assignment, Fence, Host, HostState, Instance, Recovery, RecoveryStage, Stage, State, guest, instance,
+    reserve,
 };
 use crate::{
     Added, AgentReport, BootId, ClusterTime, Destination, Event, Finding, HostId, InstanceId, InstanceState, LogIndex,
     Move, Outcome, Parking, Refusal, Rejected, Reply, StartWork, StopWork, Stray, Token, Work,
 };
-
-pub(crate) use self::death::waits_for_lists;
-pub(super) use self::death::{keep_unsettled, may_have_died, remember_deaths, settle_deaths, to_be_listed};
 
 /// Opens the recovery of everything that a fenced host ran or was about to run, and of what other hands had moved there, if
 /// its owner can never tell any more. What it had let go and another host runs goes to that host.

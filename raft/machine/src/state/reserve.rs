@@ -9,7 +9,8 @@
 
 use super::apply::Effect;
 use super::host::Group;
-use super::{EvacuationStage, State, service};
+use super::openstack::service;
+use super::{EvacuationStage, State};
 use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceNews};
 
 /// Takes a person's word, which also ends what a monitor said. Nova is told again where it is said again.

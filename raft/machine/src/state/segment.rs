@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::apply::Effect;
-use super::{AgentFacts, Host, HostState, State, certificates, evacuation, location, reserve, waits_for_lists};
+use super::openstack::evacuation;
+use super::{AgentFacts, Host, HostState, State, certificates, location, reserve, waits_for_lists};
 use crate::{
     Added, Enrolment, Event, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField, RecoveryMethod,
     Rejected, Reply, Rules, Segment, SegmentId, Stay,

@@ -1,4 +1,4 @@
-//! What the controllers keep of one agent's lists, by the rules of `node/src/controller/board.rs`.
+//! What the controllers keep of one agent's lists, by the rules of `node/core/src/controller/local_state.rs`.
 
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{AgentReport, HostId, LogIndex, Millis, State};

@@ -9,9 +9,9 @@
 //! | --- | --- | --- |
 //! | `life.rs` | what a seed makes of a story | |
 //! | `people.rs` | moves by hand, power cuts and the like | `node/drivers/src/lab/world.rs` |
-//! | `duty.rs` | what agents and controllers do | `node/src/leader.rs` |
-//! | `machine.rs` | a host as it is, and its agent's lists | `node/src/agent/inventory.rs` |
-//! | `line.rs` | which lists are proposed | `node/src/controller/board.rs` |
+//! | `duty.rs` | what agents and controllers do | `node/core/src/controller/leader.rs` |
+//! | `machine.rs` | a host as it is, and its agent's lists | `node/core/src/agent/inventory.rs` |
+//! | `line.rs` | which lists are proposed | `node/core/src/controller/local_state.rs` |
 //! | `ending.rs`, `promise.rs` | how every story ends, and what it is judged by | |
 //!
 //! An agent carries an order out in the moment in which the log says that it is due, or stands still for a while before it does;

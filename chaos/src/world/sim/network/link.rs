@@ -15,9 +15,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use quorumfence_machine::{BootId, Doubt, Holding, HostId, InstanceId, Outcome};
-use quorumfence_node::agent::{AgentMessage, ControllerMessage};
-use quorumfence_node::controller::{Backlog, Controller};
-use quorumfence_node::environment::{Link, LinkError};
+use quorumfence_node_core::controller::{Backlog, Controller};
+use quorumfence_node_core::environment::{Link, LinkError};
+use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 use quorumfence_raft::Peer;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};

@@ -6,11 +6,12 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::hypervisor::guard::{GuardFiles, Hook, OVERRIDE_LIFE};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_server::config;
 use serde::Serialize;
 
-use crate::cli::output::{self, Printed};
-use crate::cli::{Exit, Failure, Globals, places};
-use crate::{config, wiring};
+use crate::cli::{Globals, paths};
 
 const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
 const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
@@ -24,7 +25,7 @@ pub enum Verb {
     /// Write the hook scripts. The package has them for an agent in the default directory.
     Install {
         /// The agent's directory.
-        #[arg(long, value_name = "DIRECTORY", default_value = places::AGENT_DIRECTORY)]
+        #[arg(long, value_name = "DIRECTORY", default_value = paths::AGENT_DIRECTORY)]
         data_dir: PathBuf,
         /// libvirt's directory of hooks.
         #[arg(long, value_name = "DIRECTORY", default_value = "/etc/libvirt/hooks")]
@@ -71,7 +72,7 @@ impl Verb {
                 format!("installed the start guard in {hooks}; 'systemctl reload libvirtd' loads it")
             }
             Self::Allow { guest } => {
-                let files = GuardFiles::new(Path::new(places::AGENT_DIRECTORY));
+                let files = GuardFiles::new(Path::new(paths::AGENT_DIRECTORY));
                 files.allow_once(&guest).map_err(|error| unwritten("the override", &error))?;
                 format!(
                     "the start guard lets {guest} start once on this host, within {} minutes",
@@ -91,7 +92,7 @@ fn unwritten(what: &str, error: &io::Error) -> Failure {
 
 fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
     let quoted = |path: PathBuf| format!("'{}'", path.to_string_lossy().replace('\'', r"'\''"));
-    let qemu_hook = QEMU_HOOK.replacen(places::AGENT_DIRECTORY, &quoted(data_dir.canonicalize()?), 1).replacen(
+    let qemu_hook = QEMU_HOOK.replacen(paths::AGENT_DIRECTORY, &quoted(data_dir.canonicalize()?), 1).replacen(
         "/usr/bin/quorumfence",
         &quoted(std::env::current_exe()?),
         1,
@@ -111,7 +112,8 @@ fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
 fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let xml = io::read_to_string(io::stdin().take(INPUT_BYTES_MAX)).map_err(|error| failed(&error))?;
-    let boot = wiring::agent::boot(Path::new(config::BOOT_ID_FILE)).map_err(|error| failed(&error))?;
+    let boot = quorumfence_node_server::daemon::agent::boot(Path::new(config::BOOT_ID_FILE))
+        .map_err(|error| failed(&error))?;
     let files = GuardFiles::new(data_dir);
     let hook = Hook::new(&files, boot, &xml).map_err(|error| failed(&error))?;
     hook.run(phase).map_err(|error| failed(&error))?.map_or(Ok(()), |refusal| Err(Failure::new(Exit::Held, refusal)))

@@ -3,16 +3,18 @@
 use std::path::PathBuf;
 
 use quorumfence_machine::{ClusterId, HostId, LogIndex};
+use quorumfence_node_client::join::{Target, cluster_of, controllers, join};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::directory::{AgentDescription, AgentDirectory};
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_server::config;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::join::{Target, cluster_of, controllers, join};
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
-use crate::cluster::directory::{AgentDescription, AgentDirectory};
-use crate::cluster::identity::Peer;
-use crate::config;
+use crate::cli::paths;
 
 /// Arguments of `agent join`.
 #[derive(Debug, clap::Args)]
@@ -23,7 +25,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     host: HostId,
     /// Where this agent keeps its identity.
-    #[arg(long, value_name = "DIR", default_value = places::AGENT_DIRECTORY)]
+    #[arg(long, value_name = "DIR", default_value = paths::AGENT_DIRECTORY)]
     data_dir: PathBuf,
     /// The hypervisor's connection URI.
     #[arg(long, value_name = "URI", default_value = "qemu:///system")]

@@ -2,11 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::view::problem::named;
 use quorumfence_proto::pb;
 use serde::Serialize;
-
-use crate::cli::output::Format;
-use crate::cli::view::problem::named;
 
 /// The actions of [`pb::ArmEffect`], gravest first, with their words.
 const ACTIONS: [(&str, &str); 5] = [

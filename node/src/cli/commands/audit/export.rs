@@ -5,14 +5,15 @@ use std::io::{self, BufReader, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use tonic::Streaming;
 
-use super::super::super::client::Client;
-use super::super::super::output::{self, Printed};
+use super::super::super::Globals;
 use super::super::super::trail::{self, Chain, Exported, Flaw};
-use super::super::super::{Exit, Failure, Globals};
 use super::next;
 
 /// Arguments of `audit export`.

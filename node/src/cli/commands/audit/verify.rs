@@ -5,15 +5,15 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 
-use super::super::super::client::Client;
-use super::super::super::output;
+use super::super::super::Globals;
 use super::super::super::trail::{self, Chain, Exported};
-use super::super::super::view::audit::{Finding, TrailView, Weight, found, trail_table};
-use super::super::super::{Exit, Failure, Globals};
 use super::super::member::listed;
 use super::next;
+use super::view::{Finding, TrailView, Weight, found, trail_table};
 
 /// Arguments of `audit verify`.
 #[derive(Debug, clap::Args)]

@@ -1,13 +1,14 @@
 //! `quorumfence authority retire`
 
 use quorumfence_machine::{AuthorityStep, Change};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 
+use super::super::super::Globals;
 use super::super::super::confirm::typed_name;
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
 use super::show;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `authority retire`.
 #[derive(Debug, clap::Args)]

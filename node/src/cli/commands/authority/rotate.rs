@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_pki::external_ca;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::foresight::{DryRun, foreseen};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
-use crate::cluster::brought;
+use super::super::super::Globals;
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::Once;
 
 /// Arguments of `authority rotate`.
 #[derive(Debug, clap::Args)]
@@ -28,8 +29,10 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let own =
-        args.ca_cert.zip(args.ca_key).map(|(certificate, key)| brought::read(&certificate, &key, SystemTime::now()));
+    let own = args
+        .ca_cert
+        .zip(args.ca_key)
+        .map(|(certificate, key)| external_ca::read(&certificate, &key, SystemTime::now()));
     let brought = own.transpose().map_err(|error| Failure::of(Exit::Usage, &error))?.map(|own| pb::ClearAuthority {
         ca_pem: own.certificate_pem().into(),
         ca_key_pem: String::from_utf8_lossy(own.key_pem().expose()).into_owned(),

@@ -1,14 +1,15 @@
 //! `quorumfence authority show`
 
 use quorumfence_machine::Actor;
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Failure, output};
+use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::{Client, understood};
+use super::super::super::Globals;
 use super::super::super::listing::Look;
-use super::super::super::output::{self, Printed};
-use super::super::super::{Failure, Globals};
-use crate::cluster::identity::Peer;
 
 /// Arguments of `authority show`.
 #[derive(Debug, clap::Args)]

@@ -2,15 +2,16 @@
 
 use std::time::Duration;
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, duration, output};
+use quorumfence_node_demo::bench::commits::{Commits, Traces};
+use quorumfence_node_demo::bench::load::{Asked, Figures, Load};
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals, confirm, duration};
+use super::super::super::{Globals, confirm};
 use super::{millis, progress};
-use crate::bench::commits::{Commits, Traces};
-use crate::bench::load::{Asked, Figures, Load};
-use crate::cluster::operator::Context;
 
 /// A client that waits for longer than an election takes asks another controller.
 const PATIENCE: Duration = Duration::from_secs(5);

@@ -3,12 +3,13 @@
 use std::str::FromStr;
 use std::time::Duration;
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, duration, output};
+use quorumfence_node_demo::bench::hosts::{Borne, Fencing, Fleet, Missed, Size};
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals, duration};
+use super::super::super::Globals;
 use super::{millis, progress};
-use crate::bench::hosts::{Borne, Fencing, Fleet, Missed, Size};
 
 /// Arguments of `bench hosts`.
 #[derive(Debug, clap::Args)]

@@ -3,14 +3,16 @@
 use std::time::SystemTime;
 
 use quorumfence_machine::WallMillis;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::columns::{Column, Listed};
+use quorumfence_node_client::view::{dash, instant};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::Client;
-use super::super::super::listing::{Column, Listed, LookAtList};
-use super::super::super::output::Printed;
-use super::super::super::view::{dash, instant};
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
+use super::super::super::listing::LookAtList;
 use super::{bearer, listed};
 
 /// Arguments of `cert list`.

@@ -1,15 +1,16 @@
 //! `quorumfence cert revoke`
 
 use quorumfence_machine::{CertificatesEnd, Change};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
+use super::super::super::Globals;
 use super::super::super::confirm::{Why, typed_name};
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
 use super::{bearer, end, listed, member};
-use crate::cluster::identity::Peer;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `cert revoke`.
 #[derive(Debug, clap::Args)]

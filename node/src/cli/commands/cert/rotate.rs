@@ -1,14 +1,15 @@
 //! `quorumfence cert rotate`
 
 use quorumfence_machine::{CertificatesEnd, Change};
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals, output};
+use super::super::super::Globals;
 use super::{end, member};
-use crate::cluster::identity::Peer;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `cert rotate`.
 #[derive(Debug, clap::Args)]

@@ -5,17 +5,19 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::{Printed, facts};
+use quorumfence_node_client::view::{dash, instant};
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::file;
+use quorumfence_node_pki::file::Readers;
 use quorumfence_proto::pb;
 use quorumfence_raft::{Backup, SNAPSHOT_BYTES_MAX};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::super::super::client::Client;
-use super::super::super::output::{self, Printed, facts};
-use super::super::super::view::store::{rows, rows_in_words};
-use super::super::super::view::{dash, instant};
-use super::super::super::{Exit, Failure, Globals};
-use crate::cluster::file::{self, Readers};
+use super::super::super::Globals;
+use crate::cli::commands::store::view::{rows, rows_in_words};
 
 /// Largest backup: the largest snapshot, and its members.
 const BACKUP_BYTES_MAX: u64 = SNAPSHOT_BYTES_MAX + (1 << 20);

@@ -3,11 +3,10 @@
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_raft::Peer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
-
-use super::super::super::{Exit, Failure};
 
 /// A controller that lives takes a connection in this time, also on a busy network.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);

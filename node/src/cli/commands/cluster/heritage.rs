@@ -4,9 +4,8 @@ use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
     Actor, AuthorityRecord, Certificates, Cluster, ClusterId, Host, LogIndex, Record, Rotation, State,
 };
-
-use crate::cluster::authority;
-use crate::cluster::signer::Signer;
+use quorumfence_node_pki::authority;
+use quorumfence_node_pki::signer::Signer;
 
 /// Whether a cluster that begins again is the same one to its members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

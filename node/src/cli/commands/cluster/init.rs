@@ -5,17 +5,22 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use quorumfence_machine::{ClusterId, ControllerId, HostId, LogIndex};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::authority::Authority;
+use quorumfence_node_pki::directory::{
+    ControllerDescription, ControllerDirectory, ControllerFiles, Entry, draw_cluster_key,
+};
+use quorumfence_node_pki::external_ca;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::config;
+use quorumfence_node_server::config::Profile;
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::super::controller::{check_config_place, write_config};
-use crate::cluster::authority::Authority;
-use crate::cluster::brought;
-use crate::cluster::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry, draw_cluster_key};
-use crate::cluster::identity::Peer;
-use crate::cluster::operator::Context;
-use crate::config::{self, Profile};
+use crate::cli::paths;
 
 /// The first controller's id.
 const FIRST: ControllerId = ControllerId(1);
@@ -27,7 +32,7 @@ pub struct Args {
     #[arg(long, default_value = "quorumfence")]
     name: HostId,
     /// Where this controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
+    #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     /// Where this controller listens.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
@@ -85,7 +90,7 @@ pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let authority = match (&args.ca_cert, &args.ca_key) {
         (Some(certificate), Some(key)) => {
-            brought::read(certificate, key, now).map_err(|error| Failure::of(Exit::Usage, &error))?
+            external_ca::read(certificate, key, now).map_err(|error| Failure::of(Exit::Usage, &error))?
         }
         (_, _) => Authority::create(&cluster, now).map_err(|error| failed(&error))?,
     };

@@ -3,14 +3,15 @@
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::offline;
 
-use super::super::super::foresight::DryRun;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::super::store::Whose;
 use super::heritage::Heritage;
 use super::successor::{Successor, Vouched};
-use crate::wiring::controller;
+use crate::cli::dry_run::DryRun;
 
 /// Where the old store is kept, below the data directory.
 const KEPT: &str = "store-before-recovery";

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 
-use super::super::super::foresight::DryRun;
-use super::super::super::{Exit, Failure, Globals, places};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::daemon::controller;
+
+use super::super::super::Globals;
 use super::backup;
 use super::heritage::Heritage;
 use super::successor::{Successor, Vouched};
-use crate::wiring::controller;
+use crate::cli::dry_run::DryRun;
+use crate::cli::paths;
 
 /// Arguments of `cluster restore`.
 #[derive(Debug, clap::Args)]
@@ -16,7 +19,7 @@ pub struct Args {
     #[arg(value_name = "FILE")]
     file: PathBuf,
     /// A saved copy of one controller's directory, without its store: who it is, and the cluster's keys.
-    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
+    #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     /// Begin under another cluster id and another authority: no member of the old cluster is let in before it joins again.
     #[arg(long)]

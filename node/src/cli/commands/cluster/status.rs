@@ -3,15 +3,17 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{ControllerId, LogIndex};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::columns::{Column, Listed};
+use quorumfence_node_client::view::member::MemberView;
+use quorumfence_node_client::view::{age, dash};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::Client;
-use super::super::super::listing::{Column, Listed, LookAtList};
-use super::super::super::output::Printed;
-use super::super::super::view::member::MemberView;
-use super::super::super::view::{age, dash};
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
+use super::super::super::listing::LookAtList;
 
 /// Arguments of `cluster status`.
 #[derive(Debug, clap::Args)]

@@ -6,21 +6,23 @@ use std::time::SystemTime;
 
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{ClusterId, HostId};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::authority::Authority;
+use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
+use quorumfence_node_pki::file;
+use quorumfence_node_pki::file::Readers;
+use quorumfence_node_pki::signer::Signer;
+use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::offline::{self, Beginning, Place, Restoration};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
+use super::super::super::Globals;
 use super::super::super::confirm::typed_name;
-use super::super::super::foresight::Foreseen;
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals};
 use super::gone::Dead;
 use super::heritage::{self, Heritage};
-use crate::cluster::authority::Authority;
-use crate::cluster::directory::{ControllerDescription, ControllerDirectory};
-use crate::cluster::file::{self, Readers};
-use crate::cluster::signer::Signer;
-use crate::wiring::controller;
+use crate::cli::dry_run::Foreseen;
 
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";

@@ -1,14 +1,15 @@
 //! `quorumfence cluster upgrade`
 
 use quorumfence_machine::LogIndex;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
+use super::super::super::Globals;
 use super::super::super::confirm::typed_name;
-use super::super::super::foresight::{DryRun, foreseen};
-use super::super::super::once::Once;
-use super::super::super::output::{self, Printed};
-use super::super::super::{Failure, Globals};
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::Once;
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, clap::Args)]

@@ -2,13 +2,14 @@
 
 use std::path::PathBuf;
 
+use quorumfence_node_client::output::{Printed, table};
+use quorumfence_node_client::view::dash;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_server::config::reload::differences;
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed, table};
-use super::super::super::view::dash;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::accepted;
-use crate::config::reload::differences;
 
 /// Arguments of `config diff`.
 #[derive(Debug, clap::Args)]

@@ -4,11 +4,10 @@
 
 use std::collections::BTreeMap;
 
+use quorumfence_node_client::{Failure, output};
+use quorumfence_node_server::config::{Agent, CERTIFICATE_LIFE_SECONDS_MIN, Controller, File};
 use quorumfence_raft::SNAPSHOTS_KEPT_MIN;
 use serde::Serialize;
-
-use super::super::super::{Failure, output};
-use crate::config::{Agent, CERTIFICATE_LIFE_SECONDS_MIN, Controller, File};
 
 /// Arguments of `config schema`.
 #[derive(Debug, clap::Args)]

@@ -2,17 +2,19 @@
 
 use std::path::PathBuf;
 
+use quorumfence_node_client::output::{Printed, table};
+use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed, table};
-use super::super::super::{Failure, Globals, places};
+use super::super::super::Globals;
 use super::accepted;
+use crate::cli::paths;
 
 /// Arguments of `config show`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The configuration of a controller or an agent.
-    #[arg(value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     file: PathBuf,
     /// Show the file, those beside it and the defaults together; the same is shown without it.
     #[arg(long)]

@@ -2,17 +2,19 @@
 
 use std::path::PathBuf;
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed};
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::accepted;
+use crate::cli::paths;
 
 /// Arguments of `config validate`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The configuration of a controller or an agent.
-    #[arg(value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     file: PathBuf,
 }
 

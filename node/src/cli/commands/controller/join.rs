@@ -4,18 +4,21 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::secret::{ClusterKey, Secret};
 use quorumfence_machine::{ClusterId, ControllerId};
+use quorumfence_node_client::join::{Admitted, Target, join};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::authority::Authority;
+use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry};
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_server::config;
+use quorumfence_node_server::config::Profile;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::join::{Admitted, Target, join};
-use super::super::super::output::{self, Printed};
-use super::super::super::view::carried;
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::{check_config_place, write_config};
-use crate::cluster::authority::Authority;
-use crate::cluster::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry};
-use crate::cluster::identity::Peer;
-use crate::config::{self, Profile};
+use crate::cli::paths;
 
 /// Arguments of `controller join`.
 #[derive(Debug, clap::Args)]
@@ -23,7 +26,7 @@ pub struct Args {
     #[command(flatten)]
     target: Target,
     /// Where this controller keeps its identity and database.
-    #[arg(long, value_name = "DIR", default_value = places::CONTROLLER_DIRECTORY)]
+    #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
     /// Where this controller listens.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]

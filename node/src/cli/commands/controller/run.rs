@@ -2,22 +2,26 @@
 
 use std::path::PathBuf;
 
-use super::super::super::{Exit, Failure, Globals, places};
-use crate::config;
-use crate::wiring;
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::config;
+
+use super::super::super::Globals;
+use crate::cli::paths;
 
 /// Arguments of `controller run`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The controller's configuration.
-    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
 
 pub(super) async fn run(args: Args, _globals: &Globals) -> Result<(), Failure> {
-    wiring::process::raise_file_limit();
+    quorumfence_node_server::daemon::process::raise_file_limit();
     let config = config::Controller::load(&args.config).map_err(|error| Failure::of(Exit::Usage, &error))?;
-    let running = wiring::controller::start(&config).await.map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let running = quorumfence_node_server::daemon::controller::start(&config)
+        .await
+        .map_err(|error| Failure::of(Exit::Failed, &error))?;
     let ended = running.until_stopped(|| config::Controller::load(&args.config)).await;
     ended.map_err(|error| Failure::of(Exit::Failed, &error))
 }

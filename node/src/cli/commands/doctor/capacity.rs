@@ -55,7 +55,7 @@ mod tests {
         let of_three = |percent| {
             let mut patient = patient();
             patient.hosts.push(patient.hosts[0].clone());
-            patient.hosts[2].id = crate::sample::host("c");
+            patient.hosts[2].id = quorumfence_node_core::sample::host("c");
             patient.segments[0].minimum_healthy_percent = percent;
             let Check { seen, findings, .. } = check(&patient);
             (seen, findings.len())

@@ -47,11 +47,11 @@ pub(super) fn grouped<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Fi
 #[cfg(test)]
 mod tests {
     use quorumfence_machine::Host;
+    use quorumfence_node_client::output::Format;
+    use quorumfence_node_core::sample::host;
 
     use super::super::Diagnosis;
     use super::super::sample::patient;
-    use crate::cli::output::Format;
-    use crate::sample::host;
 
     fn unheard_and_without_devices(hosts: usize) -> Diagnosis {
         let mut patient = patient();

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_drivers::hypervisor::ties::{Tie, ties};
+use quorumfence_drivers::hypervisor::host_dependencies::{Tie, ties};
 use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::view::targets::TargetsView;
 
 use super::{Check, Finding, Patient, named, short_table};
-use crate::cli::output::Format;
-use crate::cli::view::targets::TargetsView;
 
 /// With more protected guests the table shows only those without a target, unless it is wide.
 const GUESTS_SHOWN: usize = 20;

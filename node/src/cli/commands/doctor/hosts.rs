@@ -1,9 +1,9 @@
 //! The hosts: which take part, and whether every controller hears them.
 
 use quorumfence_machine::{ControllerId, Host, HostState, Millis};
+use quorumfence_node_client::view::problem::span;
 
 use super::{Check, Finding, Grade, HostProblemView, Patient, Sight, grouped};
-use crate::cli::view::problem::span;
 
 /// Heartbeats that may be missing before a host counts as not heard.
 const BEATS_MISSED: u64 = 3;

@@ -6,6 +6,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorumfence_machine::{
     Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Refusal, WallMillis,
 };
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::targets::TargetsView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::contact::Kind;
 use quorumfence_proto::{convert, pb};
@@ -13,11 +18,6 @@ use quorumfence_raft::{Clock as _, SystemClock};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::super::super::client::{Client, understood};
-use super::super::super::progress::waiting;
-use super::super::super::view::carried;
-use super::super::super::view::targets::TargetsView;
-use super::super::super::{Exit, Failure};
 use super::super::{instance, segment, status};
 use super::{Clock, Devices, Glance, Member, Patient, Readings, Sight};
 

@@ -2,22 +2,24 @@
 
 use std::path::PathBuf;
 
-use quorumfence_drivers::hypervisor::nova::examination::{ComputeHost, Examination, TPM_STAYS, Trial};
+use quorumfence_drivers::hypervisor::nova::diagnostics::{ComputeHost, Examination, TPM_STAYS, Trial};
 use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::output::{Format, Printed, table};
+use quorumfence_node_client::{Exit, Failure, output};
 use serde::Serialize;
 
-use super::super::super::output::{self, Format, Printed, table};
-use super::super::super::progress::waiting;
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::super::openstack::cloud_of;
 use super::super::segment::Selection;
 use super::HOSTS_SHOWN;
+use crate::cli::paths;
 
 /// Arguments of `doctor openstack`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
     /// The configuration of a controller, on its own machine: it names the cloud.
-    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
     /// Every host reaches every disk, as in segments with '--instances nova-shared-disks'.
     #[arg(long)]

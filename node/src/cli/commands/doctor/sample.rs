@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use quorumfence_machine::{
     Actor, Change, ControllerId, Evidence, InstanceState, Millis, Outcome, Power, Verdict, Vote,
 };
+use quorumfence_node_core::sample::{Log, ME, boot, host, instance, report};
 
 use super::{Clock, Glance, Member, Patient, Readings, Sight};
-use crate::sample::{Log, ME, boot, host, instance, report};
 
 pub(super) fn patient() -> Patient {
     let mut log = Log::of(&["a", "b"]);

@@ -1,9 +1,9 @@
 //! Settings that are allowed, and break a chain of times: somebody waits for less than another may still take.
 
 use quorumfence_machine::{Millis, Segment, Settings};
+use quorumfence_node_core::agent::LEASE;
 
 use super::{Check, Finding, Patient};
-use crate::agent::LEASE;
 
 /// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.
 const SILENCE_MIN: Millis = Millis(30_000);

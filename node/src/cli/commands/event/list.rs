@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use quorumfence_machine::{EventRecord, Version};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::Format;
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::view::event::EventView;
+use quorumfence_node_client::{Failure, output};
 use quorumfence_proto::pb;
 use tokio::time::sleep;
 
-use super::super::super::client::{Client, understood};
-use super::super::super::output::{self, Format};
-use super::super::super::progress::Pause;
-use super::super::super::view::event::EventView;
-use super::super::super::{Failure, Globals, listing};
+use super::super::super::{Globals, listing};
 
 /// Pause before a broken stream is opened again at another controller.
 const REOPEN_PAUSE: Duration = Duration::from_millis(300);
@@ -43,7 +44,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         events.push(record.into());
     }
     if !args.columns.is_empty() || globals.output == Format::Name {
-        return output::write(&listing::list(globals.output, &columns, &events));
+        return output::write(&output::columns::list(globals.output, &columns, &events));
     }
     output::print(globals.output, &events, |events| events.iter().map(EventView::line).collect())
 }

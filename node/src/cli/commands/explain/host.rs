@@ -1,10 +1,11 @@
 //! `quorumfence explain host`
 
 use quorumfence_machine::HostId;
+use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
+use super::super::super::Globals;
 use super::super::super::listing::Look;
-use super::super::super::{Failure, Globals};
 use super::explain;
 
 /// Arguments of `explain host`.

@@ -1,9 +1,10 @@
 //! `quorumfence explain instance`
 
+use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
+use super::super::super::Globals;
 use super::super::super::listing::Look;
-use super::super::super::{Failure, Globals};
 use super::super::instance::Guest;
 use super::explain;
 

@@ -1,12 +1,13 @@
 //! `quorumfence fence cancel`
 
 use quorumfence_machine::{HostId, HostStep};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 
 use super::super::host::order::Order;
-use crate::cli::foresight::DryRun;
-use crate::cli::once::Once;
-use crate::cli::view::print_change;
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// Arguments of `fence cancel`.
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,13 @@
 //! `quorumfence fence status`
 
 use quorumfence_machine::{Fence, HostId};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::fence::FenceView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::listing::LookAtList;
-use super::super::super::view::fence::FenceView;
-use super::super::super::{Exit, Failure, Globals};
 
 /// Arguments of `fence status`.
 #[derive(Debug, clap::Args)]

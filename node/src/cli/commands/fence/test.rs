@@ -1,15 +1,16 @@
 //! `quorumfence fence test`
 
 use quorumfence_machine::{Driver, HostId, Outcome, Power, SystemUuid};
+use quorumfence_node_client::client::understood;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::columns::{Column, Listed, listing};
+use quorumfence_node_client::view::host::driver;
+use quorumfence_node_client::view::{age, carried, dash};
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::client::understood;
-use super::super::super::listing::{Column, Listed, listing};
-use super::super::super::output::{self, Printed};
-use super::super::super::view::host::driver;
-use super::super::super::view::{age, carried, dash};
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 
 /// Arguments of `fence test`.
 #[derive(Debug, clap::Args)]

@@ -3,15 +3,16 @@
 use std::time::Duration;
 
 use quorumfence_machine::{BootId, Change, HostId};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::confirm::{somebody_is_there, typed_name};
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
 use super::wait_until;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `host confirm-dead`.
 #[derive(Debug, clap::Args)]

@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 
 use quorumfence_machine::HostId;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::foresight::{DryRun, foreseen};
-use super::super::super::once::{Once, whatever_password};
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
 use super::enrol::{address, password};
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::{Once, whatever_password};
 
 /// Arguments of `host credentials`.
 #[derive(Debug, clap::Args, serde::Serialize)]

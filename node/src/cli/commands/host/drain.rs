@@ -8,17 +8,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorumfence_machine::{ClusterTime, GuestAction, HostId, InstanceId, InstanceState, Migration, Millis};
+use quorumfence_node_client::client::{Client, mutation};
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::print_step;
+use quorumfence_node_client::{Exit, Failure, duration, output};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use self::plan::{Row, Status};
-use crate::cli::client::{Client, mutation};
+use crate::cli::Globals;
 use crate::cli::commands::instance::Guest;
-use crate::cli::foresight::DryRun;
-use crate::cli::once::Once;
-use crate::cli::progress::waiting;
-use crate::cli::view::print_step;
-use crate::cli::{Exit, Failure, Globals, duration, output};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 const POLL: Duration = Duration::from_millis(250);
 

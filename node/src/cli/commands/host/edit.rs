@@ -1,14 +1,15 @@
 //! What `host enrol` and `host set` share: the options for segment and probes, and sending the change.
 
 use quorumfence_machine::{Enrolment, HostId, SegmentId};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_server::api::grpc::enrolment::differences;
 use quorumfence_proto::pb;
 use serde::{Serialize, Serializer};
 
 use super::{record, shown};
-use crate::api::grpc::enrolment::differences;
-use crate::cli::client::Client;
+use crate::cli::Globals;
 use crate::cli::confirm::typed_name;
-use crate::cli::{Failure, Globals};
 
 /// Changes of a host's enrolment. They are serialized for `--request-id`, where options that were not given must leave no trace.
 #[derive(Debug, clap::Args, Serialize)]

@@ -4,17 +4,18 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use quorumfence_machine::HostId;
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::config::check_address;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
-use super::super::super::foresight::{DryRun, foreseen};
-use super::super::super::once::{Once, whatever_password};
-use super::super::super::progress::Pause;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::edit::{self, EditArgs};
 use super::wait_until;
-use crate::config::check_address;
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::{Once, whatever_password};
 
 /// The port of IPMI over LAN.
 const BMC_PORT: u16 = 623;

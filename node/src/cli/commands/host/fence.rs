@@ -1,17 +1,18 @@
 //! `quorumfence host fence`, and `host power off`, which is a fence too.
 
 use quorumfence_machine::{Host, HostId, HostState, HostStep, Millis, Power};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::{carried, print_change};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
 use super::super::{segment, status};
 use super::order::{self, Order};
 use super::{record, shown};
-use crate::cli::client::Client;
+use crate::cli::Globals;
 use crate::cli::confirm::{somebody_is_there, typed_name};
-use crate::cli::foresight::DryRun;
-use crate::cli::once::Once;
-use crate::cli::view::{carried, print_change};
-use crate::cli::{Exit, Failure, Globals};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// Arguments of `host fence`.
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,12 @@
 //! `quorumfence host list`
 
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::host::HostView;
 use quorumfence_proto::pb;
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::listing::LookAtList;
-use super::super::super::view::host::HostView;
-use super::super::super::{Failure, Globals};
 
 /// Arguments of `host list`.
 #[derive(Debug, clap::Args)]

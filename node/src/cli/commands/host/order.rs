@@ -5,17 +5,18 @@ use std::time::Duration;
 use quorumfence_machine::{
     Change, Event, EventRecord, Fence, HostEvent, HostId, HostState, HostStep, Power, Stage, Version,
 };
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::{LOOK_PAUSE, record, shown};
-use crate::cli::client::{Client, understood};
-use crate::cli::foresight::foresee;
-use crate::cli::once::Once;
-use crate::cli::progress::waiting;
-use crate::cli::view::carried;
-use crate::cli::view::host::HostView;
-use crate::cli::{Exit, Failure, Globals};
+use crate::cli::Globals;
+use crate::cli::dry_run::foresee;
+use crate::cli::request_id::Once;
 
 /// One step that an operator orders.
 pub(in super::super) struct Order<'a> {

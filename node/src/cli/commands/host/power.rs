@@ -1,19 +1,20 @@
 //! `quorumfence host power`
 
 use quorumfence_machine::{HostId, HostStep, Outcome, Power};
+use quorumfence_node_client::client::understood;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::columns::{Column, Listed, listing};
+use quorumfence_node_client::view::{carried, dash, print_change};
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::fence;
 use super::order::{self, Order};
-use crate::cli::client::understood;
+use crate::cli::Globals;
 use crate::cli::confirm::Why;
-use crate::cli::foresight::DryRun;
-use crate::cli::listing::{Column, Listed, listing};
-use crate::cli::once::Once;
-use crate::cli::output::{self, Printed};
-use crate::cli::view::{carried, dash, print_change};
-use crate::cli::{Exit, Failure, Globals};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// What to do.
 #[derive(Debug, clap::Subcommand)]

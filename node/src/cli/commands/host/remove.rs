@@ -1,13 +1,14 @@
 //! `quorumfence host remove`
 
 use quorumfence_machine::{HostId, HostStep};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 
 use super::order::Order;
+use crate::cli::Globals;
 use crate::cli::confirm::{Why, typed_name};
-use crate::cli::foresight::DryRun;
-use crate::cli::once::Once;
-use crate::cli::view::print_change;
-use crate::cli::{Failure, Globals};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// Arguments of `host remove`.
 #[derive(Debug, clap::Args)]

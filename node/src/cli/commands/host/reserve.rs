@@ -1,12 +1,13 @@
 //! `quorumfence host reserve`
 
 use quorumfence_machine::{Change, HostId, ServiceStep};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `host reserve`.
 #[derive(Debug, clap::Args)]

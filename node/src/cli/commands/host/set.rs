@@ -1,15 +1,16 @@
 //! `quorumfence host set`
 
 use quorumfence_machine::{HostId, HostStep};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::edit::{self, EditArgs};
 use super::order::Order;
-use crate::cli::foresight::{DryRun, foreseen};
-use crate::cli::once::Once;
-use crate::cli::view::print_change;
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::Once;
 
 const CHANGES: [&str; 9] =
     ["segment", "ping", "health", "remove_ping", "remove_health", "no_ping", "no_health", "no_bmc", "end_quarantine"];

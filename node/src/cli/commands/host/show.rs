@@ -1,17 +1,19 @@
 //! `quorumfence host show`
 
 use quorumfence_machine::{Fence, HostId, InstanceId, InstanceState, Recovery};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::columns::{Column, Listed, listing};
+use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::view::fence::FenceView;
+use quorumfence_node_client::view::host::{HostView, host_facts};
+use quorumfence_node_client::view::instance::{RecoveryView, state};
+use quorumfence_node_client::view::{carried, dash};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::client::{Client, understood};
-use super::super::super::listing::{Column, Listed, Look, listing};
-use super::super::super::output::{Format, Printed};
-use super::super::super::view::fence::FenceView;
-use super::super::super::view::host::{HostView, host_facts};
-use super::super::super::view::instance::{RecoveryView, state};
-use super::super::super::view::{carried, dash};
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
+use super::super::super::listing::Look;
 
 /// Arguments of `host show`.
 #[derive(Debug, clap::Args)]

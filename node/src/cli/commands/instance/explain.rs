@@ -3,20 +3,22 @@
 use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::examination::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
+use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::output::{Printed, facts};
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::instance::instance_facts;
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::super::super::client::{Client, understood};
-use super::super::super::output::{self, Printed, facts};
-use super::super::super::view::carried;
-use super::super::super::view::instance::instance_facts;
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::super::openstack::cloud_of;
 use super::super::segment;
 use super::{Guest, show};
+use crate::cli::paths;
 
 /// Arguments of `instance explain`.
 #[derive(Debug, clap::Args)]
@@ -24,7 +26,7 @@ pub struct Args {
     /// The UUID of a server of Nova, or the name of a libvirt guest.
     instance: Guest,
     /// The configuration of a controller, on its own machine: it names the cloud.
-    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
 

@@ -1,10 +1,11 @@
 //! `quorumfence instance export`
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
 use super::Guest;
-use crate::cli::output::{self, Printed};
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
 
 /// Arguments of `instance export`.
 #[derive(Debug, clap::Args)]

@@ -1,14 +1,15 @@
 //! `quorumfence instance forget`
 
 use quorumfence_machine::{Change, Instance};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
 use super::Guest;
+use crate::cli::Globals;
 use crate::cli::confirm::typed_name;
-use crate::cli::foresight::{DryRun, foresee};
-use crate::cli::once::Once;
-use crate::cli::view::print_change;
-use crate::cli::{Failure, Globals};
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `instance forget`.
 #[derive(Debug, clap::Args)]

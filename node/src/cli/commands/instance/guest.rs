@@ -3,10 +3,9 @@
 use std::str::FromStr;
 
 use quorumfence_machine::{Instance, InstanceId};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::{Client, understood};
 use quorumfence_proto::pb;
-
-use crate::cli::Failure;
-use crate::cli::client::{Client, understood};
 
 /// A guest's name is part of a file's name.
 const NAME_BYTES_MAX: usize = 255;

@@ -1,12 +1,13 @@
 //! `quorumfence instance list`
 
 use quorumfence_machine::Instance;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_proto::pb;
 
-use super::super::super::client::{Client, understood};
+use super::super::super::Globals;
 use super::super::super::listing::LookAtList;
-use super::super::super::view::instance::InstanceView;
-use super::super::super::{Failure, Globals};
 
 /// Arguments of `instance list`.
 #[derive(Debug, clap::Args)]

@@ -3,16 +3,17 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Change, GuestAction, Instance, InstanceState, RecoveryStage};
+use quorumfence_node_client::client::understood;
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::{carried, print_change};
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
 use super::Guest;
-use crate::cli::client::understood;
-use crate::cli::foresight::{DryRun, foresee};
-use crate::cli::once::Once;
-use crate::cli::progress::waiting;
-use crate::cli::view::{carried, print_change};
-use crate::cli::{Exit, Failure, Globals};
+use crate::cli::Globals;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 const POLL: Duration = Duration::from_millis(100);
 

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use clap::ArgGroup;
-
 use quorumfence_machine::{GuestAction, PRIORITY_MAX, StateKind, TagChange};
+use quorumfence_node_client::Failure;
 
 use super::request::Request;
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
 
 /// Arguments of `instance set`.
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,13 @@
 //! `quorumfence instance show`
 
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::instance::{InstanceView, instance_facts};
+use quorumfence_node_client::view::targets::TargetsView;
+
 use super::Guest;
-use crate::cli::client::Client;
+use crate::cli::Globals;
 use crate::cli::listing::Look;
-use crate::cli::view::instance::{InstanceView, instance_facts};
-use crate::cli::view::targets::TargetsView;
-use crate::cli::{Failure, Globals};
 
 /// Arguments of `instance show`.
 #[derive(Debug, clap::Args)]

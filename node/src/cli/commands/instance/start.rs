@@ -1,9 +1,10 @@
 //! `quorumfence instance start`
 
 use quorumfence_machine::GuestAction;
+use quorumfence_node_client::Failure;
 
 use super::request::Request;
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
 
 /// Arguments of `instance start`.
 #[derive(Debug, clap::Args)]

@@ -1,9 +1,10 @@
 //! `quorumfence instance stop`
 
 use quorumfence_machine::GuestAction;
+use quorumfence_node_client::Failure;
 
 use super::request::Request;
-use crate::cli::{Failure, Globals};
+use crate::cli::Globals;
 
 /// Arguments of `instance stop`.
 #[derive(Debug, clap::Args)]

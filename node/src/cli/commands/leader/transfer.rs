@@ -1,17 +1,18 @@
 //! `quorumfence leader transfer`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
 use serde::Serialize;
 
-use super::super::super::client::Client;
-use super::super::super::foresight::{DryRun, foreseen};
-use super::super::super::once::Once;
-use super::super::super::output::{self, Printed};
-use super::super::super::view::carried;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::super::member::listed;
+use crate::cli::dry_run::{DryRun, foreseen};
+use crate::cli::request_id::Once;
 
 /// Arguments of `leader transfer`.
 #[derive(Debug, clap::Args)]

@@ -1,16 +1,17 @@
 //! `quorumfence member add`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::mutation;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
-use super::super::super::client::mutation;
-use super::super::super::foresight::{DryRun, foreseen_member};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
 use super::promote;
 use super::vote::{self, Patience, Vote};
+use crate::cli::dry_run::{DryRun, foreseen_member};
+use crate::cli::request_id::Once;
 
 /// Arguments of `member add`.
 #[derive(Debug, clap::Args)]

@@ -1,11 +1,12 @@
 //! `quorumfence member list`
 
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::member::MemberView;
 use quorumfence_proto::pb;
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::listing::LookAtList;
-use super::super::super::view::member::MemberView;
-use super::super::super::{Failure, Globals};
 
 /// Arguments of `member list`.
 #[derive(Debug, clap::Args)]

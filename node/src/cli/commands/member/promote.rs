@@ -1,13 +1,14 @@
 //! `quorumfence member promote`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::member_wish::Wish;
 
-use super::super::super::foresight::{DryRun, Foreseen, foreseen_member};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::vote::{self, Patience, Vote};
+use crate::cli::dry_run::{DryRun, Foreseen, foreseen_member};
+use crate::cli::request_id::Once;
 
 /// Arguments of `member promote`.
 #[derive(Debug, clap::Args)]

@@ -1,14 +1,15 @@
 //! `quorumfence member remove`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
+use super::super::super::Globals;
 use super::super::super::confirm::{Why, typed_name};
-use super::super::super::foresight::{DryRun, foresee_member, foreseen_member};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
+use crate::cli::dry_run::{DryRun, foresee_member, foreseen_member};
+use crate::cli::request_id::Once;
 
 /// Arguments of `member remove`.
 #[derive(Debug, clap::Args)]

@@ -1,17 +1,18 @@
 //! `quorumfence member replace`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::client::{Client, mutation};
+use quorumfence_node_client::view::print_step;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
-use super::super::super::client::{Client, mutation};
+use super::super::super::Globals;
 use super::super::super::confirm::{Why, typed_name};
-use super::super::super::foresight::{DryRun, foresee_member};
-use super::super::super::once::Once;
-use super::super::super::view::print_step;
-use super::super::super::{Exit, Failure, Globals};
 use super::list::listed;
 use super::vote::{self, Patience, Vote};
+use crate::cli::dry_run::{DryRun, foresee_member};
+use crate::cli::request_id::Once;
 
 /// Arguments of `member replace`.
 #[derive(Debug, clap::Args)]

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::progress::Progress;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
-use super::super::super::client::Client;
-use super::super::super::progress::Progress;
-use super::super::super::{Exit, Failure};
 use super::list::listed;
 
 /// Pause between two questions whether the learner has caught up.

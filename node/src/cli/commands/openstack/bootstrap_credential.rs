@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::file;
+use quorumfence_node_pki::file::Readers;
+use quorumfence_node_server::config::OpenStack;
 use serde::Serialize;
 
-use super::super::super::output::{self, Printed};
-use super::super::super::progress::waiting;
-use super::super::super::{Exit, Failure, Globals};
-use crate::cluster::file::{self, Readers};
-use crate::config::OpenStack;
+use super::super::super::Globals;
 
 /// Where a controller of the Debian package can read the file.
 const INSTALLED: &str = "/etc/quorumfence/clouds.yaml";

@@ -5,14 +5,15 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorumfence_machine::{LogIndex, PersonId};
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::directory::ControllerDirectory;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::config;
 
-use super::super::super::output;
-use super::super::super::{Exit, Failure, Globals, places};
+use super::super::super::Globals;
 use super::{Person, refuse_existing, welcome};
-use crate::cluster::directory::ControllerDirectory;
-use crate::cluster::identity::Peer;
-use crate::cluster::operator::Context;
-use crate::config;
+use crate::cli::paths;
 
 /// Arguments of `operator issue`.
 #[derive(Debug, clap::Args)]
@@ -21,7 +22,7 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     name: PersonId,
     /// The configuration of the controller on this machine. Whoever can read its keys can do anything anyway.
-    #[arg(long, value_name = "FILE", default_value = places::CONTROLLER_CONFIG)]
+    #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
 

@@ -1,14 +1,14 @@
 //! `quorumfence operator join`
 
 use quorumfence_machine::{ClusterId, PersonId};
+use quorumfence_node_client::join::{Target, controllers, join};
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::join::{Target, controllers, join};
-use super::super::super::output;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::{Person, refuse_existing, welcome};
-use crate::cluster::identity::Peer;
-use crate::cluster::operator::Context;
 
 /// Arguments of `operator join`.
 #[derive(Debug, clap::Args)]

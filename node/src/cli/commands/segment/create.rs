@@ -1,15 +1,16 @@
 //! `quorumfence segment create`
 
 use quorumfence_machine::{Added, Change, Rejected, Segment, SegmentId, SegmentPolicy};
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::super::{location, status};
 use super::placement::PlacementArgs;
 use super::values::{ValueArgs, fields, in_force};
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `segment create`.
 #[derive(Debug, clap::Args)]

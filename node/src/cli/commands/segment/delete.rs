@@ -1,13 +1,14 @@
 //! `quorumfence segment delete`
 
 use quorumfence_machine::{Change, SegmentId};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
+use super::super::super::Globals;
 use super::super::super::confirm::{Why, typed_name};
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals};
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `segment delete`.
 #[derive(Debug, clap::Args)]

@@ -1,12 +1,13 @@
 //! `quorumfence segment list`
 
 use quorumfence_machine::Segment;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::segment::SegmentView;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::listing::LookAtList;
-use super::super::super::view::segment::SegmentView;
-use super::super::super::{Exit, Failure, Globals};
 
 /// Arguments of `segment list`.
 #[derive(Debug, clap::Args)]

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId};
+use quorumfence_node_client::output::{Printed, facts};
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::output::{self, Printed, facts};
-use super::super::super::view::print_change;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `segment recovery`.
 #[derive(Debug, clap::Args, Serialize)]

@@ -4,19 +4,20 @@
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorumfence_machine::{Change, Inheritable, Placement, PolicyChange, PolicyField, SegmentId, SegmentPatch};
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::view::segment::INHERITABLE;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::{location, policy};
 use super::placement::PlacementArgs;
 use super::values::{ValueArgs, in_force};
-use crate::cli::client::Client;
+use crate::cli::Globals;
 use crate::cli::confirm::Why;
-use crate::cli::foresight::{DryRun, Foreseen, foreseen};
-use crate::cli::once::Once;
-use crate::cli::view::print_change;
-use crate::cli::view::segment::INHERITABLE;
-use crate::cli::{Failure, Globals};
+use crate::cli::dry_run::{DryRun, Foreseen, foreseen};
+use crate::cli::request_id::Once;
 
 /// Arguments of `segment set`.
 #[derive(Debug, clap::Args)]

@@ -6,11 +6,12 @@ use std::time::Duration;
 use quorumfence_machine::{
     Inheritable, LocationId, Millis, Platform, PolicyField, Segment, SegmentId, SegmentPatch, Settings,
 };
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::duration;
+use quorumfence_node_client::duration::written;
 
 use super::super::policy::{InheritableArgs, Switch};
 use super::super::status;
-use crate::cli::client::Client;
-use crate::cli::duration::{self, written};
 
 /// A command that has made its change does not wait longer than this to describe the result.
 const READ_BACK_LIMIT: Duration = Duration::from_secs(2);

@@ -3,12 +3,14 @@
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use super::super::super::foresight::DryRun;
-use super::super::super::once::Once;
-use super::super::super::progress::Pause;
-use super::super::super::{Exit, Failure, Globals};
+use quorumfence_node_client::output::progress::Pause;
+use quorumfence_node_client::{Exit, Failure};
+
+use super::super::super::Globals;
 use super::policy::{Wanted, put_in_force, rehearse};
 use super::show::in_force;
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// A file of settings has less than a kilobyte.
 const FILE_BYTES_MAX: u64 = 64 << 10;

@@ -1,7 +1,8 @@
 //! `quorumfence settings export`
 
-use super::super::super::output;
-use super::super::super::{Failure, Globals};
+use quorumfence_node_client::{Failure, output};
+
+use super::super::super::Globals;
 use super::super::status;
 use super::policy::{Policy, revision};
 

@@ -6,16 +6,17 @@ use std::str::FromStr;
 
 use prost::Message;
 use quorumfence_machine::{Change, Millis, ProofClass, Settings};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Failure, duration};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use toml::Table;
 
-use super::super::super::client::Client;
-use super::super::super::foresight::{Foreseen, foreseen};
-use super::super::super::view::print_change;
-use super::super::super::{Failure, Globals, duration};
+use super::super::super::Globals;
+use crate::cli::dry_run::{Foreseen, foreseen};
 
 /// The key under which a file says from which settings it was exported.
 const REVISION: &str = "revision";

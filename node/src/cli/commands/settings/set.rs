@@ -3,14 +3,15 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Millis, Segment, Settings};
+use quorumfence_node_client::{Failure, duration, output};
+use quorumfence_node_server::config::Profile;
 
-use super::super::super::foresight::DryRun;
-use super::super::super::once::Once;
-use super::super::super::{Failure, Globals, duration, output};
+use super::super::super::Globals;
 use super::super::segment;
 use super::policy::{put_in_force, rehearse};
 use super::show::in_force;
-use crate::config::Profile;
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::Once;
 
 /// Arguments of `settings set`.
 #[derive(Debug, clap::Args)]

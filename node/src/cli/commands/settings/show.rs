@@ -1,11 +1,12 @@
 //! `quorumfence settings show`
 
 use quorumfence_machine::Settings;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::settings::{SettingsView, settings_facts};
 
-use super::super::super::client::Client;
+use super::super::super::Globals;
 use super::super::super::listing::Look;
-use super::super::super::view::settings::{SettingsView, settings_facts};
-use super::super::super::{Failure, Globals};
 use super::super::status;
 
 /// Arguments of `settings show`.

@@ -1,12 +1,13 @@
 //! `quorumfence store compact`
 
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 use serde::Serialize;
 
-use super::super::super::foresight::{DryRun, Foreseen};
-use super::super::super::output::{self, Printed};
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
 use super::Whose;
+use crate::cli::dry_run::{DryRun, Foreseen};
 
 /// Arguments of `store compact`.
 #[derive(Debug, clap::Args)]

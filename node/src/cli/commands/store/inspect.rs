@@ -2,12 +2,12 @@
 
 use std::ops::RangeInclusive;
 
+use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 
-use super::super::super::output;
-use super::super::super::view::store::{EntryView, StoreView};
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
 use super::Whose;
+use super::view::{EntryView, StoreView};
 
 /// Arguments of `store inspect`.
 #[derive(Debug, clap::Args)]

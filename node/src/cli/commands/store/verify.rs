@@ -1,11 +1,11 @@
 //! `quorumfence store verify`
 
+use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_raft::offline;
 
-use super::super::super::output;
-use super::super::super::view::store::StoreView;
-use super::super::super::{Exit, Failure, Globals};
+use super::super::super::Globals;
 use super::Whose;
+use super::view::StoreView;
 
 /// Arguments of `store verify`.
 #[derive(Debug, clap::Args)]

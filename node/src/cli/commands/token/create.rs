@@ -3,17 +3,18 @@
 use std::time::Duration;
 
 use quorumfence_machine::{self as machine, Change, JoinTokenId, Millis};
+use quorumfence_node_client::client::mutation;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::{Exit, Failure, duration, output};
+use quorumfence_node_pki::authority::Fingerprint;
+use quorumfence_node_pki::token::JoinToken;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::super::super::client::mutation;
-use super::super::super::foresight::{DryRun, foresee};
-use super::super::super::once::Once;
-use super::super::super::output::{self, Printed};
-use super::super::super::view::carried;
-use super::super::super::{Exit, Failure, Globals, duration};
-use crate::cluster::authority::Fingerprint;
-use crate::cluster::token::JoinToken;
+use super::super::super::Globals;
+use crate::cli::dry_run::{DryRun, foresee};
+use crate::cli::request_id::Once;
 
 /// Arguments of `token create`.
 #[derive(Debug, clap::Args)]

@@ -1,13 +1,15 @@
 //! `quorumfence token list`
 
 use quorumfence_machine::Millis;
+use quorumfence_node_client::Failure;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::columns::{Column, Listed};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use super::super::super::client::Client;
-use super::super::super::listing::{Column, Listed, LookAtList};
-use super::super::super::output::Printed;
-use super::super::super::{Failure, Globals};
+use super::super::super::Globals;
+use super::super::super::listing::LookAtList;
 
 /// Arguments of `token list`.
 #[derive(Debug, clap::Args)]

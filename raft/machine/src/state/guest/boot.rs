@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use crate::policy::guard::needs_power;
-use crate::state::{Cluster, Host, Instance, State, evacuation, recovery};
+use crate::state::openstack::evacuation;
+use crate::state::{Cluster, Host, Instance, State, recovery};
 use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};
 
 /// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or no fence

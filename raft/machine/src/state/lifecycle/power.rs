@@ -5,7 +5,8 @@
 
 use super::store;
 use crate::state::apply::Effect;
-use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, evacuation, fence, recovery, vote};
+use crate::state::openstack::evacuation;
+use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fence, recovery, vote};
 use crate::{
     ClusterTime, ControllerId, Event, HostEvent, HostId, LogIndex, Millis, Outcome, Power, PowerJob, PowerWork, Reason,
     Refusal, Rejected, Reply, Verdict, Work,

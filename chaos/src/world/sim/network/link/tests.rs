@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::lab::{Laboratory, Pace};
 use quorumfence_machine::{BootId, HostId, LogIndex, Millis, SystemUuid};
-use quorumfence_node::agent::{Ack, AgentMessage, Beat, ControllerMessage};
+use quorumfence_node_core::message::{Ack, AgentMessage, Beat, ControllerMessage};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 

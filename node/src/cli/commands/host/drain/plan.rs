@@ -1,14 +1,13 @@
 //! The plan of a drain and its results, as the command reads and prints them.
 
 use quorumfence_machine::{HostId, InstanceId};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::carried;
+use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
-
-use crate::cli::client::Client;
-use crate::cli::output::Printed;
-use crate::cli::view::carried;
-use crate::cli::{Exit, Failure};
 
 /// What a drain does, or did, with one guest.
 #[derive(Debug, Serialize)]

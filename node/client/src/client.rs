@@ -1,0 +1,456 @@
+//! The command line's way to a controller that can answer.
+//!
+//! Any controller may be asked: what only the leader knows comes back as a hint to it. A request that changes the
+//! state carries its own name, so that asking again after silence changes the state once.
+
+mod unknown_outcome;
+
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
+
+use futures_util::future::join_all;
+use quorumfence_machine::{ControllerId, RequestId};
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_proto::pb::cluster_client::ClusterClient;
+use quorumfence_proto::pb::join_client::JoinClient;
+use quorumfence_proto::status::{self, Detail};
+use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, convert, pb};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use self::unknown_outcome::{is_unclear, telling, was_not_sent};
+use super::{Exit, Failure};
+use crate::dial::{connect, is_foreign};
+use crate::renewal;
+use crate::renewal::RENEW_HEADER;
+
+/// A controller that does not take a connection in this time is passed over.
+const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+
+/// A controller that does not answer in this time is passed over. Its own deadline for a proposal is shorter.
+const ATTEMPT_LIMIT: Duration = Duration::from_secs(20);
+
+/// Pause between two rounds over all controllers: an election takes about this long.
+const ROUND_PAUSE: Duration = Duration::from_millis(300);
+
+/// Rounds in which nobody could be reached before the client gives up; waiting does not start a controller.
+const SILENT_ROUNDS_MAX: u32 = 2;
+
+/// A connection to a cluster, through whichever controller answers.
+#[derive(Debug, Clone)]
+pub struct Client {
+    context: Context,
+    path: PathBuf,
+    limit: Duration,
+    leader: Option<Target>,
+    channels: BTreeMap<Target, Channel>,
+    renewal: Renewal,
+    /// The last change of the authority that a renewal was tried for.
+    heeded: Option<u64>,
+}
+
+/// Whether the operator gets another certificate with the next answer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Renewal {
+    WhenDue,
+    Now,
+    /// Once is enough: who works without a quorum is not to wait for it again and again.
+    Tried,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+struct Target {
+    id: ControllerId,
+    address: String,
+}
+
+/// Hints that one call follows at once; after an election two controllers may name each other for a while.
+const HINTS_MAX: u32 = 8;
+
+/// What a call is for: silence after a change leaves open whether it was made.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    Read,
+    Change,
+}
+
+/// What one controller's refusal means for the rest of the call.
+enum Verdict {
+    Final,
+    AskLeader(Target),
+    AskNext,
+}
+
+impl Client {
+    /// Creates a client that tries for at most `limit` per call. Connects with the first call.
+    pub fn new(context: Context, path: PathBuf, limit: Duration) -> Self {
+        Self { context, path, limit, leader: None, channels: BTreeMap::new(), renewal: Renewal::WhenDue, heeded: None }
+    }
+
+    /// Returns how long a call may take.
+    pub fn limit(&self) -> Duration {
+        self.limit
+    }
+
+    /// Changes how long a call may take.
+    pub fn set_limit(&mut self, limit: Duration) {
+        self.limit = limit;
+    }
+
+    /// Returns the cluster's name.
+    pub fn cluster_name(&self) -> &str {
+        &self.context.cluster_name
+    }
+
+    /// Returns who asks.
+    pub fn person(&self) -> &Peer {
+        self.context.identity.peer()
+    }
+
+    /// Asks until a controller answers for good.
+    pub async fn read<Q, A, F>(
+        &mut self,
+        request: Q,
+        send: impl Fn(ClusterClient<Channel>, Q) -> F,
+    ) -> Result<A, Failure>
+    where
+        Q: Clone,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        self.call(Purpose::Read, request, send).await
+    }
+
+    /// Sends a change until a controller answers it for good. The request's name makes it one change.
+    pub async fn change<Q, A, F>(
+        &mut self,
+        request: Q,
+        send: impl Fn(ClusterClient<Channel>, Q) -> F,
+    ) -> Result<A, Failure>
+    where
+        Q: Clone,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        self.call(Purpose::Change, request, send).await
+    }
+
+    async fn call<Q, A, F>(
+        &mut self,
+        purpose: Purpose,
+        request: Q,
+        send: impl Fn(ClusterClient<Channel>, Q) -> F,
+    ) -> Result<A, Failure>
+    where
+        Q: Clone,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let until = Instant::now() + self.limit;
+        let (mut silent_rounds, mut hints) = (0, 0);
+        let mut asked: BTreeMap<Target, Status> = BTreeMap::new();
+        loop {
+            let (mut somebody_answered, mut hinted) = (false, false);
+            for target in self.targets() {
+                let left = until.saturating_duration_since(Instant::now());
+                if left.is_zero() {
+                    return Err(self.gave_up(purpose, &asked));
+                }
+                let status = match self.attempt(&target, left, |client| send(client, request.clone())).await {
+                    Ok(answer) => {
+                        self.renew(&target).await;
+                        return Ok(answer);
+                    }
+                    Err(status) => status,
+                };
+                let verdict = verdict(&status);
+                somebody_answered |= !was_not_sent(&status);
+                let earlier = asked.remove(&target).filter(|_| purpose == Purpose::Change);
+                asked.insert(target.clone(), telling(earlier, status.clone()));
+                match verdict {
+                    Verdict::Final => return Err(status.into()),
+                    Verdict::AskLeader(leader) if leader != target && hints < HINTS_MAX => {
+                        (hinted, hints) = (self.leader.as_ref() != Some(&leader), hints + 1);
+                        self.leader = Some(leader);
+                        if hinted {
+                            break;
+                        }
+                    }
+                    Verdict::AskLeader(_) | Verdict::AskNext => {}
+                }
+            }
+            if hinted {
+                continue;
+            }
+            silent_rounds = if somebody_answered { 0 } else { silent_rounds + 1 };
+            if silent_rounds == SILENT_ROUNDS_MAX {
+                return Err(self.gave_up(purpose, &asked));
+            }
+            sleep(ROUND_PAUSE).await;
+        }
+    }
+
+    /// Gets another certificate for this operator at once, and returns when it ends.
+    pub async fn rotate(&mut self) -> Result<String, Failure> {
+        self.renewal = Renewal::Now;
+        let present = self.context.identity.certificate_pem().to_owned();
+        let request = pb::ReadRequest { local: false };
+        self.read(request, |mut client, request| async move { client.status(request).await }).await?;
+        if self.context.identity.certificate_pem() == present {
+            let message = "no other certificate was signed; you keep the present one";
+            return Err(Failure::new(Exit::Failed, message));
+        }
+        Ok(self.context.identity.validity().until())
+    }
+
+    /// Asks one controller, and nobody in its place.
+    pub async fn ask<A, F>(
+        &mut self,
+        id: ControllerId,
+        send: impl FnOnce(ClusterClient<Channel>) -> F,
+    ) -> Result<A, Failure>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let Some(address) = self.context.controllers.get(&id).cloned() else {
+            return Err(Failure::new(Exit::NotFound, format!("nobody knows the address of {id}")));
+        };
+        Ok(self.attempt(&Target { id, address }, self.limit, send).await?)
+    }
+
+    /// Asks every controller for itself, all at once, and returns what each answered.
+    pub async fn each<A, F>(
+        &self,
+        send: impl Fn(ClusterClient<Channel>) -> F,
+    ) -> BTreeMap<ControllerId, Result<A, Failure>>
+    where
+        F: Future<Output = Result<A, Status>>,
+    {
+        let limit = self.limit;
+        let asked = self.targets().into_iter().map(|target| {
+            let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
+            let send = &send;
+            async move {
+                let answer = async {
+                    let channel = connect(&target.address, tls, limit.min(CONNECT_LIMIT)).await?;
+                    let answer = timeout(limit.min(ATTEMPT_LIMIT), send(sized(channel))).await;
+                    answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it did not answer in time")))
+                };
+                let failed = |status: Status| {
+                    let is_answer = matches!(
+                        status.code(),
+                        Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied | Code::ResourceExhausted
+                    );
+                    if is_answer { status.into() } else { Failure::new(Exit::Unreachable, told(&status)) }
+                };
+                (target.id, answer.await.map_err(failed))
+            }
+        });
+        join_all(asked).await.into_iter().collect()
+    }
+
+    /// Remembers where the controllers are, for this client and for the next.
+    pub fn learn(&mut self, peers: &[pb::Peer]) {
+        let controllers: BTreeMap<ControllerId, String> =
+            peers.iter().map(|peer| (ControllerId(peer.id), peer.address.clone())).collect();
+        if controllers.is_empty() || controllers == self.context.controllers {
+            return;
+        }
+        self.context.controllers = controllers;
+        self.keep_context();
+    }
+
+    /// Returns a client for [`Self::each`] that asks these controllers and no others.
+    pub fn among<'a>(&self, peers: impl Iterator<Item = &'a pb::Peer>) -> Self {
+        let controllers = peers.map(|peer| (ControllerId(peer.id), peer.address.clone())).collect();
+        Self::new(Context { controllers, ..self.context.clone() }, self.path.clone(), self.limit)
+    }
+
+    /// Gets the operator's next certificate where it is time. What was asked is answered, so trouble is only told.
+    async fn renew(&mut self, target: &Target) {
+        let present = self.context.identity.clone();
+        let is_time = match self.renewal {
+            Renewal::WhenDue => present.validity().is_due(SystemTime::now()),
+            Renewal::Now => true,
+            Renewal::Tried => false,
+        };
+        let Some(channel) = self.channels.get(target).filter(|_| is_time) else { return };
+        self.renewal = Renewal::Tried;
+        let until = present.validity().until();
+        match renewal::ask(&present, channel.clone()).await {
+            Ok(next) => {
+                let is_of_another = next.authority_pem() != present.authority_pem();
+                self.context.identity = next;
+                if !self.keep_context() && is_of_another {
+                    // Shown, it would count as renewed, and the file would be shut out.
+                    self.context.identity = present;
+                } else if let Err(error) = self.introduce(target).await {
+                    tracing::debug!(%error, "the next command shows the renewed certificate");
+                }
+            }
+            Err(error) => tracing::warn!(until, %error, "your certificate could not be renewed"),
+        }
+    }
+
+    /// Goes on under the renewed certificate, and shows it: an old authority is not retired before that.
+    async fn introduce(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
+        self.channels.clear();
+        let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
+        let channel = connect(&target.address, tls, CONNECT_LIMIT).await?;
+        timeout(CONNECT_LIMIT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
+        Ok(())
+    }
+
+    /// Returns whether the context was written.
+    fn keep_context(&self) -> bool {
+        let kept = self.context.replace(&self.path);
+        if let Err(error) = &kept {
+            tracing::warn!(context = %self.path.display(), %error, "the operator context was not brought up to date");
+        }
+        kept.is_ok()
+    }
+
+    async fn attempt<A, F>(
+        &mut self,
+        target: &Target,
+        left: Duration,
+        send: impl FnOnce(ClusterClient<Channel>) -> F,
+    ) -> Result<A, Status>
+    where
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let channel = match self.channels.get(target) {
+            Some(channel) => channel.clone(),
+            None => {
+                let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
+                let channel = connect(&target.address, tls, left.min(CONNECT_LIMIT)).await?;
+                self.channels.insert(target.clone(), channel.clone());
+                channel
+            }
+        };
+        match timeout(left.min(ATTEMPT_LIMIT), send(sized(channel))).await {
+            Ok(answer) => {
+                let answer = answer?;
+                let wanted: Option<u64> =
+                    answer.metadata().get(RENEW_HEADER).and_then(|at| at.to_str().ok()?.parse().ok());
+                if wanted > self.heeded.max(Some(self.context.identity.as_of().0)) {
+                    (self.renewal, self.heeded) = (Renewal::Now, wanted);
+                }
+                Ok(answer.into_inner())
+            }
+            Err(_) => Err(Status::deadline_exceeded("it did not answer in time")),
+        }
+    }
+
+    /// The leader first, where it is known.
+    fn targets(&self) -> Vec<Target> {
+        let known = self.context.controllers.iter();
+        let mut targets: Vec<Target> =
+            known.map(|(id, address)| Target { id: *id, address: address.clone() }).collect();
+        if let Some(leader) = &self.leader {
+            targets.retain(|target| target != leader);
+            targets.insert(0, leader.clone());
+        }
+        targets
+    }
+
+    fn gave_up(&self, purpose: Purpose, asked: &BTreeMap<Target, Status>) -> Failure {
+        let cluster = &self.context.cluster_name;
+        let somebody_answered = asked.values().any(|status| !was_not_sent(status));
+        // A controller of the old cluster may still answer.
+        let may_be_made = purpose == Purpose::Change && asked.values().any(is_unclear);
+        let is_shut_out = asked.values().any(is_foreign) && !may_be_made;
+        let (exit, message) = match (somebody_answered, purpose) {
+            _ if is_shut_out => (Exit::Unreachable, renewal::foreign_words(self.context.identity.peer())),
+            (false, _) => (
+                Exit::Unreachable,
+                format!(
+                    "no controller of cluster {cluster} can be reached, so nothing was done; check that one runs and \
+                     that this machine can reach it"
+                ),
+            ),
+            (true, _) if may_be_made => (
+                Exit::TimedOut,
+                format!(
+                    "cluster {cluster} did not answer for good in time; the change may or may not be made. Look at \
+                     'quorumfence event list' before you ask again"
+                ),
+            ),
+            (true, _) => (
+                Exit::TimedOut,
+                format!(
+                    "cluster {cluster} has no leader that a quorum confirms, so nothing was done; a majority of its \
+                     controllers must run and reach each other. 'quorumfence status --local' shows what one of them has"
+                ),
+            ),
+        };
+        let mut failure = Failure::new(exit, message);
+        failure.causes = asked
+            .iter()
+            .map(|(target, status)| format!("{} at {}: {}", target.id, target.address, told(status)))
+            .collect();
+        failure
+    }
+}
+
+fn sized(channel: Channel) -> ClusterClient<Channel> {
+    ClusterClient::new(channel)
+        .max_decoding_message_size(CLUSTER_REPLY_BYTES_MAX)
+        .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+}
+
+/// Returns a change's frame: a name of its own, and why.
+pub fn mutation(reason: &str) -> pb::Mutation {
+    pb::Mutation { request: request_id().0.to_vec(), reason: reason.into() }
+}
+
+/// Draws the name of a request.
+#[expect(clippy::disallowed_methods, reason = "a command line is not simulated")]
+pub fn request_id() -> RequestId {
+    RequestId(rand::random())
+}
+
+/// Returns a part of an answer as the machine's type.
+pub fn understood<P, M: TryFrom<P, Error = convert::Error>>(part: P) -> Result<M, Failure> {
+    M::try_from(part).map_err(|error| {
+        let message = "the controller's answer cannot be understood; use the command line of the controllers' version";
+        Failure::new(Exit::Failed, message).because(Some(&error))
+    })
+}
+
+fn verdict(status: &Status) -> Verdict {
+    match status::detail(status) {
+        Some(Detail::NotLeader { leader: Some(peer) }) => {
+            return Verdict::AskLeader(Target { id: ControllerId(peer.id), address: peer.address });
+        }
+        Some(Detail::NotLeader { leader: None }) => return Verdict::AskNext,
+        Some(Detail::Rejected(_)) => return Verdict::Final,
+        None => {}
+    }
+    let connection_lost = status.source().is_some();
+    match status.code() {
+        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Verdict::AskNext,
+        Code::Unknown | Code::Internal if connection_lost => Verdict::AskNext,
+        Code::Ok
+        | Code::Unknown
+        | Code::InvalidArgument
+        | Code::NotFound
+        | Code::AlreadyExists
+        | Code::PermissionDenied
+        | Code::ResourceExhausted
+        | Code::FailedPrecondition
+        | Code::Aborted
+        | Code::OutOfRange
+        | Code::Unimplemented
+        | Code::Internal
+        | Code::DataLoss
+        | Code::Unauthenticated => Verdict::Final,
+    }
+}
+
+/// The words of a status and the deepest cause, which is the one that helps.
+fn told(status: &Status) -> String {
+    let deepest = std::iter::successors(status.source(), |&cause| cause.source()).last();
+    deepest.map_or_else(|| status.message().to_string(), |cause| format!("{} ({cause})", status.message()))
+}

@@ -1,0 +1,95 @@
+//! Opening a connection to a controller.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use hyper_util::client::legacy::connect::HttpConnector;
+use quorumfence_node_pki::identity;
+use quorumfence_node_pki::identity::Identity;
+use quorumfence_raft::Peer;
+use rustls::CertificateError;
+use rustls::pki_types::ServerName;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::Status;
+use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
+use tower::ServiceExt;
+
+/// A connection that is silent for this long is asked whether it lives.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A connection that does not answer in this time is given up.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// No connection was made: nothing was sent.
+#[derive(Debug, thiserror::Error)]
+#[error(transparent)]
+pub struct NotConnected(Box<dyn std::error::Error + Send + Sync>);
+
+/// Opens a connection to `host:port` within `limit`.
+///
+/// A failure is `Unavailable` with [`NotConnected`] as its source.
+pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Result<Channel, Status> {
+    let endpoint = Endpoint::from_shared(format!("https://{address}"))
+        // Also for the handshakes of a channel that dials again by itself.
+        .and_then(|endpoint| endpoint.tls_config(tls.timeout(limit)))
+        .map_err(unreachable)?
+        .connect_timeout(limit)
+        .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
+        .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
+        .keep_alive_while_idle(true);
+    match timeout(limit, endpoint.connect()).await {
+        Ok(connected) => connected.map_err(unreachable),
+        Err(_) => Err(unreachable(not_in_time())),
+    }
+}
+
+/// Opens an agent's line to a controller within `limit`. A failure is as [`connect`]'s.
+pub async fn open_line(agent: &Identity, controller: &Peer, limit: Duration) -> Result<TlsStream<TcpStream>, Status> {
+    let tls = TlsConnector::from(agent.line_tls().map_err(unreachable)?);
+    let name = ServerName::try_from(identity::Peer::Controller(controller.id).dns_name()).map_err(unreachable)?;
+    let address: Uri = format!("https://{}", controller.address).parse().map_err(unreachable)?;
+    // It speaks no HTTP: it tries every address of a name in turn, each for its share of the time (RFC 8305).
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(limit));
+    // Where heartbeats are far apart, a line that a firewall forgot must be given up long before their silence condemns the host.
+    tcp.set_keepalive(Some(KEEP_ALIVE_INTERVAL));
+    tcp.set_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT));
+    tcp.set_tcp_user_timeout(Some(KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT));
+    let opened = async {
+        let stream = tcp.oneshot(address).await.map_err(io::Error::other)?;
+        tls.connect(name, stream.into_inner()).await
+    };
+    let opened = timeout(limit, opened).await.unwrap_or_else(|_| Err(not_in_time()));
+    opened.map_err(|error| unreachable(NoLine(error)))
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("no line was opened")]
+struct NoLine(#[source] io::Error);
+
+fn not_in_time() -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, "no connection in time")
+}
+
+/// Returns whether no connection was made because no authority that is trusted here signed for whoever answered.
+pub fn is_foreign(status: &Status) -> bool {
+    let causes = std::iter::successors(std::error::Error::source(status), |&cause| cause.source());
+    let mut of_tls = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
+    of_tls.any(|error: &rustls::Error| {
+        // A foreign chain with a bridge in it is found too long before it is found foreign.
+        use CertificateError::{BadSignature, Other, UnknownIssuer};
+        matches!(error, rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature | Other(_)))
+    })
+}
+
+pub(crate) fn unreachable(error: impl std::error::Error + Send + Sync + 'static) -> Status {
+    let mut status = Status::unavailable("it cannot be reached");
+    status.set_source(Arc::new(NotConnected(Box::new(error))));
+    status
+}

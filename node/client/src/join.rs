@@ -1,0 +1,146 @@
+//! How a machine joins: it makes sure of the cluster first, then shows its token, then gets a certificate.
+
+use std::time::{Duration, SystemTime};
+
+use quorumfence_machine::{ClusterId, ControllerId};
+use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity, SignedCertificate};
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
+use quorumfence_proto::pb::join_client::JoinClient;
+use quorumfence_proto::{CONTROL_MESSAGE_BYTES_MAX, convert, pb};
+use tokio::time::timeout;
+use tonic::transport::Channel;
+
+use super::client::request_id;
+use super::{Exit, Failure};
+use crate::dial::connect;
+
+/// What every verb that joins takes.
+#[derive(Debug, clap::Args)]
+pub struct Target {
+    /// The join token that 'quorumfence token create' printed.
+    #[arg(long, env = "QUORUMFENCE_JOIN_TOKEN", hide_env_values = true)]
+    token: String,
+    /// A controller of the cluster; may be given more than once.
+    #[arg(long, value_name = "HOST:PORT", required = true)]
+    controller: Vec<String>,
+}
+
+/// A machine that was let in.
+pub struct Admitted {
+    pub reply: pb::JoinReply,
+    pub identity: Identity,
+}
+
+/// Joins through the first controller that answers. Asking again with the same key joins once.
+pub async fn join(
+    target: &Target,
+    joiner: pb::Joiner,
+    expected: impl Fn(&pb::JoinReply) -> Result<Peer, Failure>,
+    limit: Duration,
+) -> Result<Admitted, Failure> {
+    let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let pending = PendingIdentity::generate().map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let request = request(&token, &pending, joiner);
+    let mut last = Failure::new(Exit::Usage, "no controller was named");
+    for address in &target.controller {
+        match ask(address, &token, request.clone(), limit).await {
+            Ok(reply) => {
+                let identity = complete(&token, pending, &reply, &expected(&reply)?)?;
+                return Ok(Admitted { reply, identity });
+            }
+            Err(failure) if failure.exit == Exit::Unreachable || failure.exit == Exit::TimedOut => last = failure,
+            Err(failure) => return Err(failure),
+        }
+    }
+    Err(last)
+}
+
+/// Returns what a machine asks for that shows this token.
+pub fn request(token: &JoinToken, pending: &PendingIdentity, joiner: pb::Joiner) -> pb::JoinRequest {
+    pb::JoinRequest {
+        request: request_id().0.to_vec(),
+        token: token.id.to_string(),
+        secret: token.expose_secret().into(),
+        csr_pem: pending.request_pem().into(),
+        joiner: Some(joiner),
+    }
+}
+
+/// Takes the certificate that the cluster sent, if it is for whom it should be.
+pub fn complete(
+    token: &JoinToken,
+    pending: PendingIdentity,
+    reply: &pb::JoinReply,
+    expected: &Peer,
+) -> Result<Identity, Failure> {
+    let signed = SignedCertificate {
+        certificate_pem: &reply.certificate_pem,
+        authority_pem: &reply.ca_pem,
+        pinned: token.authority,
+    };
+    let identity = pending.complete(&signed, expected, SystemTime::now());
+    identity.map_err(|error| Failure::of(Exit::Failed, &error))
+}
+
+/// Returns which cluster a token is of, and does not use it.
+pub async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, Failure> {
+    let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    let mut last = Failure::new(Exit::Usage, "no controller was named");
+    for address in &target.controller {
+        let asked = async {
+            let answer = timeout(limit, reach(address, &token, limit).await?.authority(pb::AuthorityRequest {})).await;
+            let late = |_| Failure::new(Exit::TimedOut, format!("{address} did not answer in time; no token was used"));
+            let cluster = convert::uuid(answer.map_err(late)??.into_inner().cluster, "cluster");
+            cluster.map(ClusterId).map_err(|error| Failure::of(Exit::Failed, &error))
+        };
+        match asked.await {
+            Err(failure) if failure.exit == Exit::Unreachable || failure.exit == Exit::TimedOut => last = failure,
+            answer => return answer,
+        }
+    }
+    Err(last)
+}
+
+async fn reach(address: &str, token: &JoinToken, limit: Duration) -> Result<JoinClient<Channel>, Failure> {
+    use quorumfence_node_pki::pin::Error as Pin;
+    let pinned = fetch_authority(address, token.authority, limit).await.map_err(|error| {
+        let exit = match &error {
+            Pin::Unreachable { .. } => Exit::Unreachable,
+            Pin::TimedOut { .. } => Exit::TimedOut,
+            Pin::Handshake { .. } | Pin::WrongAuthority { .. } | Pin::NotAController { .. } => Exit::Failed,
+        };
+        Failure::of(exit, &error)
+    })?;
+    let channel = connect(address, pinned.client_tls(), limit).await.map_err(Failure::from)?;
+    Ok(JoinClient::new(channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX))
+}
+
+async fn ask(
+    address: &str,
+    token: &JoinToken,
+    request: pb::JoinRequest,
+    limit: Duration,
+) -> Result<pb::JoinReply, Failure> {
+    let mut client = reach(address, token, limit).await?;
+    match timeout(limit, client.join(request)).await {
+        Ok(answer) => Ok(answer.map_err(Failure::from)?.into_inner()),
+        Err(_) => Err(Failure::new(
+            Exit::TimedOut,
+            format!(
+                "{address} did not answer in time; the token may be used up by this. Try again with another token if it is refused"
+            ),
+        )),
+    }
+}
+
+/// Returns the controllers that a reply names.
+pub fn controllers(reply: &pb::JoinReply) -> Vec<quorumfence_node_pki::directory::ControllerAddress> {
+    let peers = reply.peers.iter();
+    peers
+        .map(|peer| quorumfence_node_pki::directory::ControllerAddress {
+            id: ControllerId(peer.id),
+            address: peer.address.clone(),
+        })
+        .collect()
+}

@@ -1,0 +1,149 @@
+//! What commands print: a table for people, one stable document for scripts.
+
+pub mod columns;
+pub mod progress;
+mod yaml;
+
+use std::io::{self, Write};
+
+use comfy_table::{ContentArrangement, Table, presets};
+use serde::Serialize;
+
+use self::progress::Pause;
+use super::{Exit, Failure};
+
+/// How an answer is printed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub enum Format {
+    /// For people.
+    Table,
+    /// For people with a wide terminal: listings with every column.
+    Wide,
+    /// For scripts: {"apiVersion", "kind", "items"}.
+    Json,
+    /// The same as YAML.
+    Yaml,
+    /// For scripts that read line by line: each item as JSON on a line of its own.
+    Jsonl,
+    /// For loops of a shell: the first column of a list, without a heading.
+    Name,
+}
+
+/// Something that can be printed.
+pub trait Printed: Serialize {
+    /// What the document calls it.
+    const KIND: &'static str;
+}
+
+/// Stands for the shape of all documents; it changes only when a field changes its meaning or goes.
+const API_VERSION: &str = "quorumfence.dev/v1";
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Document<'a, T> {
+    api_version: &'static str,
+    kind: &'static str,
+    items: &'a [T],
+}
+
+/// Returns `items`, as `text` for people or as one document.
+pub fn document<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> String {
+    let document = Document { api_version: API_VERSION, kind: T::KIND, items };
+    match format {
+        Format::Table | Format::Wide | Format::Name => text(items),
+        Format::Jsonl => {
+            items.iter().map(|item| serde_json::to_string(item).expect("documents have text keys") + "\n").collect()
+        }
+        Format::Json => serde_json::to_string_pretty(&document).expect("documents have text keys") + "\n",
+        Format::Yaml => yaml(&document),
+    }
+}
+
+/// Returns `items` as one of several documents: JSON on one line, YAML after a separator.
+pub fn part<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> String {
+    match format {
+        Format::Table | Format::Wide | Format::Jsonl | Format::Name => document(format, items, text),
+        Format::Json => {
+            let document = Document { api_version: API_VERSION, kind: T::KIND, items };
+            serde_json::to_string(&document).expect("documents have text keys") + "\n"
+        }
+        Format::Yaml => format!("---\n{}", document(format, items, text)),
+    }
+}
+
+/// Prints `items`, as `text` for people or as one document.
+pub fn print<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) -> String) -> Result<(), Failure> {
+    write(&document(format, items, text))
+}
+
+/// Prints one item of a stream: its line for people, or one document.
+pub fn print_line<T: Printed>(format: Format, item: &T, text: impl FnOnce(&T) -> String) -> Result<(), Failure> {
+    write(&part(format, std::slice::from_ref(item), |items| items.first().map(text).unwrap_or_default()))
+}
+
+/// Returns a value as YAML.
+fn yaml(value: &impl Serialize) -> String {
+    let mut bytes = Vec::new();
+    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, yaml::Yaml::default());
+    value.serialize(&mut serializer).expect("documents have text keys");
+    let text = String::from_utf8(bytes).expect("a serializer writes text");
+    text.trim_start().lines().map(|line| line.trim_end().to_string() + "\n").collect()
+}
+
+/// Returns rows in columns, or `empty` when there is no row.
+pub fn table(columns: &[&str], rows: Vec<Vec<String>>, empty: &str) -> String {
+    if rows.is_empty() {
+        return format!("{empty}\n");
+    }
+    let mut table = Table::new();
+    table.load_preset(presets::NOTHING).set_content_arrangement(ContentArrangement::Disabled);
+    table.set_header(columns.iter().copied());
+    table.add_rows(rows);
+    table.column_iter_mut().for_each(|column| {
+        column.set_padding((0, 2));
+    });
+    table.lines().map(|line| line.trim_end().to_string() + "\n").collect()
+}
+
+/// Returns facts one below the other, their names in one column.
+pub fn facts(facts: &[(&str, String)]) -> String {
+    let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0) + 2;
+    facts.iter().map(|(name, value)| format!("{name:width$}{value}\n")).collect()
+}
+
+/// Writes to standard output. A reader that went away (`| head`) is no failure.
+pub fn write(text: &str) -> Result<(), Failure> {
+    let _pause = Pause::begin();
+    let mut out = io::stdout().lock();
+    match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+        Err(error) => Err(Failure::of(Exit::Failed, &error)),
+    }
+}
+
+/// Writes a remark for people: to standard output beside a table, to standard error beside a document.
+pub fn remark(format: Format, text: &str) -> Result<(), Failure> {
+    if matches!(format, Format::Table | Format::Wide) {
+        return write(text);
+    }
+    let _pause = Pause::begin();
+    io::stderr().write_all(text.as_bytes()).map_err(|error| Failure::of(Exit::Failed, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_table_has_columns_and_no_trailing_space() {
+        let rows = vec![vec!["host1".into(), "up".into()], vec!["h2".into(), "fencing".into()]];
+        assert_eq!(table(&["HOST", "STATE"], rows, "no hosts"), "HOST   STATE\nhost1  up\nh2     fencing\n");
+        assert_eq!(table(&["HOST"], Vec::new(), "no hosts"), "no hosts\n");
+    }
+
+    #[test]
+    fn facts_stand_in_two_columns() {
+        assert_eq!(facts(&[("name", "a".into()), ("leader", "b".into())]), "name    a\nleader  b\n");
+    }
+}

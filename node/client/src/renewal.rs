@@ -1,0 +1,54 @@
+//! Certificate renewal request, which agents and operators send to a controller.
+
+use std::time::{Duration, SystemTime};
+
+use quorumfence_node_pki::authority::{Fingerprint, certificates};
+use quorumfence_node_pki::identity;
+use quorumfence_node_pki::identity::{Identity, PendingIdentity, SignedCertificate};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::renewal_client::RenewalClient;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+
+/// The header of an answer that names the entry which last changed the authority. People send no heartbeats: so they hear of it.
+pub const RENEW_HEADER: &str = "quorumfence-renew";
+
+/// Why there is no next certificate yet.
+pub type Trouble = Box<dyn std::error::Error + Send + Sync>;
+
+/// Time for a controller to make sure of the log and to sign.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+
+/// Asks a controller for the next certificate of whoever the present one names, with a key that is made here.
+pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Trouble> {
+    let pending = PendingIdentity::generate()?;
+    let request = pb::RenewRequest { csr_pem: pending.request_pem().into() };
+    let reply = timeout(ANSWER_LIMIT, RenewalClient::new(channel).renew(request)).await??.into_inner();
+    // During a rotation two are trusted, and a cluster that was restored may know only the older one.
+    let shared = certificates(present.authority_pem()).find(|trusted| reply.ca_pem.contains(trusted));
+    let signed = SignedCertificate {
+        certificate_pem: &reply.certificate_pem,
+        authority_pem: &reply.ca_pem,
+        pinned: Fingerprint::of_pem(shared.unwrap_or(present.authority_pem()))?,
+    };
+    Ok(pending.complete(&signed, present.peer(), SystemTime::now())?)
+}
+
+/// Says what a member is to do that finds a controller under another authority than its own.
+pub fn foreign_words(member: &identity::Peer) -> String {
+    let remedy = match member {
+        identity::Peer::Controller(_) => {
+            "stop this controller for good, and let the machine join in an empty directory"
+        }
+        identity::Peer::Agent(_) => {
+            "stop this agent, and run 'quorumfence agent join --again' with a token, after a restoration with --new-cluster"
+        }
+        identity::Peer::Operator(_) | identity::Peer::Reader(_) => {
+            "move your context away, and run 'quorumfence operator join' with a token, or 'quorumfence operator issue' on a controller"
+        }
+    };
+    format!(
+        "a controller shows another authority than that of {member}, so neither believes the other. If the cluster was restored \
+         as a new one, or retired its authority without this member: {remedy}. If not, somebody else answers at that address"
+    )
+}

@@ -1,0 +1,78 @@
+//! What the command line shows of the cluster: the stable shapes of its documents.
+//!
+//! Names and meanings here are a promise to scripts. They are written by hand rather than derived from the machine's
+//! types, so that a change inside does not show.
+
+pub mod event;
+pub mod fence;
+pub mod host;
+pub mod instance;
+pub mod location;
+pub mod member;
+pub mod problem;
+pub mod segment;
+pub mod settings;
+pub mod targets;
+
+pub use quorumfence_drivers::calendar::instant;
+use quorumfence_machine::LogIndex;
+use serde::Serialize;
+
+use super::output::{self, Format, Printed};
+use super::{Exit, Failure};
+
+/// A change that was made.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Change {
+    /// The log entry that made it.
+    pub log_index: u64,
+    /// What it did.
+    pub message: String,
+}
+
+impl Printed for Change {
+    const KIND: &'static str = "Change";
+}
+
+impl Change {
+    fn line(&self) -> String {
+        format!("{} (log {})\n", self.message, LogIndex(self.log_index))
+    }
+}
+
+/// Prints that a change was made.
+pub fn print_change(format: Format, at: u64, message: impl Into<String>) -> Result<(), Failure> {
+    let change = Change { log_index: at, message: message.into() };
+    output::print(format, &[change], |changes| changes.iter().map(Change::line).collect())
+}
+
+/// Prints that one of several changes was made, before the next one begins.
+pub fn print_step(format: Format, at: u64, message: impl Into<String>) -> Result<(), Failure> {
+    output::print_line(format, &Change { log_index: at, message: message.into() }, Change::line)
+}
+
+/// Returns what a message must carry; a controller of another version may leave it out.
+pub fn carried<T>(part: Option<T>) -> Result<T, Failure> {
+    part.ok_or_else(|| {
+        Failure::new(
+            Exit::Failed,
+            "the controller's answer lacks a part; use the command line of the controllers' version",
+        )
+    })
+}
+
+/// Returns an age for people.
+pub fn age(millis: Option<u64>) -> String {
+    millis.map_or_else(|| "-".into(), |millis| quorumfence_machine::Millis(millis).to_string())
+}
+
+/// Returns a switch as it is typed.
+pub(super) fn switch(is_on: bool) -> String {
+    if is_on { "on" } else { "off" }.into()
+}
+
+/// Returns a text or a dash.
+pub fn dash(text: Option<impl ToString>) -> String {
+    text.map_or_else(|| "-".into(), |text| text.to_string())
+}

@@ -1,0 +1,66 @@
+//! Events as the command line shows them.
+
+use quorumfence_machine::{Event, EventRecord, WallMillis};
+use serde::Serialize;
+
+use super::super::output::Printed;
+use super::{dash, instant};
+use crate::output::columns::{Column, Listed};
+
+/// One event.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct EventView {
+    sequence: u64,
+    log_index: u64,
+    /// The proposer's wall clock, for display; changes of the voters have none.
+    wall: Option<String>,
+    cluster_clock_ms: u64,
+    by: String,
+    message: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    instance_name: Option<String>,
+    event: Event,
+}
+
+impl Printed for EventView {
+    const KIND: &'static str = "Event";
+}
+
+impl Listed for EventView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("EVENT", |event| event.sequence.to_string()),
+        Column::new("TIME", |event| dash(event.wall.as_ref())),
+        Column::new("LOG", |event| format!("#{}", event.log_index)),
+        Column::new("BY", |event| event.by.clone()),
+        Column::new("MESSAGE", |event| event.message.clone()),
+    ];
+    const NONE: &'static str = "No such event is kept.";
+}
+
+impl From<EventRecord> for EventView {
+    fn from(record: EventRecord) -> Self {
+        Self {
+            sequence: record.sequence,
+            log_index: record.at.0,
+            wall: (record.wall != WallMillis(0)).then(|| instant(record.wall)),
+            cluster_clock_ms: record.clock.0,
+            by: record.by.to_string(),
+            message: record.message(),
+            instance_name: record.instance_name.into_set(),
+            event: record.event,
+        }
+    }
+}
+
+impl EventView {
+    pub fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    /// Returns the event as one line.
+    pub fn line(&self) -> String {
+        let wall = self.wall.as_deref().unwrap_or("-");
+        format!("{:>6}  {wall:<24}  #{:<6} {:<20} {}\n", self.sequence, self.log_index, self.by, self.message)
+    }
+}

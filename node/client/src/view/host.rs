@@ -1,0 +1,406 @@
+//! Hosts as the command line shows them.
+
+use quorumfence_machine::{
+    BootId, CastVote, ControllerId, Driver, Enrolment, Host, HostId, HostState, Millis, Power, Reason, Reserve,
+    SystemUuid, WallMillis,
+};
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+
+use super::super::Failure;
+use super::super::client::understood;
+use super::super::output::{Printed, facts};
+use super::problem::{HostProblemView, span};
+use super::{age, carried, dash, instant};
+use crate::output::columns::{Column, Listed};
+
+/// One host with what the answering controller knows of it.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct HostView {
+    pub name: HostId,
+    pub state: &'static str,
+    /// The admitted or lost boot.
+    boot: Option<BootId>,
+    /// The fence that it is in.
+    fence: Option<u64>,
+    segment: Option<String>,
+    maintenance: Option<String>,
+    /// Whether it is kept free for the instances of a host that dies.
+    reserved: bool,
+    /// The dead host for which it left the reserve.
+    stands_in_for: Option<HostId>,
+    /// Whether a monitor said last that its nova-compute has stopped.
+    compute_stopped: bool,
+    agent_joined: bool,
+    attending: bool,
+    hypervisor_down: bool,
+    /// Whether its agent is a laboratory's.
+    laboratory: bool,
+    /// Whether its agent's disk does not keep what it refuses.
+    cannot_refuse: bool,
+    heartbeat_age_ms: Option<u64>,
+    lease_left_ms: Option<u64>,
+    readiness: Option<ReadinessView>,
+    ping: Option<String>,
+    health: Option<String>,
+    /// All of them; `ping` and `health` are the first of each kind.
+    probes: Vec<ProbeView>,
+    levels: Vec<LevelView>,
+    system_uuid: Option<SystemUuid>,
+    memory_mib: Option<u64>,
+    running: usize,
+    pub votes: Vec<VoteView>,
+    pub reasons: Vec<String>,
+    problems: Vec<HostProblemView>,
+    bounds: Option<BoundsView>,
+}
+
+/// A probe, with the answering controller's last result.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ProbeView {
+    kind: &'static str,
+    address: String,
+    /// Null until it has been tried.
+    answers: Option<bool>,
+    not_sent: Option<String>,
+}
+
+/// Times from a host's last heartbeat.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BoundsView {
+    suspect_after_ms: u64,
+    lost_after_ms: u64,
+    dead_fenced_within_ms: Option<u64>,
+    silent_fenced_within_ms: Option<u64>,
+    stop_grace_ms: Option<u64>,
+}
+
+/// What the slow look at the fencing devices said.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct ReadinessView {
+    fenceable: bool,
+    /// Milliseconds since 1970.
+    checked_at_ms: u64,
+    proven_fenceable_at_ms: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct LevelView {
+    devices: Vec<DeviceView>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct DeviceView {
+    driver: &'static str,
+    address: String,
+    user: String,
+    suite: Option<u8>,
+    identity: Option<SystemUuid>,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct VoteView {
+    controller: u64,
+    verdict: String,
+    log_index: u64,
+    heartbeat_age_ms: Option<u64>,
+    ping_age_ms: Option<u64>,
+    health_age_ms: Option<u64>,
+    power: Option<&'static str>,
+}
+
+impl Printed for HostView {
+    const KIND: &'static str = "Host";
+}
+
+impl HostView {
+    /// Returns the view of a controller's report.
+    pub fn of(report: pb::HostReport) -> Result<Self, Failure> {
+        let host: Host = understood(carried(report.host)?)?;
+        let reasons: Vec<Reason> = convert::list(report.reasons, "reasons")
+            .map_err(|error| Failure::of(super::super::Exit::Failed, &error))?;
+        let (boot, fence) = match host.state {
+            HostState::New => (None, None),
+            HostState::Up { boot } | HostState::Lost { boot, .. } => (Some(boot), None),
+            HostState::Fencing { token } | HostState::Fenced { token } => (None, Some(token.0.0)),
+        };
+        let enrolment = host.enrolment;
+        Ok(Self {
+            name: host.id,
+            state: state(host.state),
+            boot,
+            fence,
+            maintenance: host.maintenance.map(|maintenance| maintenance.reason),
+            reserved: host.service.reserve == Reserve::Reserved,
+            stands_in_for: match host.service.reserve {
+                Reserve::StandsIn(dead) => Some(dead),
+                Reserve::No | Reserve::Reserved => None,
+            },
+            compute_stopped: host.service.is_stopped,
+            agent_joined: host.agent_joined,
+            attending: report.attending,
+            hypervisor_down: report.hypervisor_down,
+            laboratory: report.laboratory,
+            cannot_refuse: host.agent.as_ref().is_some_and(|agent| agent.cannot_refuse),
+            heartbeat_age_ms: report.heartbeat_age_ms,
+            lease_left_ms: report.lease_left_ms,
+            readiness: report.readiness.map(ReadinessView::from),
+            levels: enrolment.iter().flat_map(|enrolment| &enrolment.levels).map(LevelView::of).collect(),
+            segment: enrolment.as_ref().map(|enrolment| enrolment.segment.to_string()),
+            probes: enrolment.iter().flat_map(|enrolment| ProbeView::all(enrolment, &report.probes)).collect(),
+            problems: report.problems.into_iter().map(Into::into).collect(),
+            bounds: report.bounds.map(Into::into),
+            ping: enrolment.as_ref().and_then(|enrolment| enrolment.ping.clone()),
+            health: enrolment.and_then(|enrolment| enrolment.health),
+            system_uuid: host.agent.as_ref().and_then(|agent| agent.system_uuid),
+            memory_mib: host.agent.as_ref().map(|agent| agent.memory_mib),
+            running: host.agent.as_ref().map_or(0, |agent| agent.running.len()),
+            votes: host.votes.iter().map(|(voter, vote)| VoteView::of(*voter, vote)).collect(),
+            reasons: reasons.iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    fn condition(&self) -> String {
+        format!("{}{}", self.state, if self.hypervisor_down { " (hypervisor down)" } else { "" })
+    }
+}
+
+impl ProbeView {
+    fn all(enrolment: &Enrolment, readings: &[pb::ProbeReading]) -> Vec<Self> {
+        let view = |kind, address: &String| {
+            let reading = readings.iter().find(|reading| reading.address == *address);
+            let not_sent = reading.and_then(|reading| reading.not_sent.clone());
+            Self { kind, address: address.clone(), answers: reading.map(|reading| reading.answers), not_sent }
+        };
+        let pings = enrolment.pings().map(|address| view("ping", address));
+        pings.chain(enrolment.health_checks().map(|address| view("health", address))).collect()
+    }
+
+    fn words(&self) -> String {
+        let address = &self.address;
+        match (&self.not_sent, self.answers) {
+            (Some(why), _) => format!("{address} CANNOT BE SENT: {why}"),
+            (None, Some(true)) => format!("{address} answers"),
+            (None, Some(false)) => format!("{address} DOES NOT ANSWER"),
+            (None, None) => address.clone(),
+        }
+    }
+}
+
+impl From<pb::FenceBounds> for BoundsView {
+    fn from(bounds: pb::FenceBounds) -> Self {
+        Self {
+            suspect_after_ms: bounds.suspect_ms,
+            lost_after_ms: bounds.silence_ms,
+            dead_fenced_within_ms: bounds.dead_ms,
+            silent_fenced_within_ms: bounds.silent_ms,
+            stop_grace_ms: bounds.stop_grace_ms,
+        }
+    }
+}
+
+impl BoundsView {
+    fn lines(&self) -> Vec<(&'static str, String)> {
+        let words = |lost: u64, fenced: Option<u64>| {
+            let lost = if lost.is_multiple_of(1000) { span(lost) } else { Millis(lost).to_string() };
+            match fenced.map(|fenced| span(fenced.next_multiple_of(1000))) {
+                Some(fenced) => format!("lost after {lost}; fenced within {fenced} with all retries, unless held back"),
+                None => format!("lost after {lost}; never fenced by the cluster"),
+            }
+        };
+        let dead = self.dead_fenced_within_ms;
+        let mut lines = Vec::from_iter(dead.map(|_| ("if it reads off", words(self.suspect_after_ms, dead))));
+        lines.push(("if only silent", words(self.lost_after_ms, self.silent_fenced_within_ms)));
+        lines.extend(self.stop_grace_ms.map(|grace| ("stop grace", span(grace))));
+        lines
+    }
+}
+
+impl LevelView {
+    fn of(level: &quorumfence_machine::Level) -> Self {
+        let devices = level.devices.iter().map(|device| DeviceView {
+            driver: driver(device.driver),
+            address: device.address.clone(),
+            user: device.user.clone(),
+            suite: device.suite,
+            identity: device.identity,
+        });
+        Self { devices: devices.collect() }
+    }
+}
+
+impl VoteView {
+    fn of(voter: ControllerId, vote: &CastVote) -> Self {
+        Self {
+            controller: voter.0,
+            verdict: vote.verdict.to_string(),
+            log_index: vote.at.0,
+            heartbeat_age_ms: vote.evidence.heartbeat_age.map(|age| age.0),
+            ping_age_ms: vote.evidence.ping_age.map(|age| age.0),
+            health_age_ms: vote.evidence.health_age.map(|age| age.0),
+            power: vote.evidence.power.map(power),
+        }
+    }
+}
+
+/// Returns a driver's name.
+pub fn driver(driver: Driver) -> &'static str {
+    match driver {
+        Driver::Ipmi => "ipmi",
+        Driver::Laboratory => "laboratory",
+    }
+}
+
+fn power(power: Power) -> &'static str {
+    match power {
+        Power::On => "on",
+        Power::Off => "off",
+    }
+}
+
+fn state(state: HostState) -> &'static str {
+    match state {
+        HostState::New => "new",
+        HostState::Up { .. } => "up",
+        HostState::Lost { .. } => "lost",
+        HostState::Fencing { .. } => "fencing",
+        HostState::Fenced { .. } => "fenced",
+    }
+}
+
+impl Listed for HostView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("HOST", |host| host.name.to_string()),
+        Column::new("STATE", |host| {
+            let maintenance = host.maintenance.as_ref().map(|_| " (maintenance)").unwrap_or_default();
+            format!("{}{maintenance}", host.condition())
+        }),
+        Column::new("SEGMENT", |host| dash(host.segment.as_ref())),
+        Column::new("HEARTBEAT", |host| age(host.heartbeat_age_ms)),
+        Column::wide("LEASE LEFT", |host| age(host.lease_left_ms)),
+        Column::new("LEVELS", |host| host.levels.len().to_string()),
+        Column::wide("FENCEABLE", |host| dash(host.readiness.as_ref().map(ReadinessView::word))),
+        Column::new("INSTANCES", |host| host.running.to_string()),
+        Column::wide("MEMORY MIB", |host| dash(host.memory_mib)),
+        Column::wide("MACHINE", |host| dash(host.system_uuid)),
+        Column::new("PROBLEMS", |host| {
+            let cells: Vec<String> = host.problems.iter().map(HostProblemView::cell).collect();
+            dash((!cells.is_empty()).then(|| cells.join(", ")))
+        }),
+        Column::new("WAITS FOR", |host| dash(host.reasons.first())),
+    ];
+    const NONE: &'static str = "No host is known; 'quorumfence token create --role agent' admits one.";
+}
+
+/// Returns one host with all that is known, without its votes.
+pub fn host_facts(host: &HostView) -> String {
+    let agent = match (host.agent_joined, host.attending) {
+        (true, true) => "attends this controller",
+        (true, false) => "joined, does not attend this controller",
+        (false, _) => "not joined",
+    };
+    let mut lines = vec![("host", host.name.to_string()), ("state", host.condition())];
+    for problem in &host.problems {
+        lines.extend([(problem.label(), problem.sentence(host.name.as_str())), ("", problem.advice.clone())]);
+    }
+    lines.extend([
+        ("boot", dash(host.boot)),
+        ("fence", dash(host.fence.map(|token| format!("#{token}")))),
+        ("segment", dash(host.segment.as_ref())),
+        ("maintenance", dash(host.maintenance.as_ref())),
+        ("agent", agent.to_string()),
+        ("heartbeat age", age(host.heartbeat_age_ms)),
+        ("lease left", age(host.lease_left_ms)),
+        ("machine", dash(host.system_uuid)),
+        ("memory", host.memory_mib.map_or_else(|| "-".into(), |mib| format!("{mib} MiB"))),
+    ]);
+    for kind in ["ping", "health"] {
+        let mut probes = host.probes.iter().filter(|probe| probe.kind == kind).map(ProbeView::words);
+        lines.push((kind, dash(probes.next())));
+        lines.extend(probes.map(|words| (kind, words)));
+    }
+    lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
+    lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
+    lines.extend(host.compute_stopped.then(|| ("nova-compute", "has stopped, as a monitor said last".into())));
+    if host.laboratory {
+        let words = "YES: its agent may be held at any step, and what it runs may be simulated";
+        lines.insert(0, ("laboratory", words.into()));
+    }
+    if host.cannot_refuse {
+        let words =
+            "NOT KEPT: it is given no instances, and starts that it refused stay open; look at its disk, or fence it";
+        lines.push(("refusals", words.into()));
+    }
+    if host.levels.is_empty() {
+        lines.push(("fencing", "no level: only a new boot or a person can prove this host dead".into()));
+    } else {
+        let words = host.readiness.as_ref().map_or_else(|| "not known yet".into(), ReadinessView::words);
+        lines.push(("fenceable", words));
+    }
+    for level in &host.levels {
+        lines.extend(level.devices.iter().map(|device| ("fencing", device.words())));
+    }
+    lines.extend(host.bounds.iter().flat_map(BoundsView::lines));
+    lines.extend(host.reasons.iter().map(|reason| ("waits for", reason.clone())));
+    facts(&lines)
+}
+
+impl From<pb::Readiness> for ReadinessView {
+    fn from(readiness: pb::Readiness) -> Self {
+        Self {
+            fenceable: readiness.fenceable_at_ms == Some(readiness.at_ms),
+            checked_at_ms: readiness.at_ms,
+            proven_fenceable_at_ms: readiness.fenceable_at_ms,
+        }
+    }
+}
+
+impl ReadinessView {
+    fn word(&self) -> &'static str {
+        if self.fenceable { "yes" } else { "NO" }
+    }
+
+    fn words(&self) -> String {
+        let checked = instant(WallMillis(self.checked_at_ms));
+        match self.proven_fenceable_at_ms {
+            Some(_) if self.fenceable => format!("yes, proven {checked}"),
+            Some(at) => format!("no: no level answered {checked}; last proven {}", instant(WallMillis(at))),
+            None => format!("no: no level answered {checked}, and none ever did"),
+        }
+    }
+}
+
+impl DeviceView {
+    fn words(&self) -> String {
+        let suite = dash(self.suite);
+        let identity = match &self.identity {
+            Some(identity) => format!("machine {identity}"),
+            None => "offers no identity: that it belongs to this host rests on the operator's word".into(),
+        };
+        format!("{} {} as {}, cipher suite {suite}, {identity}", self.driver, self.address, self.user)
+    }
+}
+
+impl Printed for VoteView {
+    const KIND: &'static str = "Vote";
+}
+
+impl Listed for VoteView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("VOTER", |vote| ControllerId(vote.controller).to_string()),
+        Column::new("VERDICT", |vote| vote.verdict.clone()),
+        Column::new("LOG", |vote| format!("#{}", vote.log_index)),
+        Column::new("HEARTBEAT", |vote| age(vote.heartbeat_age_ms)),
+        Column::new("PING", |vote| age(vote.ping_age_ms)),
+        Column::new("HEALTH", |vote| age(vote.health_age_ms)),
+        Column::new("POWER", |vote| dash(vote.power)),
+    ];
+    const NONE: &'static str = "No controller has voted on this host.";
+}

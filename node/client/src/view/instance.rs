@@ -1,0 +1,163 @@
+//! Instances as the command line shows them.
+
+use quorumfence_drivers::hypervisor::needs::disk_lock;
+use quorumfence_machine::{HostId, Instance, InstanceId, InstanceState, Recovery, RecoveryStage, StateKind};
+use quorumfence_proto::pb;
+use serde::Serialize;
+
+use super::super::Failure;
+use super::super::client::understood;
+use super::super::output::{Printed, facts};
+use super::dash;
+use super::targets::TargetsView;
+use crate::output::columns::{Column, Listed};
+
+/// One instance.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct InstanceView {
+    pub id: InstanceId,
+    name: String,
+    ha_enabled: bool,
+    priority: u16,
+    memory_mib: u64,
+    owner: HostId,
+    token: u64,
+    state: &'static str,
+    recovery: Option<RecoveryView>,
+    /// `None` where its agent or the cluster version is too old to say.
+    persistent: Option<bool>,
+    /// Whether its owner lists it.
+    defined: bool,
+    cluster_autostart: bool,
+    may_lose: Vec<&'static str>,
+    disk_lock: Option<&'static str>,
+    pending: Vec<String>,
+    problem: Option<String>,
+    last_failure: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub targets: Option<TargetsView>,
+}
+
+/// An instance's way to a new owner.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct RecoveryView {
+    fence: u64,
+    stage: &'static str,
+    target: Option<HostId>,
+    why: Option<String>,
+    refusals: u32,
+}
+
+impl Printed for InstanceView {
+    const KIND: &'static str = "Instance";
+}
+
+impl InstanceView {
+    pub fn of(row: pb::Instance) -> Result<Self, Failure> {
+        let presence = row.presence();
+        let instance: Instance = understood(row)?;
+        let details = instance.details.as_deref();
+        let text = |text: &String| (!text.is_empty()).then(|| text.clone());
+        Ok(Self {
+            id: instance.id,
+            name: instance.name,
+            ha_enabled: instance.ha_enabled,
+            priority: instance.priority,
+            memory_mib: instance.memory_mib,
+            owner: instance.owner,
+            token: instance.token.0.0,
+            state: state(instance.state, presence),
+            recovery: instance.recovery.map(RecoveryView::from),
+            persistent: details.map(|details| !details.transient),
+            defined: !instance.tracking.undefined,
+            cluster_autostart: details.is_some_and(|details| details.autostart),
+            may_lose: details.iter().flat_map(|details| &details.may_lose).copied().map(StateKind::name).collect(),
+            disk_lock: disk_lock(&instance.definition),
+            pending: instance.tracking.requests.iter().map(|request| request.action.to_string()).collect(),
+            problem: details.and_then(|details| text(&details.problem)),
+            last_failure: text(&instance.tracking.failure),
+            targets: None,
+        })
+    }
+}
+
+impl From<Recovery> for RecoveryView {
+    fn from(recovery: Recovery) -> Self {
+        let (stage, target, why) = match recovery.stage {
+            RecoveryStage::Waiting => ("waiting", None, None),
+            RecoveryStage::Assigned(assignment) => ("starting", Some(assignment.host), None),
+            RecoveryStage::Parked(why) => ("parked", None, Some(why.to_string())),
+            RecoveryStage::Refused { host, refusal } => ("refused", Some(host), Some(refusal.to_string())),
+        };
+        Self { fence: recovery.fence.0.0, stage, target, why, refusals: recovery.refusals }
+    }
+}
+
+impl RecoveryView {
+    /// Returns the recovery in a few words.
+    pub fn words(&self) -> String {
+        let target = self.target.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
+        let why = self.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        format!("{}{target}{why}", self.stage)
+    }
+}
+
+/// Returns an instance's state in a word.
+pub fn state(state: InstanceState, presence: pb::Presence) -> &'static str {
+    match state {
+        _ if presence == pb::Presence::Down => "down",
+        _ if presence == pb::Presence::Unknown => "unknown",
+        InstanceState::Running => "running",
+        InstanceState::Stopped => "stopped",
+        InstanceState::Crashed => "crashed",
+        InstanceState::Moving => "moving",
+        InstanceState::Migrated => "migrated",
+    }
+}
+
+impl Listed for InstanceView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("INSTANCE", |instance| instance.id.to_string()),
+        Column::new("NAME", |instance| instance.name.clone()),
+        Column::new("OWNER", |instance| instance.owner.to_string()),
+        Column::wide("TOKEN", |instance| format!("#{}", instance.token)),
+        Column::new("STATE", |instance| instance.state.to_string()),
+        Column::new("HA", |instance| if instance.ha_enabled { "yes" } else { "no" }.to_string()),
+        Column::new("PRIORITY", |instance| instance.priority.to_string()),
+        Column::new("MEMORY MIB", |instance| instance.memory_mib.to_string()),
+        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::words))),
+    ];
+    const NONE: &'static str = "No instance is known: agents report them.";
+}
+
+/// Returns one instance with all that is known.
+pub fn instance_facts(instance: &InstanceView) -> String {
+    let mut lines = vec![
+        ("instance", instance.id.to_string()),
+        ("name", instance.name.clone()),
+        ("owner", format!("{} (log #{})", instance.owner, instance.token)),
+        ("state", instance.state.to_string()),
+        ("high availability", if instance.ha_enabled { "yes" } else { "no" }.to_string()),
+        ("priority", instance.priority.to_string()),
+        ("memory", format!("{} MiB", instance.memory_mib)),
+        ("recovery", dash(instance.recovery.as_ref().map(RecoveryView::words))),
+        ("disk lock", instance.disk_lock.unwrap_or("none in its definition").into()),
+    ];
+    let definition = match (instance.defined, instance.persistent) {
+        (false, _) => Some("only in the cluster's registry"),
+        (true, persistent) => persistent.map(|is| if is { "persistent" } else { "transient" }),
+    };
+    lines.extend(definition.map(|kind| ("definition", kind.into())));
+    lines.extend(instance.cluster_autostart.then(|| ("autostart", "by the cluster".into())));
+    lines.extend((!instance.may_lose.is_empty()).then(|| ("may lose", instance.may_lose.join(", "))));
+    lines.extend(instance.pending.iter().map(|request| ("pending", request.clone())));
+    lines.extend(instance.problem.clone().map(|problem| ("problem", problem)));
+    lines.extend(instance.last_failure.clone().map(|failure| ("last failure", failure)));
+    if let Some(targets) = &instance.targets {
+        lines.push(("could run on", targets.summary()));
+        lines.extend(targets.obstacles().filter(|_| !targets.hosts.is_empty()).map(|why| ("not on", why)));
+    }
+    facts(&lines)
+}

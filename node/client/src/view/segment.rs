@@ -1,0 +1,91 @@
+//! Segments as the command line shows them.
+
+use quorumfence_machine::{LocationId, Millis, Platform, PolicyField, Segment, SegmentId};
+use serde::Serialize;
+
+use super::super::output::Printed;
+use super::{dash, switch};
+use crate::duration;
+use crate::output::columns::{Column, Listed};
+
+/// The values that a segment can inherit, by the names of their options.
+pub const INHERITABLE: [(&str, PolicyField); 3] = [
+    ("ha", PolicyField::Enabled),
+    ("failure-threshold", PolicyField::FailureThreshold),
+    ("evacuation", PolicyField::Evacuation),
+];
+
+/// One segment.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SegmentView {
+    name: SegmentId,
+    failure_threshold: u32,
+    check_interval_ms: u64,
+    evacuation_enabled: bool,
+    method: &'static str,
+    minimum_healthy_percent: u8,
+    instances: &'static str,
+    overcommit_percent: u32,
+    shared_storage: Vec<String>,
+    ha_enabled: bool,
+    power_on: bool,
+    stop_grace_ms: u64,
+    location: Option<LocationId>,
+    /// The values that come from the location.
+    inherited: Vec<&'static str>,
+}
+
+impl Printed for SegmentView {
+    const KIND: &'static str = "Segment";
+}
+
+impl From<Segment> for SegmentView {
+    fn from(segment: Segment) -> Self {
+        let policy = segment.policy.0;
+        let inherited =
+            INHERITABLE.iter().filter(|(_, field)| policy.location.is_some() && !policy.own.contains(field));
+        Self {
+            inherited: inherited.map(|(name, _)| *name).collect(),
+            ha_enabled: policy.enabled,
+            power_on: policy.power_on,
+            stop_grace_ms: policy.stop_grace.0,
+            location: policy.location,
+            name: segment.id,
+            failure_threshold: segment.failure_threshold,
+            check_interval_ms: segment.check_interval.0,
+            evacuation_enabled: segment.evacuation_enabled,
+            method: segment.method.name(),
+            minimum_healthy_percent: segment.minimum_healthy_percent,
+            overcommit_percent: segment.placement.overcommit_percent,
+            shared_storage: Vec::from_iter(segment.placement.0.shared_storage),
+            instances: match segment.platform {
+                Platform::Libvirt => "libvirt",
+                Platform::Nova => "nova",
+                Platform::NovaSharedDisks => "nova-shared-disks",
+            },
+        }
+    }
+}
+
+impl Listed for SegmentView {
+    const COLUMNS: &'static [Column<Self>] = &[
+        Column::new("SEGMENT", |segment| segment.name.to_string()),
+        Column::new("THRESHOLD", |segment| segment.failure_threshold.to_string()),
+        Column::new("INTERVAL", |segment| Millis(segment.check_interval_ms).to_string()),
+        Column::new("EVACUATION", |segment| switch(segment.evacuation_enabled)),
+        Column::new("METHOD", |segment| segment.method.to_string()),
+        Column::new("KEEPS HEALTHY", |segment| format!("{} %", segment.minimum_healthy_percent)),
+        Column::new("HA", |segment| switch(segment.ha_enabled)),
+        Column::new("POWER ON", |segment| switch(segment.power_on)),
+        Column::new("GRACE", |segment| duration::written(segment.stop_grace_ms)),
+        Column::new("LOCATION", |segment| dash(segment.location.as_ref())),
+        Column::new("INHERITED", |segment| dash(Some(segment.inherited.join(",")).filter(|names| !names.is_empty()))),
+        Column::wide("INSTANCES", |segment| segment.instances.to_string()),
+        Column::wide("OVERCOMMIT", |segment| (f64::from(segment.overcommit_percent) / 100.0).to_string()),
+        Column::wide("SHARED STORAGE", |segment| {
+            dash(Some(segment.shared_storage.join(", ")).filter(|paths| !paths.is_empty()))
+        }),
+    ];
+    const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
+}

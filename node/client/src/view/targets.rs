@@ -1,0 +1,69 @@
+//! Where a guest could be recovered, as the command line shows it.
+
+use std::collections::BTreeMap;
+
+use quorumfence_machine::InstanceId;
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+use tonic::{Code, Response};
+
+use crate::client::Client;
+use crate::{Exit, Failure};
+
+/// The hosts that could take one guest, and why the others could not.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct TargetsView {
+    pub instance: InstanceId,
+    pub name: String,
+    /// Why it stays on its host whatever the others offer.
+    pub pinned: Option<String>,
+    pub hosts: Vec<String>,
+    obstacles: BTreeMap<String, String>,
+    /// The segment has further hosts, which `instance show` lists.
+    has_more: bool,
+}
+
+impl TargetsView {
+    /// Asks about one guest, or about all protected ones. A controller of release 0.1.0 knows nothing of it.
+    pub async fn read(client: &mut Client, one: Option<InstanceId>, local: bool) -> Result<Vec<Self>, Failure> {
+        let request = pb::InstanceTargetsRequest { instance: one.map(|id| id.0.into()), local };
+        let asked = client.read(request, |mut client, request| async move {
+            match client.instance_targets(request).await {
+                Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(None)),
+                answered => answered.map(|rows| rows.map(Some)),
+            }
+        });
+        let mut all = Vec::new();
+        let Some(mut rows) = asked.await? else { return Ok(all) };
+        while let Some(row) = rows.message().await? {
+            all.push(Self {
+                instance: InstanceId(
+                    convert::uuid(row.instance, "instance").map_err(|error| Failure::of(Exit::Failed, &error))?,
+                ),
+                name: row.name,
+                pinned: Some(row.pinned).filter(|why| !why.is_empty()),
+                hosts: row.targets,
+                obstacles: row.obstacles.into_iter().map(|obstacle| (obstacle.host, obstacle.why)).collect(),
+                has_more: row.has_more,
+            });
+        }
+        all.sort_by(|a, b| a.name.cmp(&b.name));
+        Ok(all)
+    }
+
+    /// Returns the hosts, or why there is none.
+    pub fn summary(&self) -> String {
+        let more = if self.has_more { ", ..." } else { "" };
+        match &self.pinned {
+            Some(why) => format!("no other host: {why}"),
+            None if !self.hosts.is_empty() => self.hosts.join(", ") + more,
+            None if self.obstacles.is_empty() => "no other host: its segment has none".into(),
+            None => format!("no other host: {}{more}", Vec::from_iter(self.obstacles()).join("; ")),
+        }
+    }
+
+    pub fn obstacles(&self) -> impl Iterator<Item = String> {
+        self.obstacles.iter().map(|(host, why)| format!("{host} {why}"))
+    }
+}

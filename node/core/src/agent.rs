@@ -1,0 +1,388 @@
+//! The agent of one host: it says that the host lives, what runs there, and carries out orders.
+//!
+//! ```text
+//! links ──Ack, Order──▶ machine::Agent ──AskHolder, Carry──▶ orders ──▶ Link::holder, Hypervisor
+//!   ▲                        │ Answer                          │
+//!   ├────────────────────────┘◀────────── Input ───────────────┘        inventory ──Report──▶ links
+//!   └──────Answer── keeper ◀── refused
+//! ```
+//!
+//! Four tasks, so that neither a hypervisor nor a disk that hangs ever holds up a heartbeat. What an order may do is
+//! decided by the pure [`machine::Agent`](quorumfence_machine::Agent), after the log itself said who holds the instance.
+
+mod connection;
+mod custody;
+mod inventory;
+mod journal;
+mod limits;
+mod orders;
+mod requests;
+mod stop;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use quorumfence_drivers::order::GuestControl;
+use quorumfence_machine::{
+    AgentReport, Answer, BootId, ControllerId, Doubt, HostId, Input, InstanceId, InstanceState, LogIndex, Millis,
+    Outcome, Output, Ownership, Refusal, Refused, RequestResult, StopKind, SystemUuid, Token,
+};
+use quorumfence_raft::{Clock, Peer, Runtime};
+use tokio::sync::{mpsc, watch};
+
+pub use self::connection::{BACK_OFF_MAX, BEATS_LOST};
+use self::custody::Guests;
+use self::journal::{Errands, Unkept};
+use self::orders::{Job, StartNote};
+use crate::environment::{AgentEnvironment, Stop};
+use crate::message::{AgentMessage, Controllers};
+
+/// How long an acknowledged heartbeat counts for the lease, unless told otherwise.
+pub const LEASE: Millis = Millis(10_000);
+
+/// Jobs that wait. The pure agent has at most 1024 orders open, each with one job at a time.
+const JOBS_MAX: usize = 2048;
+
+/// Refusals that wait for the disk. The leader orders again what does not fit.
+const UNKEPT_MAX: usize = 1024;
+
+/// Hears the whole list of controllers when it changed, to keep it for the next start. It may block.
+pub type Found = Box<dyn Fn(&Controllers) + Send + Sync>;
+
+/// Keeps all refusals of this boot, so that they outlive the process; returns whether they are kept. What is not kept is
+/// not answered. It may block, and is called once at a time.
+pub type Keep = Box<dyn Fn(&[Refused]) -> bool + Send + Sync>;
+
+/// What an agent is made of.
+pub struct Setup<E: AgentEnvironment> {
+    /// The host's name, as its certificate says.
+    pub host: HostId,
+    /// The running boot.
+    pub boot: BootId,
+    /// The machine's SMBIOS UUID, where it could be read.
+    pub system_uuid: Option<SystemUuid>,
+    /// Memory for instances, in MiB.
+    pub memory_mib: u64,
+    /// How long an acknowledged heartbeat counts.
+    pub lease: Millis,
+    /// The controllers known so far.
+    pub controllers: Controllers,
+    /// The hypervisor.
+    pub hypervisor: E::Hypervisor,
+    /// Reaches controllers.
+    pub link: E::Link,
+    /// Tells the time.
+    pub clock: E::Clock,
+    /// Hears of other controllers.
+    pub found: Found,
+    /// What an earlier process refused in this boot.
+    pub refusals: Vec<Refused>,
+    /// Keeps what this process refuses, for the next one.
+    pub keep: Keep,
+    /// Whether somebody may hold this agent at any step, and its hypervisor may be a simulated one.
+    pub laboratory: bool,
+}
+
+/// A running agent.
+pub struct Agent<E: AgentEnvironment> {
+    shared: Arc<Shared<E>>,
+    tasks: Arc<Mutex<Vec<Task<E>>>>,
+}
+
+type Task<E> = <<E as AgentEnvironment>::Runtime as Runtime>::JoinHandle<()>;
+
+/// How an agent is. For people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Status {
+    /// Whether the log admits this boot.
+    pub admitted: bool,
+    /// What is left of the lease.
+    pub lease_left: Millis,
+    /// How long ago each controller that it attends last acknowledged a heartbeat.
+    pub acknowledged: BTreeMap<ControllerId, Millis>,
+    /// All controllers that it knows.
+    pub controllers: Vec<Peer>,
+    /// Whether the hypervisor listed its instances when it was asked last.
+    pub hypervisor_answers: bool,
+    /// How many instances the hypervisor listed last, by what they do.
+    pub instances: BTreeMap<InstanceState, u64>,
+    /// How long ago the loop that has done nothing for longest did something.
+    pub idle: Millis,
+}
+
+impl<E: AgentEnvironment> Agent<E> {
+    /// Starts the tasks of an agent on the environment's runtime.
+    pub fn start(setup: Setup<E>) -> Self {
+        let (jobs, taken) = mpsc::channel(JOBS_MAX);
+        let (unkept, refused) = mpsc::channel(UNKEPT_MAX);
+        let mut controllers = setup.controllers;
+        controllers.peers.sort();
+        let mut machine = quorumfence_machine::Agent::new(setup.host.clone(), setup.boot, setup.lease);
+        let ids: BTreeSet<ControllerId> = controllers.peers.iter().map(|peer| peer.id).collect();
+        machine.recall(setup.refusals.iter().copied());
+        let outputs = machine.handle(Input::Controllers(ids), setup.clock.now());
+        assert!(outputs.is_empty(), "an agent without orders wants nothing done");
+        let now = setup.clock.now();
+        let shared = Arc::new(Shared {
+            guests: Guests::new(setup.hypervisor.guard_table().as_of),
+            starts: Mutex::default(),
+            results: Mutex::default(),
+            host: setup.host,
+            boot: setup.boot,
+            system_uuid: setup.system_uuid,
+            memory_mib: setup.memory_mib,
+            hypervisor: setup.hypervisor,
+            link: setup.link,
+            clock: setup.clock,
+            found: setup.found,
+            keep: setup.keep,
+            kept: Mutex::new(setup.refusals),
+            unkept,
+            cannot_refuse: AtomicBool::new(false),
+            laboratory: setup.laboratory,
+            machine: Mutex::new(machine),
+            outbound: Mutex::default(),
+            signs: Mutex::new(Signs { called: now, listed: now, hypervisor_answers: false, hypervisor_down: false }),
+            jobs,
+            report: watch::Sender::new(None),
+            list_as_of: watch::Sender::new(None),
+            told: AtomicU64::new(0),
+            renew: watch::Sender::new(None),
+            stopping: watch::Sender::new(None),
+            controllers: watch::Sender::new(controllers.into()),
+            stop: Stop::new(),
+        });
+        let errands = Errands { unkept: refused, controllers: shared.controllers.subscribe() };
+        let tasks = vec![
+            E::Runtime::spawn(shared.stop.clone().guard("keeper", journal::run(Arc::clone(&shared), errands))),
+            E::Runtime::spawn(shared.stop.clone().guard("links", connection::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("orders", orders::run(Arc::clone(&shared), taken))),
+            E::Runtime::spawn(shared.stop.clone().guard("inventory", inventory::run(Arc::clone(&shared)))),
+        ];
+        Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
+    }
+
+    /// Returns how the agent is.
+    pub fn status(&self) -> Status {
+        let now = self.shared.clock.now();
+        let (admitted, lease_left) = {
+            let machine = self.shared.machine();
+            (machine.is_admitted(), machine.lease_left(now))
+        };
+        let lines = self.shared.outbound();
+        let acknowledged = lines.iter().filter_map(|(id, line)| Some((*id, now - line.acknowledged?))).collect();
+        drop(lines);
+        let mut instances = BTreeMap::new();
+        for row in self.shared.report.borrow().iter().flat_map(|report| &report.instances) {
+            *instances.entry(row.state).or_default() += 1;
+        }
+        let signs = *self.shared.signs();
+        Status {
+            admitted,
+            lease_left,
+            acknowledged,
+            controllers: self.shared.controllers.borrow().peers.clone(),
+            hypervisor_answers: signs.hypervisor_answers,
+            instances,
+            idle: now - signs.called.min(signs.listed),
+        }
+    }
+
+    /// Asks a quorum where a guest belongs, for the start guard; `None` if none answers.
+    pub async fn ownership(&self, instance: InstanceId) -> Option<Ownership> {
+        let record = orders::guest_record(&self.shared, instance).await?;
+        Some(if record.boot == self.shared.boot { record.ownership } else { record.ownership.after_reboot() })
+    }
+
+    /// Watches the entry of the log that the signer of this agent's certificate must have known.
+    pub fn renewal_wanted(&self) -> watch::Receiver<Option<LogIndex>> {
+        self.shared.renew.subscribe()
+    }
+
+    /// Waits until a loop has panicked, and says which. The others end by themselves; the owner MUST end the process.
+    pub async fn wait_for_fatal(&self) -> String {
+        self.shared.stop.panicked().await
+    }
+
+    /// Ends the tasks and waits for them. An order that the hypervisor is carrying out is given up.
+    pub async fn shutdown(&self) {
+        self.shared.stop.stop();
+        let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
+        for task in tasks {
+            if let Err(error) = task.await {
+                tracing::error!(%error, "a task of this agent failed");
+            }
+        }
+    }
+}
+
+impl<E: AgentEnvironment> Clone for Agent<E> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), tasks: Arc::clone(&self.tasks) }
+    }
+}
+
+impl<E: AgentEnvironment> fmt::Debug for Agent<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Agent").field("host", &self.shared.host).finish_non_exhaustive()
+    }
+}
+
+impl<E: AgentEnvironment> fmt::Debug for Setup<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Setup").field("host", &self.host).field("boot", &self.boot).finish_non_exhaustive()
+    }
+}
+
+/// What the tasks of one agent share.
+struct Shared<E: AgentEnvironment> {
+    host: HostId,
+    boot: BootId,
+    system_uuid: Option<SystemUuid>,
+    memory_mib: u64,
+    hypervisor: E::Hypervisor,
+    link: E::Link,
+    clock: E::Clock,
+    found: Found,
+    keep: Keep,
+    /// The refusals that are known to be kept.
+    kept: Mutex<Vec<Refused>>,
+    unkept: mpsc::Sender<Unkept>,
+    cannot_refuse: AtomicBool,
+    laboratory: bool,
+    jobs: mpsc::Sender<Job>,
+    report: watch::Sender<Option<Arc<AgentReport>>>,
+    /// The entry that a controller wants a list as of.
+    list_as_of: watch::Sender<Option<LogIndex>>,
+    /// The last entry that this agent was told of by anybody.
+    told: AtomicU64,
+    /// The entry that the signer of this agent's certificate must have known.
+    renew: watch::Sender<Option<LogIndex>>,
+    /// The stop that its heartbeats announce.
+    stopping: watch::Sender<Option<StopKind>>,
+    controllers: watch::Sender<Arc<Controllers>>,
+    stop: Stop,
+    machine: Mutex<quorumfence_machine::Agent>,
+    outbound: Mutex<BTreeMap<ControllerId, Line>>,
+    signs: Mutex<Signs>,
+    guests: Guests,
+    starts: Mutex<BTreeMap<InstanceId, StartNote>>,
+    /// The results of requests that the log still has as open.
+    results: Mutex<BTreeMap<(InstanceId, Token), RequestResult>>,
+}
+
+/// Signs of life of the loops, for those who watch.
+#[derive(Debug, Clone, Copy)]
+struct Signs {
+    /// When any controller was called or sent a heartbeat last.
+    called: Millis,
+    /// When the hypervisor was last done with listing, or given up.
+    listed: Millis,
+    hypervisor_answers: bool,
+    /// Unlike the negation of `hypervisor_answers`, false until a listing has failed.
+    hypervisor_down: bool,
+}
+
+/// An open line to one controller.
+#[derive(Debug)]
+struct Line {
+    messages: mpsc::Sender<AgentMessage>,
+    /// When the controller last acknowledged a heartbeat.
+    acknowledged: Option<Millis>,
+    /// Its answer to an announced stop.
+    stop_logged: Option<bool>,
+}
+
+impl<E: AgentEnvironment> Shared<E> {
+    fn machine(&self) -> MutexGuard<'_, quorumfence_machine::Agent> {
+        self.machine.lock().expect("nothing panics while it holds the machine")
+    }
+
+    fn outbound(&self) -> MutexGuard<'_, BTreeMap<ControllerId, Line>> {
+        self.outbound.lock().expect("nothing panics while it holds the lines")
+    }
+
+    fn signs(&self) -> MutexGuard<'_, Signs> {
+        self.signs.lock().expect("nothing panics while it holds the signs")
+    }
+
+    fn starts(&self) -> MutexGuard<'_, BTreeMap<InstanceId, StartNote>> {
+        self.starts.lock().expect("nothing panics while it holds the starts")
+    }
+
+    fn results(&self) -> MutexGuard<'_, BTreeMap<(InstanceId, Token), RequestResult>> {
+        self.results.lock().expect("nothing panics while it holds the results")
+    }
+
+    fn kept(&self) -> MutexGuard<'_, Vec<Refused>> {
+        self.kept.lock().expect("nothing panics while it holds the refusals")
+    }
+
+    /// Hands one input to the pure agent and has everything done that it wants. Never waits.
+    fn handle(&self, input: Input) {
+        let outputs = self.machine().handle(input, self.clock.now());
+        for output in outputs {
+            match output {
+                Output::AskHolder { instance } => {
+                    if self.jobs.try_send(Job::Ask { instance }).is_err() {
+                        let (asked, holding) = (self.clock.now(), Outcome::Unknown(Doubt::Busy));
+                        self.handle(Input::Holder { instance, asked, holding });
+                    }
+                }
+                Output::Carry { order } => {
+                    let (instance, token) = (order.instance, order.token);
+                    if self.jobs.try_send(Job::Carry { order }).is_err() {
+                        self.handle(Input::Hypervisor { instance, token, outcome: Outcome::Unknown(Doubt::Busy) });
+                    }
+                }
+                Output::Answer { to, answer } if self.is_unkept(&answer) => {
+                    let waits = self.unkept.try_send(Unkept { to, answer }).is_ok();
+                    tracing::debug!(host = %self.host, %to, waits, "an answer waits for the disk");
+                }
+                Output::Answer { to, answer } => self.answer(to, answer),
+                Output::Admitted(admitted) => {
+                    tracing::info!(host = %self.host, boot = %self.boot, admitted, "admission changed")
+                }
+            }
+        }
+    }
+
+    /// Returns whether an answer must not be given before the disk has it.
+    fn is_unkept(&self, answer: &Answer) -> bool {
+        let refusal = match answer.outcome {
+            Outcome::Refused(refusal) => Some(refusal),
+            Outcome::Observed(_) => None,
+            Outcome::Unknown(_) => return false,
+        };
+        let refused = Refused { instance: answer.instance, token: answer.token, refusal };
+        self.machine().refusals().contains(&refused) && !self.kept().contains(&refused)
+    }
+
+    fn answer(&self, to: ControllerId, mut answer: Answer) {
+        if answer.outcome == Outcome::Refused(Refusal::Hypervisor) {
+            *answer.reason = self.starts().get(&answer.instance).map(|note| note.reason.clone()).unwrap_or_default();
+        }
+
+        tracing::info!(host = %self.host, %to, instance = %answer.instance, token = %answer.token, outcome = ?answer.outcome, "order answered");
+        let line = self.outbound().get(&to).map(|line| line.messages.clone());
+        let sent = line.is_some_and(|line| line.try_send(AgentMessage::Answer(answer)).is_ok());
+        // The leader orders again until it has an answer.
+        tracing::debug!(host = %self.host, %to, sent, "answer handed over");
+    }
+
+    /// Takes the list of controllers that a controller told, unless it is older than what is known.
+    fn learn(&self, controllers: &Arc<Controllers>) {
+        let is_news = {
+            let known = self.controllers.borrow();
+            !controllers.peers.is_empty() && controllers.at >= known.at && **known != **controllers
+        };
+        if !is_news {
+            return;
+        }
+        let ids = controllers.peers.iter().map(|peer| peer.id).collect();
+        self.handle(Input::Controllers(ids));
+        self.controllers.send_replace(Arc::clone(controllers));
+    }
+}

@@ -1,0 +1,146 @@
+//! Applies what controllers say about this host's guests: writes the start guard's table, and takes over autostart or gives it back.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use quorumfence_drivers::order::{Domain, GuestControl, Operation};
+use quorumfence_machine::{Custody, CustodyMode, InstanceId, Location, LogIndex, Outcome};
+use tokio::sync::{Notify, watch};
+
+use super::Shared;
+use crate::environment::AgentEnvironment;
+
+/// The hypervisor's time to change one guest's autostart.
+const DEADLINE: Duration = Duration::from_secs(5);
+
+/// The newest custody and the newest inventory, shared by the agent's loops.
+#[derive(Debug)]
+pub(crate) struct Guests {
+    /// With the entry that it reflects.
+    pub(crate) custody: watch::Sender<(LogIndex, Arc<Custody>)>,
+    /// `None` until the hypervisor has answered.
+    local: watch::Sender<Option<BTreeMap<InstanceId, LocalGuest>>>,
+    /// Wakes the inventory loop.
+    pub(crate) relist: Notify,
+    /// The next report is sent even if it is unchanged: the log may take more of it now.
+    pub(crate) must_report: AtomicBool,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct LocalGuest {
+    tagged: bool,
+    autostarts_by_hypervisor: bool,
+    autostarts_by_cluster: bool,
+}
+
+impl Guests {
+    /// Begins by observing. Controllers that have applied fewer entries than `as_of` are not believed.
+    pub(crate) fn new(as_of: LogIndex) -> Self {
+        Self {
+            custody: watch::Sender::new((as_of, Arc::default())),
+            local: watch::Sender::new(None),
+            relist: Notify::new(),
+            must_report: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn custody(&self) -> Arc<Custody> {
+        Arc::clone(&self.custody.borrow().1)
+    }
+
+    /// Takes a controller's custody, unless a newer one is known.
+    pub(crate) fn take(&self, as_of: LogIndex, custody: &Arc<Custody>) {
+        let has_changed = self.custody.send_if_modified(|known| {
+            if as_of < known.0 {
+                return false;
+            }
+            let has_changed = known.1 != *custody && (has_work(&known.1) || has_work(custody));
+            *known = (as_of, Arc::clone(custody));
+            has_changed
+        });
+        if has_changed {
+            self.report_again();
+        }
+    }
+
+    pub(crate) fn report_again(&self) {
+        self.must_report.store(true, Ordering::SeqCst);
+        self.relist.notify_one();
+    }
+
+    /// Takes an inventory.
+    pub(crate) fn listed(&self, domains: &[Domain], is_guarded: bool) {
+        let local = |domain: &Domain| LocalGuest {
+            tagged: domain.ha_enabled,
+            autostarts_by_hypervisor: domain.autostart,
+            autostarts_by_cluster: domain.details.autostart && !domain.details.transient,
+        };
+        let needs_a_pass = is_guarded || has_work(&self.custody()) || domains.iter().any(|domain| domain.autostart);
+        self.local.send_if_modified(|known| {
+            *known = Some(domains.iter().map(|domain| (domain.instance, local(domain))).collect());
+            needs_a_pass
+        });
+    }
+}
+
+/// Follows the custody and the inventory. What fails is tried again after the next inventory. Never ends by itself.
+pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
+    let (mut told, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
+    loop {
+        let (as_of, custody) = told.borrow_and_update().clone();
+        let local = listed.borrow_and_update().clone();
+        let is_defined = |id: &InstanceId| local.as_ref().is_none_or(|local| local.contains_key(id));
+        if custody.takes_details
+            && let Some(table) = shared.hypervisor.guard_table().updated(as_of, shared.boot, &custody, is_defined)
+        {
+            shared.hypervisor.store_guard_table(table).await;
+        }
+        for (instance, guest) in local.into_iter().flatten() {
+            let Some(operation) = autostart_change(&custody, instance, guest) else { continue };
+            let outcome = shared.hypervisor.operate(instance, operation.clone(), DEADLINE).await;
+            if outcome == Outcome::Observed(()) {
+                tracing::info!(host = %shared.host, %instance, ?operation, "changed a guest's autostart");
+                shared.guests.local.send_if_modified(|local| {
+                    for known in local.iter_mut().filter_map(|local| local.get_mut(&instance)) {
+                        known.autostarts_by_cluster = operation == Operation::TakeAutostart;
+                        known.autostarts_by_hypervisor = !known.autostarts_by_cluster;
+                    }
+                    false
+                });
+                continue;
+            }
+            let reason = shared.hypervisor.failure(instance);
+            tracing::warn!(host = %shared.host, %instance, ?operation, reason, "cannot change a guest's autostart");
+            if reason.is_none() {
+                // The hypervisor does not answer, and the table must not wait for one timeout after another.
+                break;
+            }
+        }
+        let changed = tokio::select! {
+            biased;
+            changed = told.changed() => changed,
+            changed = listed.changed() => changed,
+        };
+        assert!(changed.is_ok(), "the agent holds the senders");
+    }
+}
+
+/// Returns whether a custody is worth a new report. That of a Nova host or of an older cluster version is not, and the next
+/// inventory applies it.
+fn has_work(custody: &Custody) -> bool {
+    custody.mode == CustodyMode::Guard || !custody.guests.is_empty() || !custody.requests.is_empty()
+}
+
+fn autostart_change(custody: &Custody, instance: InstanceId, guest: LocalGuest) -> Option<Operation> {
+    let ownership = custody.guests.get(&instance);
+    if custody.mode == CustodyMode::Observe {
+        None
+    } else if guest.tagged || ownership.is_some_and(|known| known.protected) {
+        guest.autostarts_by_hypervisor.then_some(Operation::TakeAutostart)
+    } else {
+        let is_here = ownership.is_some_and(|known| known.location == Location::Here);
+        (is_here && guest.autostarts_by_cluster).then_some(Operation::ReturnAutostart)
+    }
+}

@@ -1,0 +1,161 @@
+//! What orders need from outside: the log's word on who holds an instance, and the hypervisor.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, StreamExt, stream};
+use quorumfence_drivers::order::{GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
+use quorumfence_machine::{
+    Action, Doubt, GuestRecord, Holding, Input, InstanceId, InstanceState, Millis, Order, Outcome, Refusal, Token,
+};
+use quorumfence_raft::{Clock, Peer, Point, Runtime};
+use tokio::sync::mpsc;
+
+use super::Shared;
+use crate::environment::{AgentEnvironment, Link};
+
+/// Jobs at once. The hypervisor limits itself further; questions to controllers are cheap.
+const AT_ONCE_MAX: usize = 16;
+
+/// One controller's time to ask the quorum.
+const HOLDER_DEADLINE: Duration = Duration::from_millis(2000);
+
+/// The hypervisor's time for one start or stop.
+const CARRY_DEADLINE: Duration = Duration::from_secs(30);
+
+/// How much later than its deadline a driver is given up.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// The hypervisor's time to show that it answers, before it is given a start.
+const PING_DEADLINE: Duration = Duration::from_secs(2);
+
+/// What the agent remembers about the ordered starts of one instance.
+#[derive(Debug, Default)]
+pub(crate) struct StartNote {
+    plan: StartPlan,
+    /// The last order that was given to the hypervisor.
+    given: Option<Token>,
+    /// The hypervisor's reason for the last refusal.
+    pub(crate) reason: String,
+}
+
+/// Something to do outside for an order.
+#[derive(Debug)]
+pub(crate) enum Job {
+    /// Ask who holds an instance.
+    Ask { instance: InstanceId },
+    /// Have the hypervisor carry an order out.
+    Carry { order: Order },
+}
+
+/// Does jobs until the agent stops.
+pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc::Receiver<Job>) {
+    let stop = shared.stop.clone();
+    let jobs = stream::unfold(jobs, |mut jobs| async move { jobs.recv().await.map(|job| (job, jobs)) });
+    let all = jobs.for_each_concurrent(AT_ONCE_MAX, |job| {
+        let shared = Arc::clone(&shared);
+        async move {
+            let input = match job {
+                Job::Ask { instance } => {
+                    E::pass(Point::AgentBeforeHolder).await;
+                    let (asked, holding) = ask(&shared, instance).await;
+                    if let Outcome::Observed(holding) = &holding {
+                        shared.starts().entry(instance).or_default().plan =
+                            holding.guest.as_deref().map(StartPlan::of).unwrap_or_default();
+                    }
+                    E::pass(Point::AgentAfterHolder).await;
+                    Input::Holder { instance, asked, holding }
+                }
+                Job::Carry { order } => {
+                    let (instance, token) = (order.instance, order.token);
+                    Input::Hypervisor { instance, token, outcome: carry(&shared, order).await }
+                }
+            };
+            shared.handle(input);
+        }
+    });
+    tokio::select! {
+        biased;
+        () = stop.stopped() => {}
+        () = all.boxed() => {}
+    }
+}
+
+/// Asks one controller after the other until a quorum answers through one of them. Returns when that one was asked, too.
+async fn ask<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (Millis, Outcome<Holding>) {
+    let known = Arc::clone(&shared.controllers.borrow());
+    let acknowledged = |peer: &Peer| shared.outbound().get(&peer.id).is_some_and(|line| line.acknowledged.is_some());
+    let (near, far): (Vec<&Peer>, Vec<&Peer>) = known.peers.iter().partition(|peer| acknowledged(peer));
+    for peer in near.into_iter().chain(far) {
+        let asked = shared.clock.now();
+        match shared.link.holder(peer, instance, HOLDER_DEADLINE).await {
+            answer @ Outcome::Observed(_) => return (asked, answer),
+            Outcome::Refused(refusal) => {
+                tracing::warn!(host = %shared.host, controller = %peer, %refusal, "a controller refused to say who holds an instance");
+            }
+            Outcome::Unknown(doubt) => tracing::debug!(controller = %peer, %doubt, "no quorum answered"),
+        }
+    }
+    (shared.clock.now(), Outcome::Unknown(Doubt::Unreachable))
+}
+
+/// Reads through a quorum what the log says about a guest.
+pub(crate) async fn guest_record<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> Option<GuestRecord> {
+    match ask(shared, instance).await.1 {
+        Outcome::Observed(holding) => holding.guest.0.map(|record| *record),
+        Outcome::Refused(_) | Outcome::Unknown(_) => None,
+    }
+}
+
+/// Returns whether a start can be refused because the hypervisor is down. Once it was given, only the hypervisor can say what
+/// became of it, and the guest would wait for as long as that one hangs.
+async fn is_refused_unsent<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> bool {
+    let is_unsent = || shared.starts().get(&instance).is_none_or(|note| note.given != Some(token));
+    if !shared.guests.custody().takes_details || !is_unsent() {
+        return false;
+    }
+    let is_down = match shared.hypervisor.operate(instance, Operation::Ping, PING_DEADLINE).await {
+        Outcome::Observed(()) => false,
+        Outcome::Unknown(Doubt::Busy) => shared.signs().hypervisor_down,
+        Outcome::Refused(_) | Outcome::Unknown(_) => true,
+    };
+    is_down && is_unsent()
+}
+
+async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome<InstanceState> {
+    let Order { token, instance, boot: _, action } = order;
+    let hypervisor = &shared.hypervisor;
+    let (before, after) = match &action {
+        Action::Start { .. } => (Point::AgentBeforeStart, Point::AgentAfterStart),
+        Action::Stop => (Point::AgentBeforeStop, Point::AgentAfterStop),
+    };
+    if matches!(action, Action::Start { .. }) && is_refused_unsent(shared, instance, token).await {
+        shared.starts().entry(instance).or_default().reason = "its hypervisor does not answer".into();
+        return Outcome::Refused(Refusal::Hypervisor);
+    }
+    E::pass(before).await;
+    let Some(left) = shared.machine().give(&instance, token, shared.clock.now()) else {
+        tracing::warn!(host = %shared.host, %instance, %token, "this process was held up: the order is done already, or the log must be asked again");
+        return Outcome::Unknown(Doubt::Timeout);
+    };
+    let carried = async {
+        match action {
+            Action::Start { definition } => {
+                let plan = {
+                    let mut starts = shared.starts();
+                    let note = starts.entry(instance).or_default();
+                    note.given = Some(token);
+                    note.plan.clone()
+                };
+                let order = StartOrder { instance, definition, token, send_within: left.into(), plan };
+                let outcome = hypervisor.start(order, CARRY_DEADLINE).await;
+                shared.starts().entry(instance).or_default().reason = hypervisor.failure(instance).unwrap_or_default();
+                outcome
+            }
+            Action::Stop => hypervisor.stop(instance, CARRY_DEADLINE).await,
+        }
+    };
+    let carried = E::Runtime::timeout(CARRY_DEADLINE + GRACE, carried).await;
+    E::pass(after).await;
+    carried.unwrap_or(Outcome::Unknown(Doubt::Timeout))
+}

@@ -1,0 +1,407 @@
+//! One controller: its replica, the loops around it, and what its faces ask of it.
+//!
+//! ```text
+//!  agents ──attend──▶ board (View, reports) ──▶ watch: judge ──votes──▶ replica ◀──changes── leader: decide
+//!                        ▲                        │                       │                     │
+//!                        └──── evidence (BMC, ping, health)               └─── state.work() ──▶ executor
+//! ```
+//!
+//! Every controller runs `watch`, and `deputy`, which makes the attempts at fences that are its turn; `leader` does
+//! something only while its replica leads. All are level-triggered: what they do follows from the state and the board, and
+//! nothing is lost when one of their steps is.
+
+mod agent_session;
+mod backlog;
+mod blocked;
+mod counters;
+mod dry_run;
+mod executor;
+mod failure_detector;
+mod follower_tasks;
+mod leader;
+mod local_state;
+mod phases;
+mod probes;
+mod timeline;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use futures_util::FutureExt;
+use quorumfence_machine::{
+    Added, BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report,
+    Token, WallMillis,
+};
+use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
+use tokio::sync::{Notify, watch};
+
+pub use self::agent_session::Attendance;
+pub use self::backlog::Backlog;
+pub use self::blocked::newly_blocked;
+pub use self::counters::{DURATIONS, Durations, Noticed, Tally};
+pub use self::dry_run::Foresight;
+pub use self::local_state::Board;
+pub(crate) use self::local_state::{Errand, HungUp, Question, share_definitions};
+pub use self::phases::Phases;
+pub(crate) use self::timeline::Mark;
+use self::timeline::Moments;
+pub use self::timeline::subject;
+pub use self::timeline::{Kind, Moment};
+use crate::environment::{Environment, Stop};
+
+/// The log target of event lines. Operators filter on it, so it does not follow the module path.
+const EVENT_TARGET: &str = "quorumfence_node::controller";
+
+/// What a controller is made of.
+#[derive(Debug)]
+pub struct Setup<E: Environment> {
+    /// Its replica, open.
+    pub replica: Replica<E>,
+    /// Makes drivers of enrolled devices.
+    pub devices: E::Devices,
+    /// Looks at hosts from outside.
+    pub probes: E::Probes,
+    /// The clock that its replica has.
+    pub clock: E::Clock,
+    /// The boot of the machine that it runs on, where it is known: that may be a host which it watches.
+    pub boot: Option<BootId>,
+    /// The Nova whose instances it has moved, where there is one.
+    pub nova: Option<Arc<E::Evacuator>>,
+}
+
+/// A running controller.
+pub struct Controller<E: Environment> {
+    pub shared: Arc<Shared<E>>,
+    tasks: Arc<Mutex<Vec<Task<E>>>>,
+}
+
+type Task<E> = <<E as quorumfence_raft::Environment>::Runtime as Runtime>::JoinHandle<()>;
+
+/// What one controller sees of one host, in ages. For people.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Glimpse {
+    /// Age of the last heartbeat.
+    pub heartbeat_age: Option<Millis>,
+    /// What the agent said was left of its lease, in that heartbeat.
+    pub lease_left: Option<Millis>,
+    /// Whether its agent attends this controller.
+    pub attending: bool,
+    /// Whether the agent that attends is a laboratory's.
+    pub laboratory: bool,
+    /// Opted-in instances that the host would start by itself when it boots, as that agent says.
+    pub autostarts: u32,
+    /// Whether its last heartbeat said that its hypervisor does not answer.
+    pub hypervisor_down: bool,
+    /// For how long it has said so.
+    pub hypervisor_down_for: Option<Millis>,
+    /// The last result of each probe, by address.
+    pub probes: Vec<(String, Outcome<bool>)>,
+    /// Age of the last answer to a ping.
+    pub ping_age: Option<Millis>,
+    /// Age of the last answer of the health endpoint.
+    pub health_age: Option<Millis>,
+    /// What its BMC said last while heartbeats were late, and how long ago.
+    pub power: Option<(Millis, Power)>,
+    /// What the slow look at its fencing devices said.
+    pub readiness: Option<Readiness>,
+}
+
+/// Whether a host could be fenced, found out before it has to be.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Readiness {
+    /// When its devices were asked last.
+    pub at: WallMillis,
+    /// What each said, by address, level by level.
+    pub outcomes: Vec<(String, Outcome<Power>)>,
+    /// When every device of some level answered last.
+    pub fenceable_at: Option<WallMillis>,
+    /// Since when no level has answered.
+    pub unfenceable_since: Option<WallMillis>,
+}
+
+impl Readiness {
+    /// Returns whether every device of some level answered when they were asked last.
+    pub fn is_fenceable(&self) -> bool {
+        self.fenceable_at == Some(self.at)
+    }
+}
+
+impl<E: Environment> Controller<E> {
+    /// Starts the loops of a controller on the environment's runtime.
+    pub fn start(setup: Setup<E>) -> Self {
+        let Setup { replica, devices, probes, clock, boot, nova } = setup;
+        let shared = Arc::new(Shared {
+            replica,
+            devices,
+            probes,
+            clock,
+            boot,
+            nova,
+            board: Mutex::default(),
+            moments: Moments::new(),
+            news: Notify::new(),
+            reports: Notify::new(),
+            report: watch::Sender::new(Arc::default()),
+            stop: Stop::new(),
+            followed: Mutex::default(),
+            tally: Mutex::default(),
+        });
+        *shared.followed() = *shared.replica.events().borrow();
+        let now = shared.clock.now();
+        shared.board().view.since = now;
+        shared.board().view.boot = boot;
+        shared.board().judged = now;
+        let tasks = vec![
+            E::Runtime::spawn(shared.stop.clone().guard("watch", failure_detector::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("leader", leader::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("deputy", follower_tasks::run(Arc::clone(&shared)))),
+        ];
+        Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
+    }
+
+    /// Ends the loops and every agent's attendance, and waits for the loops. The replica stays its owner's.
+    pub async fn shutdown(&self) {
+        self.shared.stop.stop();
+        self.shared.board_to_leave().close();
+        let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
+        for task in tasks {
+            if let Err(error) = task.await {
+                tracing::error!(%error, "a loop of this controller failed");
+            }
+        }
+    }
+
+    /// Waits until a loop has panicked, and says which. The others end by themselves; the owner MUST end the replica.
+    pub async fn wait_for_fatal(&self) -> String {
+        self.shared.stop.panicked().await
+    }
+
+    /// Returns whether it knows the boot of its machine. Without that it cannot tell that it runs on a host which it fences.
+    pub fn knows_boot(&self) -> bool {
+        self.shared.boot.is_some()
+    }
+
+    /// Returns the replica.
+    pub fn replica(&self) -> &Replica<E> {
+        &self.shared.replica
+    }
+
+    /// Gives a host's agent its place, which an earlier line of the host loses. `host` MUST come from the agent's certificate.
+    pub fn attend(&self, host: HostId, backlog: Backlog) -> Attendance<E> {
+        Attendance::begin(Arc::clone(&self.shared), host, backlog)
+    }
+
+    /// Returns who may run an instance and which of its copies are to be stopped, confirmed by a quorum.
+    pub async fn holder(&self, instance: InstanceId) -> Result<Holding, ReadError> {
+        self.holding(instance, None).await
+    }
+
+    /// Like [`Self::holder`], with what the agent of the asking host needs to know about the guest.
+    pub async fn holding(&self, instance: InstanceId, asker: Option<HostId>) -> Result<Holding, ReadError> {
+        // Boxed, because the compiler cannot show for a concrete runtime that its timeout is Send in a trait's method.
+        self.shared.replica.linearizable().boxed().await?;
+        Ok(self.shared.replica.read(|state| {
+            let holder = state.holder(&instance);
+            let holder = holder.map(|(host, token, boot)| Holder { host: host.clone(), token, boot });
+            let guest = asker.and_then(|host| state.guest_record(&host, instance));
+            Holding { holder, strays: state.strays(&instance), guest: Added(guest.map(Box::new)) }
+        }))
+    }
+
+    /// Returns why the leader holds back; empty while this controller does not lead.
+    pub fn report(&self) -> watch::Receiver<Arc<Report>> {
+        self.shared.report.subscribe()
+    }
+
+    /// Returns how long ago the loop that every controller runs last judged the hosts.
+    pub fn idle(&self) -> Millis {
+        let now = self.shared.clock.now();
+        now - self.shared.board().judged
+    }
+
+    /// Notes that the thread which takes the agents' calls has its turn. Whoever has such a thread MUST say so several times a second.
+    pub fn note_listening(&self) {
+        let now = self.shared.clock.now();
+        self.shared.board().listened = Some(now);
+    }
+
+    /// Returns how long ago that was.
+    pub fn deaf(&self) -> Millis {
+        let now = self.shared.clock.now();
+        self.shared.board().listened.map_or(Millis::ZERO, |at| now - at)
+    }
+
+    /// Returns what the events that were applied since the start add up to.
+    pub fn tally(&self) -> Tally {
+        self.shared.tally().clone()
+    }
+
+    /// Returns what this controller counted by itself since the start.
+    pub fn noticed(&self) -> Noticed {
+        self.shared.board().noticed.clone()
+    }
+
+    /// Returns the hosts that are up, and whose hypervisor does not answer.
+    pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
+        let mut hosts = self.shared.board().view.hypervisors_down.clone();
+        self.shared
+            .replica
+            .read(|state| hosts.retain(|id| state.host(id).is_some_and(|host| host.up_boot().is_some())));
+        hosts
+    }
+
+    /// Returns what this controller sees of a host.
+    pub fn sight(&self, host: &HostId) -> Glimpse {
+        self.shared.board().glimpse(host, self.shared.clock.now())
+    }
+
+    /// Returns what this controller sees of every host that it saw.
+    pub fn sights(&self) -> BTreeMap<HostId, Glimpse> {
+        let now = self.shared.clock.now();
+        self.shared.board().glimpses(now)
+    }
+
+    /// Returns the kept moments from number `first` on.
+    pub fn moments_from(&self, first: u64) -> Vec<Moment> {
+        self.shared.moments.from(first)
+    }
+
+    /// Returns the number of the newest moment.
+    pub fn moments(&self) -> watch::Receiver<u64> {
+        self.shared.moments.newest()
+    }
+}
+
+impl<E: Environment> Clone for Controller<E> {
+    fn clone(&self) -> Self {
+        Self { shared: Arc::clone(&self.shared), tasks: Arc::clone(&self.tasks) }
+    }
+}
+
+impl<E: Environment> fmt::Debug for Controller<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Controller").field("id", &self.shared.replica.id()).finish_non_exhaustive()
+    }
+}
+
+impl Board {
+    pub fn glimpses(&self, now: Millis) -> BTreeMap<HostId, Glimpse> {
+        let seen =
+            self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.attending.keys());
+        let seen: BTreeSet<&HostId> = seen.collect();
+        seen.into_iter().map(|host| (host.clone(), self.glimpse(host, now))).collect()
+    }
+
+    fn glimpse(&self, host: &HostId, now: Millis) -> Glimpse {
+        let sight = self.view.hosts.get(host);
+        let presence = self.attending.get(host);
+        Glimpse {
+            heartbeat_age: sight.and_then(|sight| sight.heartbeat).map(|beat| now - beat.at),
+            lease_left: presence.map(|presence| presence.lease_left),
+            attending: presence.is_some(),
+            laboratory: presence.is_some_and(|presence| presence.laboratory),
+            autostarts: presence.map_or(0, |presence| presence.autostarts),
+            hypervisor_down: self.view.hypervisors_down.contains(host),
+            hypervisor_down_for: self.hypervisor_down_since.get(host).map(|since| now - *since),
+            probes: self.probes.get(host).cloned().unwrap_or_default(),
+            ping_age: sight.and_then(|sight| sight.ping).map(|at| now - at),
+            health_age: sight.and_then(|sight| sight.health).map(|at| now - at),
+            power: sight.and_then(|sight| sight.power).map(|reading| (now - reading.at, reading.power)),
+            readiness: self.readiness.get(host).cloned(),
+        }
+    }
+}
+
+/// What the loops of one controller share.
+pub struct Shared<E: Environment> {
+    pub(crate) replica: Replica<E>,
+    pub(crate) devices: E::Devices,
+    pub(crate) probes: E::Probes,
+    pub(crate) clock: E::Clock,
+    pub(crate) boot: Option<BootId>,
+    pub(crate) nova: Option<Arc<E::Evacuator>>,
+    pub(crate) moments: Moments,
+    /// Evidence arrived that may change a verdict.
+    pub(crate) news: Notify,
+    /// A report arrived that the state does not hold.
+    pub(crate) reports: Notify,
+    pub(crate) report: watch::Sender<Arc<Report>>,
+    pub(crate) stop: Stop,
+    board: Mutex<Board>,
+    /// The number of the last event that was said.
+    followed: Mutex<u64>,
+    tally: Mutex<Tally>,
+}
+
+impl<E: Environment> Shared<E> {
+    /// Locks the board. Callers that also read the state MUST lock the state first.
+    pub fn board(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().expect("nothing panics while it holds the board")
+    }
+
+    /// Locks the board to take something off it, also after a panic left it half changed. Nothing may be decided by it.
+    pub(crate) fn board_to_leave(&self) -> MutexGuard<'_, Board> {
+        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Notes that something happens to a host at this moment, after what was committed before it.
+    ///
+    /// Callers MUST NOT hold the state or the board.
+    pub(crate) fn note(&self, host: &HostId, token: Option<Token>, kind: Kind) {
+        self.follow_events();
+        self.mark(host, token, kind);
+    }
+
+    /// Says once what each entry changed, in operators' words, and notes it.
+    pub(crate) fn follow_events(&self) {
+        let mut followed = self.followed();
+        let records = self.replica.read(|state| {
+            let records: Vec<EventRecord> = state.events_from(*followed + 1).cloned().collect();
+            records.iter().for_each(|record| self.tally().count(record, state));
+            records
+        });
+        for record in records {
+            *followed = record.sequence;
+            let message = record.message();
+            let EventRecord { at, event, .. } = record;
+            self.board().forget(&event);
+            // Whoever follows may apply it long after.
+            if let Event::HostLost { host, .. } = &event
+                && self.board().view.leading.is_some()
+            {
+                let silence = self.board().glimpse(host, self.clock.now()).heartbeat_age;
+                silence.into_iter().for_each(|silence| self.tally().phases.detect.add(silence));
+            }
+            match subject(&event) {
+                Some((host, Some(token))) => {
+                    tracing::info!(target: EVENT_TARGET, at = at.0, %host, %token, "{message}")
+                }
+                Some((host, None)) => tracing::info!(target: EVENT_TARGET, at = at.0, %host, "{message}"),
+                None => tracing::info!(target: EVENT_TARGET, at = at.0, "{message}"),
+            }
+            if let Some((host, token)) = subject(&event) {
+                self.mark(host, token, Kind::Committed { at, event: event.clone() });
+            }
+        }
+    }
+
+    fn tally(&self) -> MutexGuard<'_, Tally> {
+        self.tally.lock().expect("nothing panics while it holds the tally")
+    }
+
+    fn followed(&self) -> MutexGuard<'_, u64> {
+        self.followed.lock().expect("nothing panics while it follows events")
+    }
+
+    fn mark(&self, host: &HostId, token: Option<Token>, kind: Kind) {
+        let (at, wall) = (self.clock.now(), self.clock.wall());
+        self.moments.note(Mark { at, wall, host: host.clone(), token, kind });
+    }
+
+    /// Hands an order to the agent's line. Returns false when the agent does not attend or its line is full.
+    pub(crate) fn order(&self, host: &HostId, order: Order) -> bool {
+        let errands = self.board().attending.get(host).map(|presence| presence.errands.clone());
+        errands.is_some_and(|errands| errands.try_send(Errand::Order(Box::new(order))).is_ok())
+    }
+}

@@ -1,0 +1,278 @@
+//! Agents that attend this controller: heartbeats in, acknowledgements and orders out.
+//!
+//! The path of a heartbeat is short on purpose: one look at the state, one at the board, no log entry, no task.
+
+use std::fmt;
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use quorumfence_machine::{
+    AgentReport, Answer, BootId, CALL_AGAIN, Custody, HostId, InstanceId, LogIndex, Millis, State, inventory,
+    late_after, outage,
+};
+use quorumfence_raft::Clock;
+use tokio::sync::mpsc;
+
+use super::local_state::{Errand, HungUp, Question, share_definitions};
+use super::{Backlog, Shared};
+use crate::environment::Environment;
+use crate::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
+
+/// Errands that wait for one agent's connection; the leader sends what did not fit again.
+const ERRANDS_MAX: usize = 256;
+
+/// One agent's place at this controller, until it is dropped.
+pub struct Attendance<E: Environment> {
+    shared: Arc<Shared<E>>,
+    host: HostId,
+    number: u64,
+    errands: mpsc::Receiver<Errand>,
+    told: Option<Arc<Controllers>>,
+    /// Its last heartbeat.
+    last: Option<Beat>,
+    /// When it was last seen to have waited: a heartbeat was read after a gap on this line that made its host suspect.
+    overdue: Option<Millis>,
+    /// The guests in its last report.
+    listed: Vec<InstanceId>,
+    /// The entry as of which its custody was computed, if that was since its last report.
+    custody_at: Option<LogIndex>,
+    /// The hash of the custody that it was sent last.
+    custody_hash: Option<u64>,
+}
+
+impl<E: Environment> Drop for Attendance<E> {
+    fn drop(&mut self) {
+        self.shared.board_to_leave().leave(&self.host, self.number);
+    }
+}
+
+impl<E: Environment> fmt::Debug for Attendance<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Attendance").field("host", &self.host).finish_non_exhaustive()
+    }
+}
+
+/// What the answer to a heartbeat takes from the state.
+struct Facts {
+    guards_guests: bool,
+    admitted: Option<BootId>,
+    heartbeat_interval: Millis,
+    suspect_after: Millis,
+    late_after: Millis,
+    /// The entry that the agent is told of before it lists what is there, in a boot that the log does not know.
+    new_boot_since: Option<LogIndex>,
+    renew: Option<LogIndex>,
+    /// The log has a planned stop of the host, or cannot take one.
+    stop_logged: bool,
+}
+
+impl<E: Environment> Attendance<E> {
+    pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId, backlog: Backlog) -> Self {
+        let (sender, errands) = mpsc::channel(ERRANDS_MAX);
+        // Who was kept waiting may have given this call up as well, before a word of it was read.
+        let was_kept_waiting = shared.board().hung_up.get(&host).is_some_and(|hung_up| hung_up.was_kept_waiting);
+        let overdue = was_kept_waiting.then(|| shared.clock.now());
+        let number = shared.board().sit(&host, sender, backlog);
+        Self {
+            shared,
+            host,
+            number,
+            errands,
+            told: None,
+            last: None,
+            overdue,
+            listed: Vec::new(),
+            custody_at: None,
+            custody_hash: None,
+        }
+    }
+
+    /// Waits for what the agent is told without having said anything. Nothing is lost when the future is dropped.
+    ///
+    /// `None` when the same host attends anew, and at shutdown: the line MUST end then.
+    pub async fn errand(&mut self) -> Option<ControllerMessage> {
+        loop {
+            match self.errands.recv().await? {
+                Errand::Order(order) => return Some(ControllerMessage::Order(*order)),
+                Errand::List => {
+                    if let Some(ack) = self.say_again() {
+                        return Some(ControllerMessage::Ack(ack));
+                    }
+                }
+            }
+        }
+    }
+
+    /// Takes what the agent says at this moment, and returns what to send back.
+    pub fn hear(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
+        match message {
+            AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
+            AgentMessage::Report(report) => self.report(report),
+            AgentMessage::Answer(answer) => self.answer(answer),
+        }
+        None
+    }
+
+    /// Ends it because the agent has closed its line.
+    pub fn hang_up(self) {
+        let now = self.shared.clock.now();
+        let mut board = self.shared.board();
+        if board.is_seated(&self.host, self.number) {
+            let was_kept_waiting = self.overdue.is_some_and(|overdue| now - overdue <= CALL_AGAIN);
+            board.hung_up.insert(self.host.clone(), HungUp { at: now, was_kept_waiting });
+        }
+    }
+
+    fn beat(&mut self, beat: Beat) -> Ack {
+        // What it has applied is looked at first: the state is at least as new.
+        let applied = *self.shared.replica.applied().borrow();
+        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
+        let at = self.shared.clock.now();
+        self.note_an_outage(facts.late_after, at);
+        let is_news = {
+            let mut board = self.shared.board();
+            let last = board.view.hosts.get(&self.host).and_then(|sight| sight.heartbeat);
+            let is_news = last.is_none_or(|last| last.boot != beat.boot || at - last.at > facts.suspect_after);
+            if let Some(last) = last.filter(|last| last.boot == beat.boot) {
+                board.noticed.heartbeat_gaps.add(at - last.at);
+            }
+            board.view.heard(&self.host, beat.boot, at, facts.suspect_after);
+            board.view.next_within(&self.host, beat.next_within);
+            board.view.announced(&self.host, beat.sent, beat.stop);
+            if last.is_some_and(|last| last.stop != beat.stop) {
+                self.shared.news.notify_one();
+            }
+            if beat.hypervisor_down && facts.guards_guests {
+                board.view.hypervisors_down.insert(self.host.clone());
+                board.hypervisor_down_since.entry(self.host.clone()).or_insert(at);
+            } else {
+                board.view.hypervisors_down.remove(&self.host);
+                board.hypervisor_down_since.remove(&self.host);
+            }
+            if let Some(presence) = board.attending.get_mut(&self.host)
+                && presence.seat == self.number
+            {
+                presence.lease_left = beat.lease_left;
+                presence.laboratory = beat.laboratory;
+                presence.autostarts = beat.autostarts;
+            }
+            is_news
+        };
+        if is_news {
+            self.shared.news.notify_one();
+            self.overdue = self.last.map(|_| at).or(self.overdue);
+        }
+        self.last = Some(beat);
+        self.answer_beat(&beat, &facts, applied)
+    }
+
+    /// Says the answer to the last heartbeat again, as it would be now: the agent is asked for a list.
+    fn say_again(&mut self) -> Option<Ack> {
+        let beat = self.last?;
+        let applied = *self.shared.replica.applied().borrow();
+        let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
+        Some(self.answer_beat(&beat, &facts, applied))
+    }
+
+    fn answer_beat(&mut self, beat: &Beat, facts: &Facts, applied: LogIndex) -> Ack {
+        let (peers, list_as_of) = {
+            let board = self.shared.board();
+            let unlisted = board.unlisted.get(&self.host).copied();
+            (Arc::clone(&board.peers), unlisted.max(facts.new_boot_since))
+        };
+        let known = self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &peers));
+        let controllers = if known { Arc::default() } else { Arc::clone(&peers) };
+        self.told = Some(peers);
+        Ack {
+            sequence: beat.sequence,
+            sent: beat.sent,
+            admitted: facts.admitted,
+            controllers,
+            heartbeat_interval: facts.heartbeat_interval,
+            list_as_of,
+            applied,
+            renew: facts.renew,
+            stop_logged: beat.stop.map(|_| facts.stop_logged),
+            custody: self.changed_custody(beat.boot, applied),
+        }
+    }
+
+    /// Returns the host's custody, unless the agent has it already.
+    fn changed_custody(&mut self, boot: BootId, applied: LogIndex) -> Option<Arc<Custody>> {
+        if self.custody_at.replace(applied) == Some(applied) {
+            return None;
+        }
+        let custody = self.shared.replica.read(|state| state.custody(&self.host, boot, &self.listed));
+        let hash = BuildHasherDefault::<DefaultHasher>::default().hash_one(&custody);
+        (self.custody_hash.replace(hash) != Some(hash)).then(|| Arc::new(custody))
+    }
+
+    /// Looks, before a host that was late is heard again, whether most were.
+    fn note_an_outage(&self, late_after: Millis, at: Millis) {
+        let comes_back = self.shared.board().comes_back(&self.host, late_after, at);
+        if comes_back {
+            self.shared.replica.read(|state| {
+                let mut board = self.shared.board();
+                if let Some(outage) = outage(state, &board.view, at) {
+                    board.view.outage = Some(outage);
+                }
+            });
+        }
+    }
+
+    fn report(&mut self, mut report: Arc<AgentReport>) {
+        if !self.shared.board().is_seated(&self.host, self.number) {
+            // The agent has called again since, and reports there.
+            return;
+        }
+        (self.listed, self.custody_at) = (report.instances.iter().map(|row| row.id).collect(), None);
+        let (is_news, machine, listed) = self.shared.replica.read(|state| {
+            let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
+
+            share_definitions(state, &mut report);
+            let listed = inventory::listed_in(state, &self.host, report.boot);
+            (inventory::differs(state, &self.host, &report), known, listed)
+        });
+        if !is_news && inventory::contradict(machine, report.system_uuid) {
+            tracing::warn!(host = %self.host, "the agent reports from another machine than the host's; it is not heard until the host is fenced and enrolled again");
+        }
+        if is_news {
+            self.shared.board().file(&self.host, report);
+            self.shared.news.notify_one();
+            self.shared.reports.notify_one();
+        } else {
+            self.shared.board().settle(&self.host, report, listed);
+        }
+    }
+
+    fn answer(&self, answer: Answer) {
+        let Answer { token, instance, .. } = answer;
+        let question = Question { host: self.host.clone(), instance, token };
+        let waits = self.shared.board().waiting.get(&question).cloned();
+        // Nobody waits, or somebody has an answer already: the order is sent again where one is still wanted.
+        let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
+        tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");
+    }
+}
+
+fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
+    let (heartbeat_interval, suspect_after) = match state.cluster() {
+        Some(cluster) => (cluster.settings.heartbeat_interval, cluster.settings.suspect_after),
+        None => {
+            let settings = state.settings();
+            (settings.heartbeat_interval, settings.suspect_after)
+        }
+    };
+    let admitted = state.host(host).and_then(|host| host.up_boot());
+    Facts {
+        admitted,
+        heartbeat_interval,
+        suspect_after,
+        guards_guests: state.guards_guests(),
+        late_after: late_after(heartbeat_interval),
+        new_boot_since: state.new_boot_since(host, boot),
+        renew: state.renewal_wanted(host, sequence),
+        stop_logged: !state.protects_hosts()
+            || state.host(host).is_none_or(|host| host.enrolment.is_none() || host.announced_stop().is_some()),
+    }
+}

@@ -1,0 +1,306 @@
+//! A fenced host whose instances are Nova's: what is there, and one instance's way to another host.
+//!
+//! ```text
+//! host        intent (committed) ─▶ taken down ─▶ list ─▶ plan (committed)
+//! instance    not_before ─▶ intent (committed) ─▶ look ─ untouched ─▶ one call ─▶ look, look ... ─▶ result (committed)
+//!             an intent whose caller is gone ──────────────────────────────────▶ look, look ... ─▶ result (committed)
+//! ```
+//!
+//! The intent lives as a fence's permit does, from before it was asked for. A call whose answer is lost is never repeated: what Nova
+//! says of the instance tells whether it arrived, and when no call can arrive any more, that none did. What Nova does not finish is left
+//! to a person.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_drivers::order::{Called, Consent, Disks, Evacuator, Leave, Sight};
+use quorumfence_machine::{
+    Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
+    TagsWork, Version,
+};
+use quorumfence_raft::{Clock, Runtime};
+
+use super::log;
+use crate::controller::Shared;
+use crate::environment::Environment;
+
+/// Time for everything that a survey asks. A host has hundreds of instances at most.
+const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Time for the tags of one instance: its own, its image's and its aggregates'.
+const TAGS_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Time for one look.
+pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Time for Nova's words about a failure. The result waits for them.
+const FAULT_DEADLINE: Duration = Duration::from_secs(2);
+
+/// Nova has this long to take a call, or half the intent's life where that is shorter.
+const CALL_DEADLINE: Millis = Millis(10_000);
+
+/// Between two looks. An evacuation takes seconds.
+pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
+
+/// Nova says `failed` a moment before it says whether the guest may run there.
+const FAILED_FOR: Millis = Millis(60_000);
+
+/// A compute service that lives speaks within this time.
+const SPEAKS_WITHIN: Duration = Duration::from_secs(25);
+
+/// An evacuation that is still under way so long after its call arrived at the latest does not end by itself.
+const STUCK_AFTER: Millis = Millis(900_000);
+
+/// Whoever cannot ask Nova for so long will not know any more. Until then the host's return waits.
+const LOST_AFTER: Millis = Millis(24 * 3_600_000);
+
+/// Whoever is refused asks more rarely.
+pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(30);
+
+/// Leave to call once, on this controller's own clock.
+pub(super) struct Intent {
+    pub(super) at: LogIndex,
+    until: Millis,
+    pub(super) deadline: Millis,
+}
+
+impl Intent {
+    /// Returns leave to send a call until the intent ends.
+    pub(super) fn leave<E: Environment>(&self, shared: &Shared<E>) -> Leave {
+        let (clock, until) = (shared.clock.clone(), self.until);
+        Leave::new(move || clock.now() < until)
+    }
+}
+
+/// Has Nova take the host for down, unless it lives again, and list what it has there.
+pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyWork) {
+    log::reach_cluster_time(&shared, work.not_before).await;
+    let (settled, instances) = match nova(&shared, &work.host) {
+        Some(nova) if work.takes_down => {
+            let Some((intent, taken)) = take_down(&shared, nova, &work).await else { return };
+            match taken {
+                Outcome::Observed(()) => (Some(intent), nova.survey(&work, SURVEY_DEADLINE).await),
+                Outcome::Refused(refusal) => (Some(intent), Outcome::Refused(refusal)),
+                Outcome::Unknown(doubt) => (None, Outcome::Unknown(doubt)),
+            }
+        }
+        Some(nova) => (None, nova.survey(&work, SURVEY_DEADLINE).await),
+        None => (None, Outcome::Refused(Refusal::Unsupported)),
+    };
+    let instances = said_in(shared.replica.version(), instances);
+    log::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
+}
+
+/// Returns a survey as a log of this version may hold it. An older release may lead next, and moves what has tags that nobody read.
+fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outcome<Vec<NovaInstance>> {
+    if let Outcome::Observed(instances) = &mut instances
+        && version < Version::READS_TAGS_AGAIN
+    {
+        for instance in instances.iter_mut().filter(|instance| instance.tags_unread) {
+            instance.tags_unread = false;
+            tracing::warn!(
+                instance = %instance.id,
+                "its tags could not be read, and it is moved whatever they say; after 'quorumfence cluster upgrade' they would be read again"
+            );
+        }
+    }
+    instances
+}
+
+/// Reads the tags that a survey could not, under the rules as they are by then.
+pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: TagsWork) {
+    log::reach_cluster_time(&shared, work.not_before).await;
+    let rules = shared.replica.read(|state| state.segment_of(&work.host).map(|segment| segment.rules.clone()));
+    let takes_part = match nova(&shared, &work.host).zip(rules) {
+        Some((nova, rules)) => nova.takes_part(&work, &rules, TAGS_DEADLINE).await,
+        None => Outcome::Refused(Refusal::Unsupported),
+    };
+    let TagsWork { token, instance, host, .. } = work;
+    tracing::info!(%host, %instance, %token, ?takes_part, "the tags of an instance were asked for again");
+    log::report_result(&shared, Change::EvacuationTags { token, instance, takes_part }).await;
+}
+
+/// Returns what came of the call, and of which intent it was; `None` when nobody called.
+async fn take_down<E: Environment>(
+    shared: &Shared<E>,
+    nova: &E::Evacuator,
+    work: &SurveyWork,
+) -> Option<(LogIndex, Outcome<()>)> {
+    let of_life = |life| Change::EvacuationIntent { token: work.token, instance: None, life };
+    let intent = ask_intent(shared, &work.host, of_life).await?;
+    if shared.clock.now() >= intent.until {
+        return None;
+    }
+    Some((intent.at, nova.take_down(work, &intent.leave(shared), intent.deadline.into()).await))
+}
+
+/// Carries out one evacuation, or reads back what became of one.
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWork) {
+    let nova = nova(&shared, &work.host);
+    let EvacuateWork { token, instance, .. } = work;
+    let (intent, outcome, is_settled) = match (work.intent, nova) {
+        (Some(intent), _) => (intent, follow(&shared, nova, &work).await.map(Outcome::Observed), false),
+        (None, Some(nova)) => {
+            log::reach_cluster_time(&shared, work.not_before).await;
+            let is_up = if work.is_retry { speaks::<E>(nova, &work.host).await } else { Outcome::Observed(false) };
+            let of_life = |life| Change::EvacuationIntent { token, instance: Some(instance), life };
+            // Where nobody can tell, that is noted too: it would stay first in the queue, and stop all others.
+            let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
+            let called = match is_up {
+                Outcome::Observed(false) => call(&shared, nova, &work, &intent).await,
+                Outcome::Observed(true) | Outcome::Unknown(_) => Called::NotSent,
+                Outcome::Refused(refusal) => Called::Refused(refusal),
+            };
+            let outcome = match called {
+                Called::NotSent if is_up == Outcome::Observed(true) => Some(Outcome::Observed(Ending::HostIsUp)),
+                Called::NotSent => Some(Outcome::Observed(Ending::NeverBegan)),
+                Called::Refused(refusal) => Some(Outcome::Refused(refusal)),
+                Called::Taken | Called::Unknown => follow(&shared, Some(nova), &work).await.map(Outcome::Observed),
+            };
+            (intent.at, outcome, called != Called::Unknown)
+        }
+        (None, None) => return E::Runtime::sleep(REFUSED_PAUSE).await,
+    };
+    let Some(outcome) = outcome else { return };
+    if let (Some(nova), Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear)) = (nova, &outcome)
+        && let Outcome::Observed(Some(fault)) = nova.fault(&work, FAULT_DEADLINE).await
+    {
+        tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed, and this is what Nova said last");
+    }
+    tracing::info!(host = %work.host, %instance, %token, ?outcome, "an evacuation ended");
+    let result = Change::EvacuationResult { token, instance, intent, outcome, is_settled };
+    log::report_result(&shared, result).await;
+}
+
+/// Returns whether the host's compute service speaks again, and so its guests may run.
+async fn speaks<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
+    let before = nova.heard(host, LOOK_DEADLINE).await;
+    E::Runtime::sleep(SPEAKS_WITHIN).await;
+    match (before, nova.heard(host, LOOK_DEADLINE).await) {
+        (Outcome::Observed(before), Outcome::Observed(after)) => Outcome::Observed(before != after),
+        (Outcome::Refused(refusal), _) | (_, Outcome::Refused(refusal)) => Outcome::Refused(refusal),
+        (Outcome::Unknown(doubt), _) | (_, Outcome::Unknown(doubt)) => Outcome::Unknown(doubt),
+    }
+}
+
+pub(super) fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> Option<&'a E::Evacuator> {
+    if shared.nova.is_none() {
+        tracing::error!(%host, "the instances of this host are Nova's, and this leader's configuration has no [openstack]");
+    }
+    shared.nova.as_deref()
+}
+
+/// Commits the intent that `of_life` makes.
+pub(super) async fn ask_intent<E: Environment>(
+    shared: &Shared<E>,
+    host: &HostId,
+    of_life: impl FnOnce(Millis) -> Change,
+) -> Option<Intent> {
+    let asked = shared.clock.now();
+    let life = shared.replica.read(|state| state.settings().permit_life);
+    let deadline = CALL_DEADLINE.min(Millis(life.0 / 2));
+    let intent = of_life(life);
+    match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent.clone()).await {
+        Ok((_, Reply::Permit(at))) => Some(Intent { at, until: asked + (life - deadline), deadline }),
+        Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_) | Reply::ReadPermit(_)))) => {
+            tracing::error!(%host, %at, ?reply, "an intent was answered by something else");
+            None
+        }
+        Err(error) => {
+            tracing::warn!(%host, %intent, %error, "no intent to have Nova change anything");
+            None
+        }
+    }
+}
+
+/// Calls Nova once, unless the intent ends first. What is on its way already, by whatever hands, is as good as taken.
+async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &EvacuateWork, intent: &Intent) -> Called {
+    let disks = loop {
+        match nova.look(work, LOOK_DEADLINE).await {
+            Outcome::Observed(Sight::Untouched(Disks::WantedBack)) => return Called::Refused(Refusal::PermitEnded),
+            Outcome::Observed(Sight::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
+            Outcome::Observed(Sight::Moving | Sight::Ended(_)) => return Called::Taken,
+            Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return Called::Refused(refusal),
+            Outcome::Unknown(_) if shared.clock.now() >= intent.until => return Called::NotSent,
+            Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(LOOK_AGAIN).await,
+        }
+    };
+    if shared.clock.now() >= intent.until || shared.replica.read(|state| state.lives_again(&work.host)) {
+        return Called::NotSent;
+    }
+    // The intent says where to: a reserved host may have come or gone since this task began.
+    let to = shared.replica.read(|state| {
+        let evacuee = state.evacuee(&work.token, &work.instance).filter(|row| row.intent() == Some(intent.at));
+        evacuee.map(|row| row.route.to.clone())
+    });
+    let Some(to) = to else { return Called::NotSent };
+    if disks == Disks::GivenUp {
+        let EvacuateWork { host, instance, token, .. } = work;
+        tracing::warn!(%host, %instance, %token, "Nova is asked to move it also without its disks, which its owner gave up");
+    }
+    nova.evacuate(work, to.as_ref(), &intent.leave(shared), intent.deadline.into()).await
+}
+
+/// Looks until it is known what became of the instance, or until nobody can expect to know; `None` when the log has forgotten it.
+async fn follow<E: Environment>(
+    shared: &Shared<E>,
+    nova: Option<&E::Evacuator>,
+    work: &EvacuateWork,
+) -> Option<Ending> {
+    let mut failed_at = None;
+    loop {
+        let quiet_from =
+            shared.replica.read(|state| state.evacuee(&work.token, &work.instance).map(|row| row.quiet_from))?;
+        // Before the look: what it does not show did not arrive before it.
+        let now = shared.replica.cluster_time().unwrap_or_default();
+        let seen = match nova {
+            Some(nova) => nova.look(work, LOOK_DEADLINE).await,
+            None => Outcome::Refused(Refusal::Unsupported),
+        };
+        let pause = match seen {
+            Outcome::Observed(Sight::Ended(Ending::Failed(_) | Ending::Unclear))
+                if now < failed_at.get_or_insert(now).after(FAILED_FOR) =>
+            {
+                LOOK_AGAIN
+            }
+            Outcome::Observed(Sight::Ended(ending)) => return Some(ending),
+            Outcome::Observed(Sight::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
+            Outcome::Observed(Sight::Moving) if now >= quiet_from.after(STUCK_AFTER) => return Some(Ending::Unclear),
+            Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
+                return Some(Ending::Unclear);
+            }
+            Outcome::Observed(Sight::Untouched(_) | Sight::Moving) | Outcome::Unknown(_) => LOOK_AGAIN,
+            Outcome::Refused(_) => REFUSED_PAUSE,
+        };
+        E::Runtime::sleep(pause).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{InstanceId, NovaState, Token};
+
+    use super::*;
+
+    #[test]
+    fn a_plan_needs_the_version_that_is_in_force_and_no_later_one() {
+        let unread = NovaInstance {
+            id: InstanceId([1; 16]),
+            name: "vm1".into(),
+            state: NovaState::Running,
+            has_local_disk: false,
+            group: None,
+            last_migration: 0,
+            harmless_to: 0,
+            priority: 500,
+            tags_unread: true,
+        };
+        for version in [Version(2), Version(3)] {
+            let instances = said_in(version, Outcome::Observed(vec![unread.clone()]));
+            assert_eq!(
+                Change::EvacuationPlan { token: Token(LogIndex(41)), instances, settled: None }.since(),
+                version
+            );
+        }
+    }
+}

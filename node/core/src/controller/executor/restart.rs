@@ -1,0 +1,58 @@
+//! One step of a restart: a look at the instance, and what follows from it. The task is started again for the next one.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_drivers::order::{Called, Condition, Leave, Restarter};
+use quorumfence_machine::{Change, LogIndex, Outcome, RestartStep, RestartWork};
+use quorumfence_raft::{Clock, Runtime};
+
+use super::evacuate::{LOOK_AGAIN, LOOK_DEADLINE, REFUSED_PAUSE, ask_intent, nova};
+use super::log;
+use crate::controller::Shared;
+use crate::environment::Environment;
+
+/// No call is sent for a look that began longer ago: the instance's owner may have stopped it since.
+const LOOK_COUNTS_FOR: Duration = Duration::from_secs(20);
+
+/// Looks at an instance, and takes the step that is due.
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWork) {
+    let Some(nova) = nova(&shared, &work.host) else { return E::Runtime::sleep(REFUSED_PAUSE).await };
+    // Before the look: a call that it does not show will not arrive any more.
+    let is_due = shared.replica.cluster_time().is_some_and(|now| now >= work.restart.not_before);
+    let (clock, looked) = (shared.clock.clone(), shared.clock.now());
+    let is_fresh = Leave::new(move || Duration::from(clock.now() - looked) < LOOK_COUNTS_FOR);
+    let step = match nova.condition(&work, LOOK_DEADLINE).await {
+        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
+        Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, nova, &work, is_fresh).await,
+        Outcome::Observed(Condition::Runs { mark }) => RestartStep::Runs(mark),
+        Outcome::Observed(Condition::Ended(ending)) => RestartStep::End(ending),
+        Outcome::Observed(Condition::Untouched { .. } | Condition::Busy) | Outcome::Unknown(_) => {
+            return E::Runtime::sleep(LOOK_AGAIN).await;
+        }
+        Outcome::Refused(_) => return E::Runtime::sleep(REFUSED_PAUSE).await,
+    };
+    log::report_result(&shared, change(&work, work.restart.last_step, step)).await;
+}
+
+/// Calls once, under an intent. What came of it the next look tells, unless it is certain that nothing did.
+async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: Leave) {
+    let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
+    let Some(intent) = ask_intent(shared, &work.host, of_life).await else { return };
+    let (in_time, replica, host) = (intent.leave(shared), shared.replica.clone(), work.host.clone());
+    let leave =
+        Leave::new(move || in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host)));
+    let called = nova.remedy(work, &leave, intent.deadline.into()).await;
+    let (instance, remedy) = (work.restart.instance, work.restart.remedy);
+    tracing::info!(host = %work.host, %instance, %remedy, ?called, "Nova was asked to mend an instance that crashed");
+    match called {
+        Called::Taken | Called::Unknown => {}
+        Called::Refused(_) | Called::NotSent => {
+            log::report_result(shared, change(work, intent.at, RestartStep::NotTaken)).await;
+        }
+    }
+}
+
+fn change(work: &RestartWork, after: LogIndex, step: RestartStep) -> Change {
+    Change::InstanceRestart { notification: work.notification, after, step }
+}

@@ -1,0 +1,39 @@
+//! One attempt to make a compute service what it is to be: intent (committed), the driver, result (committed).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorumfence_drivers::order::{ComputeServices, Leave};
+use quorumfence_machine::{Change, Host, Outcome, Refusal, ServiceStep, ServiceWork};
+
+use super::evacuate::{ask_intent, nova};
+use super::log;
+use crate::controller::Shared;
+use crate::environment::Environment;
+
+/// Tells Nova, if that is due. It does not wait for it: the task is started again, and by then the errand may be another one.
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWork) {
+    if shared.replica.cluster_time().is_none_or(|now| now < work.not_before) {
+        return;
+    }
+    let change = |step| Change::HostService { host: work.host.clone(), step };
+    let of_life = |life| change(ServiceStep::Intent { errand: work.errand, life });
+    let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
+    let (in_time, replica, host) = (intent.leave(&shared), shared.replica.clone(), work.host.clone());
+    let was_sent = Arc::new(AtomicBool::new(false));
+    let sends = Arc::clone(&was_sent);
+    let leave = Leave::new(move || {
+        let lasts = in_time.lasts() && replica.read(|state| state.host(&host).and_then(Host::up_boot).is_some());
+        sends.fetch_or(lasts, Ordering::SeqCst);
+        lasts
+    });
+    let outcome = match nova(&shared, &work.host) {
+        Some(nova) => match nova.tend(&work, &leave, intent.deadline.into()).await {
+            // No change had leave, so none arrives late: a slow login does not hold up the next errand for minutes.
+            Outcome::Unknown(_) if !was_sent.load(Ordering::SeqCst) => Outcome::Refused(Refusal::PermitEnded),
+            outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome,
+        },
+        None => Outcome::Refused(Refusal::Unsupported),
+    };
+    log::report_result(&shared, change(ServiceStep::Result { intent: intent.at, outcome })).await;
+}

@@ -1,0 +1,351 @@
+//! The loop that works while this controller leads: decide, propose, carry out.
+//!
+//! ```text
+//! state + view ──▶ decide ──▶ proposals          state.work() ──▶ executor::Tasks
+//! board.reports ──▶ Change::AgentReport
+//! ```
+//!
+//! Everything that it has begun lives inside [`Leading`], which is dropped when the leadership ends: what was under way
+//! is then found in the state by the next leader.
+
+mod proposals;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorumfence_machine::inventory::differs;
+use quorumfence_machine::{
+    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, Millis, Report, Work, decide, lost_under,
+    successors,
+};
+use quorumfence_raft::{Clock, Leadership, Point, ProposeError, Replica, Runtime, Term};
+use tokio::sync::watch::Receiver;
+
+use self::proposals::{About, Ended, Proposals};
+use super::executor::{Post, Tasks, evacuate, fence, of_leader, power, restart, service, start, stop};
+use crate::controller::{Shared, newly_blocked};
+use crate::environment::Environment;
+
+/// Between two decisions when nothing happens: what waits for time is noticed this late.
+const TICK: Millis = Millis(100);
+
+/// Shortest time between two decisions, however fast entries are applied.
+const PAUSE: Millis = Millis(2);
+
+/// After a decision that took long, as one about ten thousand hosts does, the next one waits for so many times as long, but
+/// never for more than a tick: the leader must apply entries and hear hosts too.
+const REST: u64 = 3;
+
+/// Pause before the leadership is offered again.
+const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
+
+/// A change of the voters that lasts this long under one leader was left behind by another.
+const CHANGE_PATIENCE: Millis = Millis(2000);
+
+/// A report that changed nothing although it should have is proposed again after this long.
+const REPORT_AGAIN: Millis = Millis(5000);
+/// Between two handovers of one controller whose host is lost. The pause grows while that lasts.
+const HANDOVER_PAUSE_MIN: Millis = Millis(2000);
+const HANDOVER_PAUSE_MAX: Millis = Millis(600_000);
+
+/// Leads whenever the replica does, until the controller stops.
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
+    let mut leadership = shared.replica.leadership();
+    let stop = shared.stop.clone();
+    loop {
+        let term = tokio::select! {
+            biased;
+            () = stop.stopped() => return,
+            term = next_term(&mut leadership) => match term {
+                Some(term) => term,
+                None => return,
+            },
+        };
+        tokio::select! {
+            biased;
+            () = stop.stopped() => return,
+            () = ended(leadership.clone(), term) => {}
+            () = Leading::new(Arc::clone(&shared), term).lead() => {}
+        }
+    }
+}
+
+/// Returns the term in which this controller leads, once it does; `None` when the replica is gone.
+async fn next_term(leadership: &mut Receiver<Leadership>) -> Option<Term> {
+    leadership.wait_for(|leadership| leadership.lead_term.is_some()).await.ok()?.lead_term
+}
+
+/// Returns when the leadership of `term` is over.
+async fn ended(mut leadership: Receiver<Leadership>, term: Term) {
+    // An error means that the replica is gone, and the leadership with it.
+    let seen = leadership.wait_for(|leadership| leadership.lead_term != Some(term)).await;
+    tracing::info!(%term, replica_is_gone = seen.is_err(), "leadership ended");
+}
+
+/// One leadership, with everything that is under way in it.
+struct Leading<E: Environment> {
+    shared: Arc<Shared<E>>,
+    term: Term,
+    proposals: Proposals,
+    tasks: Tasks,
+    /// It should not lead, and asks a voter to take over.
+    leaving: Option<BoxFuture<'static, ()>>,
+    /// Since when the group has been between two sets of voters.
+    between: Option<Millis>,
+    /// It ends a change of the voters that nobody else ends.
+    finishing: Option<BoxFuture<'static, ()>>,
+    /// What was proposed of each host's reports, in which state of the host, and when.
+    forwarded: BTreeMap<HostId, (Arc<AgentReport>, HostState, Millis)>,
+}
+
+impl<E: Environment> Drop for Leading<E> {
+    fn drop(&mut self) {
+        let mut board = self.shared.board_to_leave();
+        board.view.leading = None;
+        board.view.answering.clear();
+        drop(board);
+        self.shared.report.send_replace(Arc::default());
+    }
+}
+
+impl<E: Environment> Leading<E> {
+    fn new(shared: Arc<Shared<E>>, term: Term) -> Self {
+        tracing::info!(controller = %shared.replica.id(), %term, "leadership began");
+        let applied = || shared.replica.read(|state| state.cluster().map_or(ClusterTime::default(), |row| row.clock));
+        let clock = shared.replica.cluster_time().unwrap_or_else(applied);
+        shared.board().view.leading = Some((shared.clock.now(), clock));
+        Self {
+            shared,
+            term,
+            proposals: Proposals::default(),
+            tasks: Tasks::default(),
+            leaving: None,
+            between: None,
+            finishing: None,
+            forwarded: BTreeMap::new(),
+        }
+    }
+
+    async fn lead(mut self) {
+        E::pass(Point::LeadBeforeFirstDecision).await;
+        let shared = Arc::clone(&self.shared);
+        let mut applied = shared.replica.applied();
+        let mut is_due = true;
+        let mut next = Millis::ZERO;
+        loop {
+            let now = shared.clock.now();
+            if is_due && now >= next {
+                is_due = false;
+                self.decide(now);
+                self.leave_without_a_vote();
+                self.finish_a_change_of_voters(now);
+                let done = shared.clock.now();
+                next = done + (done - now).times(REST).clamp(PAUSE, TICK);
+            }
+            let wait = if is_due { next - now } else { TICK };
+            tokio::select! {
+                biased;
+                changed = applied.changed() => match changed {
+                    Ok(()) => is_due = true,
+                    Err(_) => return,
+                },
+                ended = self.proposals.next_ended() => {
+                    self.proposed(ended);
+                    is_due = true;
+                }
+                id = self.tasks.next_ended() => {
+                    self.tasks.ended(id, shared.clock.now());
+                    is_due = true;
+                }
+                () = shared.reports.notified() => is_due = true,
+                () = async { self.leaving.as_mut().expect("the condition below").await }, if self.leaving.is_some() => {
+                    self.leaving = None;
+                }
+                () = async { self.finishing.as_mut().expect("the condition below").await }, if self.finishing.is_some() => {
+                    (self.finishing, self.between) = (None, None);
+                }
+                () = E::Runtime::sleep(wait.into()) => is_due = true,
+            }
+        }
+    }
+
+    /// Hands over when this controller has no vote any more.
+    ///
+    /// Raft lets a leader without a vote go on: one that was elected before the entry that took its vote was committed.
+    /// No permit is granted to it, so nothing would ever be fenced (found by simulation).
+    fn leave_without_a_vote(&mut self) {
+        let me = self.shared.replica.id();
+        let votes = self.shared.replica.read(|state| {
+            state.cluster().is_none_or(|cluster| cluster.voters.is_empty() || cluster.voters.contains(&me))
+        });
+        if !votes {
+            self.leave("this leader has no vote; it hands over", None);
+        }
+    }
+
+    /// Paces handovers from a lost host. The successor may run there too, and would hand the leadership straight back.
+    fn may_hand_over(&self, now: Millis) -> bool {
+        let mut board = self.shared.board();
+        let (last, pause) = board.handover.unwrap_or_default();
+        let is_due = self.leaving.is_none() && now - last >= pause;
+        if is_due {
+            board.handover = Some((now, pause.times(4).clamp(HANDOVER_PAUSE_MIN, HANDOVER_PAUSE_MAX)));
+        }
+        is_due
+    }
+
+    fn leave(&mut self, why: &'static str, to: Option<ControllerId>) {
+        self.leaving.get_or_insert_with(|| hand_over(self.shared.replica.clone(), why, to));
+    }
+
+    /// Ends a change of the voters that an earlier leader began. Whoever makes one ends it much sooner.
+    fn finish_a_change_of_voters(&mut self, now: Millis) {
+        if !self.shared.replica.is_between_members() {
+            self.between = None;
+            return;
+        }
+        let since = *self.between.get_or_insert(now);
+        if self.finishing.is_none() && now - since >= CHANGE_PATIENCE {
+            self.finishing = Some(finish_change(self.shared.replica.clone()));
+        }
+    }
+
+    /// Proposes what is to be decided, and has the work of what is decided done.
+    fn decide(&mut self, now: Millis) {
+        let shared = Arc::clone(&self.shared);
+        let me = shared.replica.id();
+        let answering: BTreeSet<ControllerId> = shared.replica.answering().into_iter().chain([me]).collect();
+        shared.board().view.answering.clone_from(&answering);
+        let (decision, mut work, under_me) = shared.replica.read(|state| {
+            let decision = decide(state, &shared.board().view, now);
+            let under_me = shared.boot.and_then(|boot| lost_under(state, boot)).cloned();
+            (decision, of_leader(state.work(), me), under_me)
+        });
+        let is_under_me = |host: &HostId| under_me.as_ref() == Some(host);
+        work.retain(|work| !matches!(work, Work::Fence(work) if is_under_me(&work.host)));
+        if under_me.is_some() {
+            let able = shared.replica.read(successors);
+            // Where there is nobody to hand over to, it goes on for all other hosts.
+            if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id))
+                && self.may_hand_over(now)
+            {
+                self.leave("the host under this leader is lost; it hands over before that is fenced", Some(to));
+            }
+        } else {
+            shared.board().handover = None;
+        }
+        let by = Actor::Controller(me);
+        // The state does not show yet what a plan under way gives away, and a later plan would give it away again.
+        let is_planning = self.proposals.is_planning();
+        let waits = |change: &Change| {
+            (is_planning && matches!(change, Change::RecoveryPlan { .. }))
+                || matches!(change, Change::FenceDecide { host, .. } if is_under_me(host))
+        };
+        for change in decision.changes.into_iter().filter(|change| !waits(change)) {
+            self.proposals.offer(&shared.replica, by.clone(), change, now);
+        }
+        self.publish(decision.report);
+        self.forward_reports(now);
+        let term = self.term;
+        self.tasks.reconcile(work, now, |work| carry_out(Arc::clone(&shared), term, work));
+    }
+
+    fn publish(&self, report: Report) {
+        let shown = Arc::clone(&self.shared.report.borrow());
+        if *shown == report {
+            return;
+        }
+        for (reason, hosts) in newly_blocked(&shown, &report) {
+            *self.shared.board().noticed.blocked.entry(reason).or_default() += hosts;
+        }
+        self.shared.report.send_replace(Arc::new(report));
+    }
+
+    /// Proposes agents' reports that the state does not hold, in their agents' names.
+    fn forward_reports(&mut self, now: Millis) {
+        let shared = Arc::clone(&self.shared);
+        let reports: BTreeMap<HostId, (Arc<AgentReport>, HostState)> = shared.replica.read(|state| {
+            let board = shared.board();
+            let suspect_after = state.settings().suspect_after;
+            let unsettled = board.reports.iter().filter(|(host, report)| differs(state, host, report));
+            let unsettled = unsettled.filter(|(host, report)| board.hears(host, report, suspect_after, now));
+            unsettled
+                .filter_map(|(host, report)| Some((host.clone(), (Arc::clone(report), state.host(host)?.state))))
+                .collect()
+        });
+        self.forwarded.retain(|host, _| reports.contains_key(host));
+        for (host, (report, row)) in reports {
+            let is_new = self.forwarded.get(&host).is_none_or(|(known, in_state, at)| {
+                !Arc::ptr_eq(known, &report) || *in_state != row || now - *at >= REPORT_AGAIN
+            });
+            if !is_new {
+                continue;
+            }
+            let stored = self.shared.replica.read(|state| state.storable(&report)).into_owned();
+            let change = Change::AgentReport { host: host.clone(), report: stored };
+            if self.proposals.offer(&self.shared.replica, Actor::Agent(host.clone()), change, now) {
+                self.forwarded.insert(host, (report, row, now));
+            }
+        }
+    }
+
+    fn proposed(&mut self, ended: Ended) {
+        if let (About::Report(host), Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_))) =
+            (&ended.about, &ended.result)
+        {
+            self.forwarded.remove(host);
+        }
+        self.proposals.ended(ended, self.shared.clock.now());
+    }
+}
+
+/// Asks a voter to lead, by itself the one that has caught up most. Generic, as [`carry_out`] is, so that the future is `Send`.
+fn hand_over<E: Environment>(
+    replica: Replica<E>,
+    why: &'static str,
+    to: Option<ControllerId>,
+) -> BoxFuture<'static, ()> {
+    async move {
+        tracing::warn!(controller = %replica.id(), "{why}");
+        if let Err(error) = replica.hand_over(to).await {
+            tracing::warn!(%error, "nobody took the leadership over; it is tried again");
+            E::Runtime::sleep(HANDOVER_PAUSE).await;
+        }
+    }
+    .boxed()
+}
+
+/// Ends a change of the voters. What fails is tried again.
+fn finish_change<E: Environment>(replica: Replica<E>) -> BoxFuture<'static, ()> {
+    async move {
+        tracing::warn!(controller = %replica.id(), "an earlier leader left a change of the voters half done; it is ended");
+        if let Err(error) = replica.finish_change().await {
+            tracing::warn!(%error, "the change of the voters is not ended; it is tried again");
+        }
+    }
+    .boxed()
+}
+
+fn carry_out<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> BoxFuture<'static, ()> {
+    async move {
+        E::pass(Point::WorkBeforeBegin).await;
+        match work {
+            Work::Fence(work) => fence::run(shared, Post::Leader(term), work).await,
+            Work::Start(work) => start::run(shared, work).await,
+            Work::Power(work) => power::run(shared, work).await,
+            Work::Stop(work) => stop::run(shared, work).await,
+            Work::Survey(work) => evacuate::survey(shared, work).await,
+            Work::Tags(work) => evacuate::read_tags(shared, work).await,
+            Work::Evacuate(work) => evacuate::run(shared, work).await,
+            Work::Service(work) => service::run(shared, work).await,
+            Work::Restart(work) => restart::run(shared, work).await,
+        }
+    }
+    .boxed()
+}
+
+#[cfg(test)]
+mod tests;

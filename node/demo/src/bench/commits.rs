@@ -1,0 +1,106 @@
+//! A cluster of controllers, asked for commits that change nothing and for reads.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use quorumfence_machine::{ControllerId, Rejected};
+use quorumfence_node_client::client::request_id;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::operator::Context;
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::cluster_client::ClusterClient;
+use quorumfence_proto::status::{self, Detail};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::load::{Asked, Subject};
+
+const CONNECT_LIMIT: Duration = Duration::from_secs(5);
+
+/// A token that nobody can have made: theirs have eight hexadecimal digits.
+const NOBODYS_TOKEN: &str = "bench-commit";
+
+/// What the cluster keeps of each commit besides its entry in the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Traces {
+    /// Nothing: each client asks under one name, whose first answer is remembered.
+    Few,
+    /// A row of the state. Rows of this kind are limited, so they take the place of other people's answered requests: whoever
+    /// asks again then changes the state twice. For laboratories only.
+    EachARow,
+}
+
+/// A cluster as an operator reaches it.
+#[derive(Debug, Clone)]
+pub struct Commits {
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    context: Context,
+    /// The leader first.
+    members: Vec<pb::Peer>,
+    traces: Traces,
+    /// Asked under a name of their own so far.
+    asked: AtomicU64,
+}
+
+/// A connection, and the name under which it asks.
+#[derive(Debug)]
+pub struct Line {
+    client: ClusterClient<Channel>,
+    request: [u8; 16],
+}
+
+impl Commits {
+    /// Returns the cluster that answered `status`; `None` when it has no voter, or nobody leads it.
+    pub fn of(context: Context, status: &pb::StatusReply, traces: Traces) -> Option<Self> {
+        let leader = status.leader.clone()?;
+        let voters = status.members.iter().filter(|member| member.role() == pb::MemberRole::Voter);
+        let others = voters.filter_map(|member| member.peer.clone()).filter(|peer| peer.id != leader.id);
+        let members = std::iter::once(leader.clone()).chain(others).collect();
+        Some(Self { shared: Arc::new(Shared { context, members, traces, asked: AtomicU64::new(0) }) })
+    }
+
+    /// Returns the controller that is asked first.
+    pub fn leader(&self) -> ControllerId {
+        ControllerId(self.shared.members[0].id)
+    }
+}
+
+impl Subject for Commits {
+    type Line = Line;
+
+    async fn connect(&self, member: usize) -> Result<Line, Status> {
+        let Shared { context, members, .. } = &*self.shared;
+        let pb::Peer { id, address } = &members[member % members.len()];
+        let tls = context.identity.client_tls(&Peer::Controller(ControllerId(*id)));
+        let channel = connect(address, tls, CONNECT_LIMIT).await?;
+        Ok(Line { client: ClusterClient::new(channel), request: request_id().0 })
+    }
+
+    async fn ask(&self, line: &mut Line, asked: Asked) -> Result<(), Status> {
+        if asked == Asked::Read {
+            return line.client.segment_list(pb::ReadRequest { local: false }).await.map(drop);
+        }
+        if self.shared.traces == Traces::EachARow {
+            let number = self.shared.asked.fetch_add(1, Ordering::Relaxed);
+            line.request[..8].copy_from_slice(&number.to_be_bytes());
+        }
+        let mutation = pb::Mutation { request: line.request.to_vec(), reason: String::new() };
+        let request = pb::TokenRevokeRequest { mutation: Some(mutation), id: NOBODYS_TOKEN.into() };
+        match line.client.token_revoke(request).await {
+            // The state machine says so after the entry was applied.
+            Err(status) if is_committed(&status) => Ok(()),
+            Err(status) => Err(status),
+            Ok(_) => Err(Status::internal("the cluster knows a join token that nobody can have made")),
+        }
+    }
+}
+
+fn is_committed(status: &Status) -> bool {
+    matches!(status::detail(status), Some(Detail::Rejected(Rejected::UnknownJoinToken(_))))
+}

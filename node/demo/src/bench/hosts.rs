@@ -1,0 +1,322 @@
+//! Simulated hosts on real controllers: what they cost, and how soon the controllers miss one.
+//!
+//! ```text
+//! Fleet ──▶ admission: each host joins and is enrolled      history: what the log says of them
+//!   └─────▶ crew: a process of agents ──▶ line: one to each controller, heartbeats out and answers in
+//! ```
+//!
+//! Each agent has a certificate and connections of its own, and says what a real one says. There is no hypervisor behind
+//! it and it carries no order out, so that one machine bears ten thousand.
+
+mod admission;
+mod bmcs;
+mod connection;
+mod history;
+pub mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use indicatif::ProgressBar;
+use quorumfence_machine::{ControllerId, HostId, Millis};
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_server::config::Profile;
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use tokio::time::{Instant, sleep};
+
+use self::bmcs::Bmcs;
+use self::history::History;
+use self::worker::{Crew, Took};
+use super::load::at_most;
+use super::process::{Usage, usage};
+use crate::controllers::{Controllers, Site};
+
+/// Settings and timing of these controllers: those of a new cluster.
+const PROFILE: Profile = Profile::Default;
+
+/// How long a host of the segment may be silent, with the settings of the profile.
+const SILENCE_MAX: Millis = Millis(3000);
+
+/// Files that a process has open besides its connections to agents.
+const OTHER_FILES: usize = 500;
+
+/// What is waited for is given up when nothing of it happened for so long.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// Between two looks at what is waited for.
+const POLL: Duration = Duration::from_millis(50);
+
+/// How many hosts and instances there are.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Size {
+    /// Hosts.
+    pub hosts: u32,
+    /// Instances on all of them together.
+    pub instances: u32,
+}
+
+/// Whether the controllers may fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Fencing {
+    /// No, and no host has a BMC.
+    Disarmed,
+    /// Yes. Each host has a BMC, which falls silent once it is enrolled.
+    Armed,
+}
+
+/// What an armed cluster did about the hosts that it lost.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Fences {
+    /// How many fences it decided.
+    pub decided: u64,
+    /// Whether the storm brake holds all others back.
+    pub brake_is_closed: bool,
+}
+
+/// Simulated hosts that attend three controllers of their own. Dropping it ends them all.
+#[derive(Debug)]
+pub struct Fleet {
+    // In the order in which things end.
+    crews: Vec<Crew>,
+    history: History,
+    _bmcs: Option<Bmcs>,
+    controllers: Controllers,
+    context: Context,
+    speaking: Vec<HostId>,
+    /// Those that were lost only when they had been silenced for long enough.
+    rightly_lost: BTreeSet<HostId>,
+}
+
+/// What one controller bore.
+#[derive(Debug, Clone)]
+pub struct Borne {
+    /// Who.
+    pub controller: ControllerId,
+    /// Cores that it kept busy.
+    pub cores: f64,
+    /// Memory that it holds.
+    pub memory_mib: u64,
+    /// The most that it has held since its start.
+    pub peak_mib: u64,
+    /// Heartbeats that it answered in a second.
+    pub per_second: u64,
+    /// Half of the answers took no longer.
+    pub p50: Duration,
+    /// All but one in a hundred took no longer.
+    pub p99: Duration,
+}
+
+/// How late the quorum called silent hosts lost, after they had not spoken to a majority for as long as it waits.
+///
+/// There are no times when all of them were lost too soon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Missed {
+    /// How many fell silent at once.
+    pub hosts: usize,
+    /// Half of them were lost no later.
+    pub p50: Option<Duration>,
+    /// All but one in a hundred were lost no later.
+    pub p99: Option<Duration>,
+    /// None was lost later.
+    pub max: Option<Duration>,
+}
+
+/// Hosts that were called lost before they had been silenced for long enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WronglyLost {
+    /// How many.
+    pub hosts: usize,
+    /// Of those, how many had an agent that this machine once kept from speaking for that long: no controller could know better.
+    pub held_up: usize,
+}
+
+impl Fleet {
+    /// Starts three controllers of this `quorumfence` program, lets all hosts join and attend, and waits until they are admitted.
+    /// `bar` makes a bar for each of these steps.
+    pub async fn raise(
+        program: &Path,
+        size: Size,
+        fencing: Fencing,
+        bar: impl Fn(&'static str) -> ProgressBar,
+    ) -> Result<Self, Failure> {
+        let count = size.hosts as usize;
+        allow_open_files((count.max(connection::LINES * count.min(worker::HOSTS_MAX)) + OTHER_FILES) as u64)?;
+        let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
+        let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
+        let (address, channel) = admission::reach(&context).await?;
+        let mut history = History::follow(channel.clone()).await?;
+        let bmcs = (fencing == Fencing::Armed).then(|| Bmcs::start(&controllers)).transpose()?;
+        let mut hosts =
+            admission::join_all(&controllers, size, bmcs.as_ref(), &address, channel.clone(), &bar("hosts join"))
+                .await?;
+        let speaking = hosts.iter().map(|host| host.id.clone()).collect();
+        let mut crews = Vec::new();
+        while !hosts.is_empty() {
+            let some = hosts.split_off(hosts.len().saturating_sub(worker::HOSTS_MAX));
+            crews.push(Crew::start(program, context.controllers.clone(), some).await?);
+        }
+        history.all_are_admitted(size.hosts.into(), &bar("hosts are admitted")).await?;
+        if fencing == Fencing::Armed {
+            admission::arm(channel).await?;
+        }
+        Ok(Self { crews, history, _bmcs: bmcs, controllers, context, speaking, rightly_lost: BTreeSet::new() })
+    }
+
+    /// Returns what each controller bears in about this time.
+    pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
+        let (began, before) = (Instant::now(), self.usages()?);
+        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
+        sleep(lasts).await;
+        let (lasts, after) = (began.elapsed(), self.usages()?);
+        let borne = |(controller, mut took): (ControllerId, Vec<Duration>)| {
+            took.sort_unstable();
+            let nobody =
+                || Failure::new(Exit::Failed, format!("{controller} answered no heartbeat; the machine is too busy"));
+            let (Some(p50), Some(p99)) = (at_most(&took, 50), at_most(&took, 99)) else { return Err(nobody()) };
+            let (before, after) = (before[&controller], after[&controller]);
+            let answered = u32::try_from(took.len()).unwrap_or(u32::MAX);
+            Ok(Borne {
+                controller,
+                cores: (after.cpu - before.cpu).as_secs_f64() / lasts.as_secs_f64(),
+                memory_mib: after.memory_mib,
+                peak_mib: after.peak_mib,
+                per_second: u64::from(answered) * 1000 / u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX).max(1),
+                p50,
+                p99,
+            })
+        };
+        self.take_answers().await?.into_iter().map(borne).collect()
+    }
+
+    /// Stops all controllers for this time, and returns how long after it every agent has an answer from each.
+    pub async fn pause(&mut self, lasts: Duration, bar: &ProgressBar) -> Result<Duration, Failure> {
+        self.controllers.freeze()?;
+        sleep(lasts).await;
+        let went_on = Instant::now();
+        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
+        self.controllers.thaw()?;
+        self.history.follow_anew(admission::reach(&self.context).await?.1).await?;
+        let answered = async || Ok(try_join_all(self.crews.iter_mut().map(Crew::answered)).await?.into_iter().sum());
+        reach("answered", self.speaking.len() as u64, bar, answered).await?;
+        Ok(went_on.elapsed())
+    }
+
+    /// Silences as many hosts at once, and returns how late the quorum missed them.
+    pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
+        let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
+        let lost_before = self.history.ever_lost();
+        try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
+        let lost = self.history.all_are_lost(group.iter(), bar).await?;
+        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.last_spoke(&group))).await?;
+        let majority = self.controllers.ids().len() / 2 + 1;
+        let mut late = Vec::new();
+        for (host, mut spoke) in silenced.into_iter().flatten() {
+            spoke.sort_unstable();
+            // It has not spoken to a majority since then.
+            let Some(last) = spoke.get(majority - 1) else {
+                return Err(Failure::new(
+                    Exit::Failed,
+                    format!("{host} never spoke to a majority; the machine is too busy"),
+                ));
+            };
+            // One that was lost sooner was condemned while its last heartbeat waited to be read, and counts as one that spoke.
+            let Some(after) = lost[&host].checked_duration_since(*last + SILENCE_MAX.into()) else { continue };
+            late.push(after);
+            if !lost_before.contains(&host) {
+                self.rightly_lost.insert(host);
+            }
+        }
+        late.sort_unstable();
+        let rank = |percent| at_most(&late, percent);
+        Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
+    }
+
+    /// Waits until the fences of so many hosts are decided or the storm brake closes, and returns what was decided.
+    pub async fn fences(&mut self, hosts: u32, bar: &ProgressBar) -> Result<Fences, Failure> {
+        self.history.all_are_decided(hosts.into(), bar).await?;
+        Ok(self.history.fences())
+    }
+
+    /// Returns how many hosts were ever called lost while they spoke.
+    pub async fn wrongly_lost(&mut self) -> Result<WronglyLost, Failure> {
+        let wrong = &self.history.ever_lost() - &self.rightly_lost;
+        let held_up = try_join_all(self.crews.iter_mut().map(Crew::held_up)).await?;
+        let held_up = held_up.iter().flatten().filter(|host| wrong.contains(host)).count();
+        Ok(WronglyLost { hosts: wrong.len(), held_up })
+    }
+
+    async fn take_answers(&mut self) -> Result<Took, Failure> {
+        let mut all = Took::new();
+        for (controller, took) in
+            try_join_all(self.crews.iter_mut().map(Crew::take_answers)).await?.into_iter().flatten()
+        {
+            all.entry(controller).or_default().extend(took);
+        }
+        Ok(all)
+    }
+
+    fn usages(&self) -> Result<BTreeMap<ControllerId, Usage>, Failure> {
+        let of = |id: ControllerId| {
+            let usage = self.controllers.process(id).and_then(usage);
+            usage.map(|usage| (id, usage)).ok_or_else(|| Failure::new(Exit::Failed, format!("{id} has ended")))
+        };
+        self.controllers.ids().into_iter().map(of).collect()
+    }
+}
+
+/// Waits until so many hosts are counted, for as long as they become more.
+async fn reach(
+    what: &str,
+    wanted: u64,
+    bar: &ProgressBar,
+    mut count: impl AsyncFnMut() -> Result<u64, Failure>,
+) -> Result<(), Failure> {
+    let (mut reached, mut since) = (0, Instant::now());
+    loop {
+        let now = count().await?;
+        if now > reached {
+            (reached, since) = (now, Instant::now());
+        }
+        bar.set_position(reached);
+        if now >= wanted {
+            return Ok(());
+        }
+        if since.elapsed() > PATIENCE {
+            let message = format!("{now} of {wanted} hosts are {what}, and no more were for {} s", PATIENCE.as_secs());
+            return Err(Failure::new(Exit::TimedOut, message));
+        }
+        sleep(POLL).await;
+    }
+}
+
+/// Lets this process, and those that it starts, have so many files open.
+fn allow_open_files(wanted: u64) -> Result<(), Failure> {
+    let limit = getrlimit(Resource::Nofile);
+    if limit.current.is_none_or(|current| current >= wanted) {
+        return Ok(());
+    }
+    let maximum = limit.maximum.map(|maximum| maximum.max(wanted));
+    setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum }).map_err(|error| {
+        let message = format!(
+            "{wanted} connections and files must be open at once, and this process may not have so many; raise the limit \
+             as root with 'ulimit -n {wanted}', or simulate fewer hosts"
+        );
+        Failure::new(Exit::Failed, message).because(Some(&error))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn a_host_may_be_silent_for_as_long_as_the_settings_say() {
+        let (settings, segment) = (PROFILE.settings(), admission::segment());
+        let checks = segment.check_interval.times(u64::from(segment.failure_threshold));
+        assert_eq!(SILENCE_MAX, checks.max(settings.suspect_after).max(settings.heartbeat_interval.times(3)));
+    }
+}

@@ -1,0 +1,152 @@
+//! How simulated hosts become members: each joins with a token, gets a certificate, and is enrolled by an operator.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use indicatif::ProgressBar;
+use quorumfence_machine::{HostId, Millis, Segment};
+use quorumfence_node_client::client::mutation;
+use quorumfence_node_client::dial::connect;
+use quorumfence_node_client::{Exit, Failure, join};
+use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity};
+use quorumfence_node_pki::operator::Context;
+use quorumfence_node_pki::pin::fetch_authority;
+use quorumfence_node_pki::token::JoinToken;
+use quorumfence_node_server::net::connection_limiter::STRANGER_TURNS;
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::cluster_client::ClusterClient;
+use quorumfence_proto::pb::join_client::JoinClient;
+use tonic::transport::Channel;
+
+use super::Size;
+use super::bmcs::Bmcs;
+use super::worker::Recruit;
+use crate::controllers::Controllers;
+
+/// Longest wait for a connection on the same machine.
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+
+/// Hosts that are enrolled at once. As many join at once as one connection may ask for.
+const ENROLMENTS_MAX: usize = 64;
+
+/// Uses of one join token, as many as the command line gives.
+const TOKEN_USES: u32 = 1000;
+
+/// Connects to a controller as an operator does, and returns its address too.
+pub(super) async fn reach(context: &Context) -> Result<(String, Channel), Failure> {
+    let first = context.controllers.iter().next();
+    let (id, address) =
+        first.ok_or_else(|| Failure::new(Exit::Failed, "the operator's context names no controller"))?;
+    let tls = context.identity.client_tls(&Peer::Controller(*id));
+    Ok((address.clone(), connect(address, tls, CONNECT_LIMIT).await?))
+}
+
+/// Returns the segment of all hosts. Its threshold is the shortest possible, at which a late controller shows most.
+pub(super) fn segment() -> Segment {
+    Segment { check_interval: Millis(1000), ..Segment::default() }
+}
+
+/// Lets all hosts join through one controller, and enrols them in one segment.
+pub(super) async fn join_all(
+    controllers: &Controllers,
+    size: Size,
+    bmcs: Option<&Bmcs>,
+    address: &str,
+    operator: Channel,
+    bar: &ProgressBar,
+) -> Result<Vec<Recruit>, Failure> {
+    let segment = segment();
+    let create = pb::SegmentCreateRequest { mutation: Some(mutation("")), segment: Some(segment.clone().into()) };
+    let operator = ClusterClient::new(operator);
+    operator.clone().segment_create(create).await?;
+    let mut hosts = Vec::new();
+    for first in (0..size.hosts).step_by(TOKEN_USES as usize) {
+        let uses = TOKEN_USES.min(size.hosts - first).to_string();
+        let token = controllers.operate(&["token", "create", "--role", "agent", "--uses", &uses]).await?;
+        let token: Arc<JoinToken> = Arc::new(token.parse().map_err(|error| Failure::of(Exit::Failed, &error))?);
+        let pinned = fetch_authority(address, token.authority, CONNECT_LIMIT).await;
+        let pinned = pinned.map_err(|error| Failure::of(Exit::Failed, &error))?;
+        let joining = JoinClient::new(connect(address, pinned.client_tls(), CONNECT_LIMIT).await?);
+        let numbers = first..size.hosts.min(first + TOKEN_USES);
+        let joined = stream::iter(numbers).map(|number| {
+            let (joining, token) = (joining.clone(), Arc::clone(&token));
+            async move {
+                let id = name(number);
+                let identity = join_one(joining, &token, &id).await?;
+                Ok::<Recruit, Failure>(Recruit::new(id, &identity, instances_of(number, size)))
+            }
+        });
+        let enrolled = joined.buffered(STRANGER_TURNS).map(|joined| {
+            let (operator, segment) = (operator.clone(), segment.id.to_string());
+            async move {
+                let host = joined?;
+                match bmcs {
+                    Some(bmcs) => {
+                        bmcs.answer(async |device| enrol(operator, &host.id, segment, Some(device)).await).await?
+                    }
+                    None => enrol(operator, &host.id, segment, None).await?,
+                }
+                bar.inc(1);
+                Ok::<Recruit, Failure>(host)
+            }
+        });
+        hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<Recruit>>().await?);
+    }
+    Ok(hosts)
+}
+
+/// Lets the cluster fence. No doctor is asked, who would wait for each BMC.
+pub(super) async fn arm(operator: Channel) -> Result<(), Failure> {
+    ClusterClient::new(operator).arm(mutation("bench hosts")).await?;
+    Ok(())
+}
+
+fn name(number: u32) -> HostId {
+    format!("host{:05}", number + 1).parse().expect("letters and digits are a name")
+}
+
+async fn join_one(mut joining: JoinClient<Channel>, token: &JoinToken, host: &HostId) -> Result<Identity, Failure> {
+    let pending = PendingIdentity::generate().map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Agent(host.to_string())) };
+    let reply = joining.join(join::request(token, &pending, joiner)).await?.into_inner();
+    join::complete(token, pending, &reply, &Peer::Agent(host.clone()))
+}
+
+async fn enrol(
+    mut operator: ClusterClient<Channel>,
+    host: &HostId,
+    segment: String,
+    device: Option<pb::ClearDevice>,
+) -> Result<(), Failure> {
+    let request = pb::HostEnrolRequest {
+        mutation: Some(mutation("")),
+        host: host.to_string(),
+        segment,
+        ping: None,
+        health: None,
+        levels: device.into_iter().map(|device| pb::ClearLevel { devices: vec![device] }).collect(),
+        ..Default::default()
+    };
+    operator.host_enrol(request).await?;
+    Ok(())
+}
+
+/// Returns how many instances a host has, so that all hosts have as many as there are.
+fn instances_of(number: u32, size: Size) -> u32 {
+    size.instances / size.hosts + u32::from(number < size.instances % size.hosts)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn instances_are_spread_over_all_hosts() {
+        let spread = |hosts, instances| -> Vec<u32> {
+            (0..hosts).map(|number| instances_of(number, Size { hosts, instances })).collect()
+        };
+        assert_eq!(spread(4, 10), [3, 3, 2, 2]);
+        assert_eq!(spread(3, 2), [1, 1, 0]);
+    }
+}

@@ -1,0 +1,278 @@
+//! One simulated agent's line to one controller.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::io;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use quorumfence_drivers::hypervisor::{describe::describe, mounts::Mounts, needs::HostView};
+use quorumfence_machine::{
+    Added, AgentReport, BootId, HostDetails, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis,
+    Resource,
+};
+use quorumfence_node_client::client::request_id;
+use quorumfence_node_client::dial::open_line;
+use quorumfence_node_core::agent::{BEATS_LOST, LEASE};
+use quorumfence_node_core::message::{Ack, AgentMessage, Beat, ControllerMessage};
+use quorumfence_node_pki::identity::Identity;
+use quorumfence_node_server::agent_protocol::codec::Frames;
+use quorumfence_node_server::agent_protocol::message::{agent_to_wire, controller_from_wire};
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::{agent_frame, controller_frame};
+use quorumfence_raft::Peer;
+use tokio::io::AsyncWrite;
+use tokio::sync::{Semaphore, watch};
+use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
+use tokio_stream::StreamExt;
+use tokio_stream::wrappers::WatchStream;
+
+use super::SILENCE_MAX;
+
+const CONNECT_LIMIT: Duration = Duration::from_secs(10);
+
+/// Before a controller is called again.
+const AGAIN: Duration = Duration::from_secs(1);
+
+/// What libvirt 9.0 made of a guest with one disk and one network card: 4.3 KB, which compress as real ones do.
+const DEFINITION: &str = include_str!("guest.xml");
+
+/// One to each controller of a measurement.
+pub(super) const LINES: usize = 3;
+
+const MEMORY_MIB: u64 = 256 * 1024;
+const INSTANCE_MEMORY_MIB: u64 = 2048;
+
+/// A simulated host.
+#[derive(Debug)]
+pub(super) struct Host {
+    pub(super) id: HostId,
+    boot: BootId,
+    identity: Identity,
+    /// What it says to run, anew whenever a controller asks for a later list.
+    list: watch::Sender<Arc<AgentReport>>,
+    /// The last entry that it was told of.
+    told: AtomicU64,
+    /// Of its lines, by their numbers.
+    last: Mutex<[Last; LINES]>,
+    is_silent: AtomicBool,
+    was_held_up: AtomicBool,
+    began: Instant,
+}
+
+/// When a line last carried a heartbeat, and an answer.
+#[derive(Debug, Default)]
+struct Last {
+    spoke: Option<Instant>,
+    answered: Option<Instant>,
+}
+
+/// How long one controller's answers took.
+#[derive(Debug, Default)]
+pub(super) struct Answers(Mutex<Vec<Duration>>);
+
+/// An agent's way to one controller.
+#[derive(Debug)]
+pub(super) struct Line {
+    pub(super) host: Arc<Host>,
+    /// Below [`LINES`].
+    pub(super) number: usize,
+    pub(super) controller: Peer,
+    pub(super) answers: Arc<Answers>,
+    /// Between two heartbeats.
+    pub(super) interval: Duration,
+    /// Between the first and the second.
+    pub(super) offset: Duration,
+}
+
+impl Host {
+    /// Returns a host that runs so many instances.
+    pub(super) fn new(id: HostId, identity: Identity, instances: u32) -> Self {
+        let view = host_view();
+        let mut instances: Vec<InstanceReport> = (1..=instances).map(|number| instance(&id, number, &view)).collect();
+        instances.sort_by_key(|instance| instance.id);
+        let boot = BootId(request_id().0);
+        let list = watch::Sender::new(Arc::new(AgentReport {
+            boot,
+            system_uuid: None,
+            memory_mib: MEMORY_MIB,
+            instances,
+            cannot_refuse: false,
+            listed: Millis::ZERO,
+            as_of: Some(LogIndex::default()),
+            details: Added(Some(Arc::new(view.details))),
+        }));
+        let (told, last, is_silent, was_held_up) = Default::default();
+        Self { id, boot, identity, list, told, last, is_silent, was_held_up, began: Instant::now() }
+    }
+
+    /// Has it say nothing more. Its lines stay open, as those of a host without power seem to.
+    pub(super) fn silence(&self) {
+        self.is_silent.store(true, Ordering::SeqCst);
+    }
+
+    fn speaks(&self) -> bool {
+        !self.is_silent.load(Ordering::SeqCst)
+    }
+
+    /// Returns whether the process that plays it ever came to a heartbeat so late that the silence could condemn it.
+    pub(super) fn was_held_up(&self) -> bool {
+        self.was_held_up.load(Ordering::SeqCst)
+    }
+
+    /// Returns when it sent the last heartbeat to each controller.
+    pub(super) fn spoke(&self) -> Vec<Instant> {
+        lock(&self.last).iter().filter_map(|last| last.spoke).collect()
+    }
+
+    /// Returns how many controllers have answered it after this moment.
+    pub(super) fn answered_since(&self, moment: Option<Instant>) -> usize {
+        lock(&self.last).iter().filter(|last| last.answered > moment).count()
+    }
+
+    fn clock(&self) -> Millis {
+        Millis(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Lists anew what runs when a controller wants a later list than the last.
+    fn hear(&self, ack: &Ack) {
+        let told = self.told.fetch_max(ack.applied.0, Ordering::SeqCst).max(ack.applied.0);
+        if ack.list_as_of.is_none() {
+            return;
+        }
+        self.list.send_if_modified(|list| {
+            let is_wanted = ack.list_as_of > list.as_of;
+            if is_wanted {
+                let as_of = Some(LogIndex(told)).max(ack.list_as_of);
+                *list = Arc::new(AgentReport { as_of, listed: self.clock(), ..(**list).clone() });
+            }
+            is_wanted
+        });
+    }
+}
+
+/// Returns a host with its guests' disks on a file server, and as many CPU models and features as a current server reports.
+fn host_view() -> HostView {
+    let mounts = Mounts::parse("40 1 0:50 / /srv rw - nfs4 nas.example:/vm rw");
+    let mut details = HostDetails::default();
+    details.offer(Resource::Mount, mounts.names());
+    details.offer(Resource::Interface, ["br0", "eno1", "eno2", "lo"].map(String::from));
+    details.offer(Resource::Platform, ["kvm x86_64".into()]);
+    details.offer(Resource::CpuModel, (0..40).map(|number| format!("kvm Model-{number}")));
+    details.offer(Resource::CpuFeature, (0..130).map(|number| format!("flag{number}")));
+    HostView { mounts, details, ..HostView::default() }
+}
+
+fn instance(host: &HostId, number: u32, view: &HostView) -> InstanceReport {
+    let (id, name) = (InstanceId(request_id().0), format!("{host}-vm{number}"));
+    let definition: Arc<str> = DEFINITION.replace("NAME", &name).replace("UUID", &id.to_string()).into();
+    let details = describe(&definition, None, view).expect("the benchmark's definition is valid").details;
+    InstanceReport {
+        id,
+        name,
+        state: InstanceState::Running,
+        ha_enabled: true,
+        priority: 500,
+        memory_mib: INSTANCE_MEMORY_MIB,
+        definition,
+        details: Added(Some(Arc::new(details))),
+    }
+}
+
+impl Answers {
+    /// Returns what was noted since the last call.
+    pub(super) fn take(&self) -> Vec<Duration> {
+        std::mem::take(&mut *lock(&self.0))
+    }
+}
+
+impl Line {
+    /// Keeps the line for as long as its host speaks. `dials` limits how many connect at once.
+    pub(super) async fn keep(self, dials: Arc<Semaphore>) {
+        while self.host.speaks() {
+            let Err(error) = self.attend(&dials).await;
+            tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a line ended");
+            sleep(AGAIN).await;
+        }
+    }
+
+    async fn attend(&self, dials: &Semaphore) -> io::Result<Infallible> {
+        let permit = dials.acquire().await.map_err(io::Error::other)?;
+        let stream = Box::pin(open_line(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
+        let mut frames = Frames::new(stream.map_err(io::Error::other)?);
+        drop(permit);
+        let mut lists = WatchStream::new(self.host.list.subscribe());
+        let mut beats = interval_at(Instant::now() + self.offset, self.interval);
+        // Each keeps its moment in the interval. Otherwise all that one pause of this process held up would beat together ever after.
+        beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        let (mut sequence, mut unanswered) = (1, VecDeque::from([(1, Instant::now())]));
+        self.say(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
+        loop {
+            let message = tokio::select! {
+                biased;
+                frame = frames.receive::<pb::ControllerFrame>() => {
+                    if let Some(controller_frame::Kind::Message(message)) = frame?.kind
+                        && let Ok(Some(ControllerMessage::Ack(ack))) = controller_from_wire(message)
+                    {
+                        self.answered(&ack, &mut unanswered);
+                    }
+                    continue;
+                }
+                due = beats.tick(), if self.host.speaks() => {
+                    if self.interval + due.elapsed() > Duration::from(SILENCE_MAX) {
+                        self.host.was_held_up.store(true, Ordering::SeqCst);
+                    }
+                    // As a real agent does, so that a controller which is behind gets the handshakes on top.
+                    if unanswered.len() as u64 >= BEATS_LOST {
+                        return Err(io::Error::new(io::ErrorKind::TimedOut, "no acknowledgement"));
+                    }
+                    sequence += 1;
+                    unanswered.push_back((sequence, Instant::now()));
+                    AgentMessage::Beat(self.beat(sequence))
+                }
+                Some(list) = lists.next() => AgentMessage::Report(list),
+            };
+            self.say(&mut frames, message).await?;
+        }
+    }
+
+    async fn say(&self, frames: &mut Frames<impl AsyncWrite + Unpin>, message: AgentMessage) -> io::Result<()> {
+        if !self.host.speaks() {
+            return Ok(());
+        }
+        if let AgentMessage::Beat(_) = message {
+            lock(&self.host.last)[self.number].spoke = Some(Instant::now());
+        }
+        frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await
+    }
+
+    fn beat(&self, sequence: u64) -> Beat {
+        let next_within = Millis(u64::try_from(self.interval.as_millis()).unwrap_or(u64::MAX));
+        let Host { boot, .. } = *self.host;
+        Beat {
+            sequence,
+            boot,
+            sent: self.host.clock(),
+            lease_left: LEASE,
+            laboratory: true,
+            next_within,
+            autostarts: 0,
+            hypervisor_down: false,
+            stop: None,
+        }
+    }
+
+    /// Notes how long an answer took. One that only asks for a list says again what was answered before.
+    fn answered(&self, ack: &Ack, unanswered: &mut VecDeque<(u64, Instant)>) {
+        while let Some((_, sent)) = unanswered.pop_front_if(|(sequence, _)| *sequence <= ack.sequence) {
+            lock(&self.answers.0).push(sent.elapsed());
+            lock(&self.host.last)[self.number].answered = Some(Instant::now());
+        }
+        self.host.hear(ack);
+    }
+}
+
+fn lock<T>(noted: &Mutex<T>) -> MutexGuard<'_, T> {
+    noted.lock().expect("nothing panics while it notes a time")
+}

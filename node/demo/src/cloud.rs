@@ -1,0 +1,46 @@
+//! What the embedded demo keeps running for clients of the Masakari API: simulated compute hosts under controllers of
+//! their own, which know the hosts and have no segment yet.
+
+use std::fs;
+use std::net::TcpListener;
+use std::path::Path;
+
+use quorumfence_node_client::{Exit, Failure};
+use quorumfence_node_server::config::Profile;
+
+use super::bootstrap;
+use super::console::Console;
+use super::embedded::Embedded;
+use super::shell::Shell;
+
+/// Where Masakari itself listens, on this machine alone: nobody is asked for a token there.
+const ADDRESS: &str = "127.0.0.1:15868";
+
+/// The running cloud. Dropping it ends everything in it.
+#[derive(Debug)]
+pub(super) struct Cloud(#[expect(dead_code, reason = "it lives as long as this")] Embedded);
+
+impl Cloud {
+    /// Starts it, and says how to ask it. Its files are below `directory`.
+    pub(super) async fn open(directory: &Path, console: Console, profile: Profile) -> Result<Self, Failure> {
+        // A controller would run without that port, and somebody else answer there.
+        let free = TcpListener::bind(ADDRESS).map_err(|error| {
+            let why =
+                format!("{ADDRESS} is taken; another demo that is held, or Masakari itself, may run on this machine");
+            Failure::new(Exit::Failed, why).because(Some(&error))
+        })?;
+        drop(free);
+        let directory = directory.join("cloud");
+        fs::create_dir(&directory).map_err(|error| Failure::of(Exit::Failed, &error))?;
+        let mut stage = Embedded::create_cloud(&directory, ADDRESS)?;
+        let shell = Shell::new(&directory, Console::Nowhere)?;
+        bootstrap::bootstrap_bare(&mut stage, &shell, profile).await?;
+        console.say(&format!(
+            "\nClients of the Masakari API find another simulated cloud, with the hosts compute01 to compute08 and no segment yet, at\n  \
+             http://{ADDRESS}/v1\nIt asks nobody for a token, and answers this machine alone. What clients make is seen with\n  \
+             export QUORUMFENCE_CONTEXT={}",
+            shell.context().display()
+        ))?;
+        Ok(Self(stage))
+    }
+}

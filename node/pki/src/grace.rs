@@ -1,0 +1,63 @@
+//! TLS client verifier that also accepts an agent's certificate within its renewal grace.
+//!
+//! [`super::presented::Presented`] then restricts such a connection to renewal.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use rustls::client::danger::HandshakeSignatureValid;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
+use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
+
+use crate::claims::Bearer;
+
+/// Has the inner verifier check such a certificate as of its last valid second.
+#[derive(Debug)]
+pub(super) struct GraceVerifier(pub(super) Arc<dyn ClientCertVerifier>);
+
+impl ClientCertVerifier for GraceVerifier {
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<ClientCertVerified, Error> {
+        self.0.verify_client_cert(leaf, intermediates, now).or_else(|error| {
+            let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
+            let bearer = Bearer::of_der(leaf).ok().filter(|bearer| bearer.validity.is_in_grace(&bearer.peer, now));
+            let last = bearer.and_then(|bearer| bearer.validity.ends.duration_since(SystemTime::UNIX_EPOCH).ok());
+            self.0.verify_client_cert(leaf, intermediates, UnixTime::since_unix_epoch(last.ok_or(error)?))
+        })
+    }
+
+    fn client_auth_mandatory(&self) -> bool {
+        self.0.client_auth_mandatory()
+    }
+
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        self.0.root_hint_subjects()
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        self.0.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.supported_verify_schemes()
+    }
+}

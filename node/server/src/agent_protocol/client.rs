@@ -1,0 +1,258 @@
+//! An agent's way to controllers: a line to each.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use quorumfence_machine::{CALL_AGAIN, ControllerId, Doubt, Holding, InstanceId, Outcome};
+use quorumfence_node_client::dial::{connect, is_foreign, open_line};
+use quorumfence_node_client::renewal::foreign_words;
+use quorumfence_node_core::agent::BACK_OFF_MAX;
+use quorumfence_node_core::environment::{Link, LinkError};
+use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
+use quorumfence_node_pki::current::CurrentIdentity;
+use quorumfence_node_pki::identity;
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::{agent_frame, controller_frame, holder_answer};
+use quorumfence_raft::Peer;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+use tokio_rustls::client::TlsStream;
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::codec::Frames;
+use super::message::{agent_to_wire, controller_from_wire};
+
+/// A controller that does not take a connection in this time is tried again later.
+const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+
+/// Time for the handshake of a call that is answered.
+const HANDSHAKE: Duration = Duration::from_secs(1);
+
+// Whoever judges silence after an outage waits until agents had the time to call.
+const _: () = assert!(
+    CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_LIMIT.as_millis() + HANDSHAKE.as_millis(),
+    "an agent may need longer to call again than the judges wait"
+);
+
+/// Questions that wait to be sent on one line; an agent has no more at once.
+const QUESTIONS_MAX: usize = 16;
+
+/// About which instance, and who waits for the answer.
+type Question = (InstanceId, oneshot::Sender<pb::HolderAnswer>);
+
+/// Reaches controllers with the agent's certificate.
+#[derive(Debug, Clone)]
+pub struct TlsLink {
+    identity: CurrentIdentity,
+    /// The way into each line that is open, so that a question need not dial.
+    open: Arc<Mutex<BTreeMap<ControllerId, mpsc::Sender<Question>>>>,
+}
+
+impl TlsLink {
+    /// Shows the agent's present certificate with every connection.
+    pub fn new(identity: CurrentIdentity) -> Self {
+        Self { identity, open: Arc::default() }
+    }
+
+    fn open(&self) -> MutexGuard<'_, BTreeMap<ControllerId, mpsc::Sender<Question>>> {
+        self.open.lock().expect("nothing panics while it holds the lines")
+    }
+
+    /// Opens a connection for gRPC.
+    pub(crate) async fn dial(&self, controller: &Peer) -> Result<Channel, Status> {
+        let tls = self.identity.get().client_tls(&identity::Peer::Controller(controller.id));
+        connect(&controller.address, tls, CONNECT_LIMIT).await
+    }
+
+    async fn call(&self, controller: &Peer) -> Result<TlsStream<TcpStream>, LinkError> {
+        let identity = self.identity.get();
+        open_line(&identity, controller, CONNECT_LIMIT).await.map_err(|status| {
+            if is_foreign(&status) {
+                tracing::error!(controller = %controller.id, "{}", foreign_words(identity.peer()));
+            }
+            match std::iter::successors(std::error::Error::source(&status), |&cause| cause.source()).last() {
+                Some(cause) => LinkError(format!("{} ({cause})", status.message())),
+                None => LinkError(status.message().into()),
+            }
+        })
+    }
+
+    async fn ask(&self, controller: &Peer, instance: InstanceId) -> Result<pb::HolderAnswer, LinkError> {
+        let (waits, answer) = oneshot::channel();
+        let ended = || LinkError("the line ended".into());
+        let open = self.open().get(&controller.id).filter(|line| !line.is_closed()).cloned();
+        if let Some(line) = open {
+            line.send((instance, waits)).await.map_err(|_| ended())?;
+            return answer.await.map_err(|_| ended());
+        }
+        let mut frames = Frames::new(self.call(controller).await?);
+        frames.send(pb::AgentFrame { kind: Some(question(instance, 1)) }).await.map_err(broken)?;
+        match frames.receive::<pb::ControllerFrame>().await.map_err(broken)?.kind {
+            Some(controller_frame::Kind::Answer(answer)) => Ok(answer),
+            Some(controller_frame::Kind::Refusal(why)) => Err(LinkError(why)),
+            Some(controller_frame::Kind::Message(_)) | None => Err(LinkError("it said something else".into())),
+        }
+    }
+}
+
+impl Link for TlsLink {
+    async fn attend(
+        &self,
+        controller: &Peer,
+        outbound: mpsc::Receiver<AgentMessage>,
+        inbound: mpsc::Sender<ControllerMessage>,
+    ) -> Result<(), LinkError> {
+        let (reading, writing) = tokio::io::split(self.call(controller).await?);
+        let (way_in, questions) = mpsc::channel(QUESTIONS_MAX);
+        let waiting = Waiting::default();
+        {
+            let mut open = self.open();
+            open.retain(|_, line| !line.is_closed());
+            open.insert(controller.id, way_in);
+        }
+        // Both at once: a controller does not read while it sends. What was received says best why a line ended.
+        tokio::select! {
+            biased;
+            ended = listen(Frames::new(reading), inbound, &waiting) => ended,
+            ended = speak(Frames::new(writing), outbound, questions, &waiting) => ended,
+        }
+    }
+
+    async fn holder(&self, controller: &Peer, instance: InstanceId, deadline: Duration) -> Outcome<Holding> {
+        let Ok(answer) = timeout(deadline, self.ask(controller, instance)).await else {
+            return Outcome::Unknown(Doubt::Timeout);
+        };
+        let reply = match answer.map(|answer| answer.kind) {
+            Ok(Some(holder_answer::Kind::Holding(reply))) => reply,
+            Ok(None) => return Outcome::Unknown(Doubt::Garbled),
+            Ok(Some(holder_answer::Kind::Doubt(reason))) | Err(LinkError(reason)) => {
+                tracing::debug!(controller = %controller.id, reason, "no quorum told who holds an instance");
+                return Outcome::Unknown(Doubt::Unreachable);
+            }
+        };
+        match reply.try_into() {
+            Ok(holding) => Outcome::Observed(holding),
+            Err(error) => {
+                tracing::warn!(controller = %controller.id, %error, "a controller's answer is not understood");
+                Outcome::Unknown(Doubt::Garbled)
+            }
+        }
+    }
+}
+
+/// Who waits for the answer to which question of one line.
+#[derive(Debug, Default)]
+struct Waiting(Mutex<BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>>);
+
+impl Waiting {
+    fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>> {
+        self.0.lock().expect("nothing panics while it holds the questions")
+    }
+}
+
+async fn speak(
+    mut frames: Frames<impl AsyncWrite + Unpin>,
+    mut outbound: mpsc::Receiver<AgentMessage>,
+    mut questions: mpsc::Receiver<Question>,
+    waiting: &Waiting,
+) -> Result<(), LinkError> {
+    // Never the same twice: the answer to a question that was given up may be from before a later one was asked.
+    let mut number = 0;
+    loop {
+        let kind = tokio::select! {
+            biased;
+            message = outbound.recv() => match message {
+                Some(message) => agent_frame::Kind::Message(agent_to_wire(message)),
+                None => return Ok(()),
+            },
+            Some((instance, waits)) = questions.recv() => {
+                number += 1;
+                let mut waiting = waiting.by_number();
+                waiting.retain(|_, waits| !waits.is_closed());
+                waiting.insert(number, waits);
+                question(instance, number)
+            }
+        };
+        frames.send(pb::AgentFrame { kind: Some(kind) }).await.map_err(broken)?;
+    }
+}
+
+async fn listen(
+    mut frames: Frames<impl AsyncRead + Unpin>,
+    inbound: mpsc::Sender<ControllerMessage>,
+    waiting: &Waiting,
+) -> Result<(), LinkError> {
+    loop {
+        match frames.receive::<pb::ControllerFrame>().await.map_err(broken)?.kind {
+            Some(controller_frame::Kind::Message(message)) => {
+                let message = controller_from_wire(message).map_err(|error| LinkError(error.to_string()))?;
+                if let Some(message) = message
+                    && inbound.send(message).await.is_err()
+                {
+                    return Ok(());
+                }
+            }
+            Some(controller_frame::Kind::Answer(answer)) => {
+                let waits = waiting.by_number().remove(&answer.number);
+                if waits.is_none_or(|waits| waits.send(answer).is_err()) {
+                    tracing::debug!("an answer came after its question was given up");
+                }
+            }
+            Some(controller_frame::Kind::Refusal(reason)) => {
+                tracing::error!(reason, "a controller does not let this agent attend");
+                return Err(LinkError(reason));
+            }
+            None => {}
+        }
+    }
+}
+
+fn question(instance: InstanceId, number: u64) -> agent_frame::Kind {
+    agent_frame::Kind::Question(pb::HolderQuestion { instance: instance.0.to_vec(), number })
+}
+
+fn broken(error: std::io::Error) -> LinkError {
+    LinkError(error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn the_late_answer_to_a_question_that_was_given_up_is_not_taken_for_the_next_ones() {
+        let (near, far) = tokio::io::duplex(1024);
+        let (reading, writing) = tokio::io::split(near);
+        let ((_messages, outbound), (inbound, _heard)) = (mpsc::channel(1), mpsc::channel(1));
+        let ((way_in, questions), waiting) = (mpsc::channel(QUESTIONS_MAX), Waiting::default());
+        let answer =
+            |number, words: &str| pb::HolderAnswer { number, kind: Some(holder_answer::Kind::Doubt(words.into())) };
+        let play = async {
+            let mut far = Frames::new(far);
+            let mut ask = async || {
+                let (waits, answer) = oneshot::channel();
+                way_in.send((InstanceId([1; 16]), waits)).await.expect("the line is open");
+                let frame: pb::AgentFrame = far.receive().await.expect("it is sent");
+                let Some(agent_frame::Kind::Question(question)) = frame.kind else { panic!("{frame:?}") };
+                (question.number, answer)
+            };
+            let given_up = ask().await.0;
+            let (number, told) = ask().await;
+            for answer in [answer(given_up, "old"), answer(number, "fresh")] {
+                far.send(pb::ControllerFrame { kind: Some(controller_frame::Kind::Answer(answer)) })
+                    .await
+                    .expect("room");
+            }
+            assert_eq!(told.await, Ok(answer(number, "fresh")));
+        };
+        tokio::select! {
+            () = play => {}
+            ended = listen(Frames::new(reading), inbound, &waiting) => panic!("{ended:?}"),
+            ended = speak(Frames::new(writing), outbound, questions, &waiting) => panic!("{ended:?}"),
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Definitions of instances are in clear between an agent and a controller, and sealed in everything behind this border.
+
+use std::sync::Arc;
+
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, Version};
+use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
+
+/// Seals what one agent says of its instances.
+///
+/// An older release could open no definition, so all are in clear until the cluster version says that nobody runs one. The
+/// last list from before that is said once more then, as over a new line, so that no controller holds on to it.
+#[derive(Debug, Default)]
+pub(super) struct Seal {
+    in_clear: Option<Arc<AgentReport>>,
+}
+
+impl Seal {
+    /// Returns what stands for a message behind this border, while `version` is in force.
+    pub(super) fn pass(&mut self, key: &ClusterKey, version: Version, message: AgentMessage) -> Vec<AgentMessage> {
+        match (version >= Version::SEALS_DEFINITIONS, message) {
+            (true, AgentMessage::Report(report)) => {
+                self.in_clear = None;
+                vec![sealed(key, version, report)]
+            }
+            (true, other) => {
+                self.in_clear.take().map(|report| sealed(key, version, report)).into_iter().chain([other]).collect()
+            }
+            (false, AgentMessage::Report(report)) => {
+                self.in_clear = Some(Arc::clone(&report));
+                vec![AgentMessage::Report(report)]
+            }
+            (false, other) => vec![other],
+        }
+    }
+}
+
+fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> AgentMessage {
+    let mut report = Arc::unwrap_or_clone(report);
+    let compresses = version >= Version::COMPRESSES_DEFINITIONS;
+    let seal = if compresses { ClusterKey::compress_and_seal_definition } else { ClusterKey::seal_definition };
+    for row in &mut report.instances {
+        if !row.omits_definition() {
+            row.definition = seal(key, row.id, &row.definition).into();
+        }
+        if let Some(details) = row.details.as_mut().map(Arc::make_mut) {
+            details.digest = key.seal_digest(details.digest);
+        }
+    }
+    AgentMessage::Report(Arc::new(report))
+}
+
+/// Opens the definition in an order. Without it there is nothing to order; who leads sends the order again until somebody
+/// answers, and says so each time.
+pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
+    let mut order = match message {
+        ControllerMessage::Order(order) => order,
+        ack @ ControllerMessage::Ack(_) => return Some(ack),
+    };
+    if let Action::Start { definition } = &mut order.action {
+        match key.open_definition(order.instance, definition) {
+            Ok(clear) => *definition = clear,
+            Err(error) => {
+                tracing::error!(
+                    instance = %order.instance,
+                    %error,
+                    "an instance cannot be started: the cluster.key of this controller does not open its definition. Copy the file \
+                     from another controller and start this one again; until then 'quorumfence leader transfer' lets another lead"
+                );
+                return None;
+            }
+        }
+    }
+    Some(ControllerMessage::Order(order))
+}
+
+/// Opens the definition that comes with a requested start. One that does not open is left out: the host may have its own.
+pub(super) fn opened_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
+    if let Some(guest) = holding.guest.as_mut() {
+        guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();
+    }
+    holding
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{Answer, BootId, InstanceReport, InstanceState, LogIndex, Millis, Order, Outcome, Token};
+
+    use super::*;
+
+    fn key(byte: u8) -> ClusterKey {
+        ClusterKey::from_bytes(&[byte; 32]).expect("32 bytes are a key")
+    }
+
+    fn start(definition: &str) -> ControllerMessage {
+        let (token, instance, boot) = (Token(LogIndex(5)), InstanceId([1; 16]), BootId([3; 16]));
+        ControllerMessage::Order(Order {
+            token,
+            instance,
+            boot,
+            action: Action::Start { definition: definition.into() },
+        })
+    }
+
+    #[test]
+    fn the_last_list_in_clear_is_sealed_once_everybody_can_open_it() {
+        let vm = InstanceId([1; 16]);
+        let row = InstanceReport {
+            id: vm,
+            name: "vm1".into(),
+            state: InstanceState::Running,
+            ha_enabled: true,
+            priority: 500,
+            memory_mib: 64,
+            definition: "<domain/>".into(),
+            details: Default::default(),
+        };
+        let list = |definition: &str| {
+            let row = InstanceReport { definition: definition.into(), ..row.clone() };
+            AgentMessage::Report(Arc::new(AgentReport {
+                boot: BootId([3; 16]),
+                system_uuid: None,
+                memory_mib: 1024,
+                instances: vec![row],
+                cannot_refuse: false,
+                listed: Millis(7),
+                as_of: None,
+                details: Default::default(),
+            }))
+        };
+        let answer = || {
+            let outcome = Outcome::Observed(InstanceState::Running);
+            AgentMessage::Answer(Answer {
+                token: Token(LogIndex(5)),
+                instance: vm,
+                outcome,
+                reason: Default::default(),
+            })
+        };
+        let (mut seal, key) = (Seal::default(), key(1));
+        let closed = list(&key.seal_definition(vm, "<domain/>"));
+        assert_eq!(seal.pass(&key, Version::FIRST, list("<domain/>")), [list("<domain/>")]);
+        assert_eq!(seal.pass(&key, Version::FIRST, answer()), [answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, answer()), [closed.clone(), answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, answer()), [answer()]);
+        assert_eq!(seal.pass(&key, Version::SEALS_DEFINITIONS, list("<domain/>")), [closed]);
+
+        let long = "<disk/>".repeat(100);
+        let passed = [Version(2), Version(3)].map(|version| seal.pass(&key, version, list(&long)));
+        let forms = [key.seal_definition(vm, &long), key.compress_and_seal_definition(vm, &long)];
+        assert_eq!(
+            passed,
+            forms.map(|form| vec![list(&form)]),
+            "a release of the second version could not open the last"
+        );
+    }
+
+    #[test]
+    fn an_order_carries_what_the_agent_said_or_is_not_sent() {
+        let sealed = key(1).seal_definition(InstanceId([1; 16]), "<domain/>");
+        assert_eq!(opened(&key(1), start(&sealed)), Some(start("<domain/>")));
+        assert_eq!(
+            opened(&key(1), start("<domain/>")),
+            Some(start("<domain/>")),
+            "it was kept before definitions were sealed"
+        );
+        assert_eq!(opened(&key(2), start(&sealed)), None);
+    }
+}

@@ -1,0 +1,136 @@
+//! The gRPC faces, all on one port.
+//!
+//! A peer without a certificate gets through the TLS handshake, because somebody who joins has none. So every method
+//! here begins by asking [`caller`] who calls; what is not said there to be allowed is refused. Before all of them stands
+//! the door of `wiring`: a certificate that was revoked is good for nothing.
+
+mod audit;
+mod authority;
+mod backup;
+mod caller;
+mod certificates;
+mod cluster;
+mod diagnostics;
+mod dry_run;
+pub mod enrolment;
+mod events;
+mod explain;
+mod fences;
+mod health;
+mod hosts;
+mod idempotency;
+mod instances;
+mod join;
+mod lifecycle;
+mod members;
+pub(crate) mod refusal;
+mod renewal;
+mod settings;
+mod status;
+pub mod timing;
+mod tokens;
+mod upgrade;
+
+use std::convert::Infallible;
+use std::fmt;
+use std::sync::Arc;
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use quorumfence_node_client::renewal::RENEW_HEADER;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::revocation::Register;
+use quorumfence_proto::pb::cluster_server::ClusterServer;
+use quorumfence_proto::pb::join_server::JoinServer;
+use quorumfence_proto::pb::renewal_server::RenewalServer;
+use quorumfence_proto::pb::timing_server::TimingServer;
+use quorumfence_proto::{CLUSTER_REPLY_BYTES_MAX, CONTROL_MESSAGE_BYTES_MAX, JOIN_MESSAGE_BYTES_MAX};
+use quorumfence_raft::raft_service;
+use tokio::sync::watch;
+use tonic::body::Body;
+use tonic::codegen::http;
+use tonic::server::NamedService;
+use tonic::service::interceptor::InterceptedService;
+use tonic::{Request, Status};
+use tonic_health::pb::health_server::HealthServer;
+use tower::{Service, ServiceExt};
+
+use super::Node;
+
+type Face = Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
+
+/// All services of a controller, by name.
+///
+/// Not tonic's `Routes`: that is a router for the web, and copies itself and each layer for every request.
+pub struct Faces {
+    faces: Vec<(&'static str, Face)>,
+    register: Arc<Register>,
+}
+
+impl Faces {
+    /// Returns the services of this controller. `closed` says when it stops.
+    pub fn of<E: Environment>(node: &Arc<Node<E>>, closed: watch::Receiver<bool>) -> Self {
+        let raft = raft_service(node.controller.replica().clone(), closed);
+        let cluster = ClusterServer::new(cluster::Face::new(Arc::clone(node)))
+            .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(CLUSTER_REPLY_BYTES_MAX);
+        let join = JoinServer::new(join::Face::new(Arc::clone(node))).max_decoding_message_size(JOIN_MESSAGE_BYTES_MAX);
+        let reflection = tonic_reflection::server::Builder::configure()
+            .register_encoded_file_descriptor_set(quorumfence_proto::DESCRIPTORS)
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .build_v1()
+            .expect("the build made these descriptions");
+        let faces = vec![
+            face(InterceptedService::new(raft, with_certificates)),
+            face(cluster),
+            face(join),
+            face(RenewalServer::new(renewal::Face::new(Arc::clone(node)))),
+            face(TimingServer::new(timing::Clockwork::new(Arc::clone(node)))),
+            face(HealthServer::new(health::Face::new(Arc::clone(node)))),
+            face(InterceptedService::new(reflection, members_only)),
+        ];
+        Self { faces, register: Arc::clone(&node.register) }
+    }
+
+    /// Hands a request to the service that its path names.
+    pub async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
+        let service = request.uri().path().split('/').nth(1);
+        let Some((_, face)) = self.faces.iter().find(|(name, _)| Some(*name) == service) else {
+            return Status::unimplemented("this controller has no such service").into_http();
+        };
+        let mut answer = face(request).await;
+        if let Some(changed) = self.register.authority_changed() {
+            answer.headers_mut().insert(RENEW_HEADER, changed.0.into());
+        }
+        answer
+    }
+}
+
+impl fmt::Debug for Faces {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.faces.iter().map(|(name, _)| name)).finish()
+    }
+}
+
+fn face<S, B>(service: S) -> (&'static str, Face)
+where
+    S: Service<http::Request<Body>, Response = http::Response<B>, Error = Infallible, Future: Send>,
+    S: NamedService + Clone + Send + Sync + 'static,
+    B: tonic::codegen::Body<Data = prost::bytes::Bytes, Error = Status> + Send + 'static,
+{
+    let answer = move |request| service.clone().oneshot(request).map(|Ok(answer)| answer.map(Body::new)).boxed();
+    (S::NAME, Box::new(answer))
+}
+
+/// The service of consensus reads the certificate itself, where tonic's own TLS would have put it.
+fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
+    let tls = request.extensions().get::<Presented>().map(|presented| presented.tls().clone());
+    request.extensions_mut().insert(tls.ok_or_else(|| Status::unauthenticated("this port speaks TLS only"))?);
+    Ok(request)
+}
+
+/// Guards what is served by somebody else's code, which asks nobody who calls.
+fn members_only(request: Request<()>) -> Result<Request<()>, Status> {
+    caller::member(&request).map(|_| request)
+}

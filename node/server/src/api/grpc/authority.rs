@@ -1,0 +1,115 @@
+//! The certificate authority: which one signs, and how the next takes its place.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use quorumfence_drivers::secret::Secret;
+use quorumfence_machine::{Actor, AuthorityStep, Change};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::authority;
+use quorumfence_node_pki::authority::Authority;
+use quorumfence_node_pki::external_ca::checked_certificate;
+use quorumfence_proto::{pb, status};
+use tonic::Status;
+
+use super::super::Node;
+use super::cluster::{propose, request_id};
+use super::refusal;
+
+/// Members in one entry: with the longest names that is far less than an entry may have.
+const SHOWN_MAX: usize = 1024;
+
+impl<E: Environment> Node<E> {
+    /// Returns the authority that signs, as far as this controller has applied the log.
+    pub(crate) fn authority(&self) -> Result<Arc<Authority>, Status> {
+        let authority = self.controller.replica().read(|state| self.signer.authority(state, &self.cluster_key));
+        authority.map_err(|error| Status::unavailable(error.to_string()))
+    }
+
+    /// Tells the log who showed a certificate of the next authority here.
+    ///
+    /// That one was signed says nothing: the answer may have been lost, or the member's disk full.
+    pub(crate) async fn tell_who_renewed(&self) -> Result<(), Status> {
+        let replica = self.controller.replica();
+        let (begun, mut members) = replica.read(|state| (state.authority().map(|row| row.changed), state.unrenewed()));
+        let Some(begun) = begun.filter(|_| !members.is_empty()) else { return Ok(()) };
+        let (shown, own) = (self.register.shown(), self.identity.get());
+        members.retain(|member| {
+            let peer = member.clone().into();
+            let bearer =
+                if *own.peer() == peer { Some(own.bearer()) } else { shown.get(&peer).map(|last| &last.bearer) };
+            bearer.is_some_and(|bearer| bearer.as_of >= begun)
+        });
+        for members in members.chunks(SHOWN_MAX) {
+            let change = Change::Authority(AuthorityStep::Shown { begun, members: members.into() });
+            replica.propose(Actor::Controller(replica.id()), None, change).await.map_err(refusal::of_proposal)?;
+        }
+        Ok(())
+    }
+}
+
+pub(super) fn show<E: Environment>(node: &Node<E>) -> Result<pb::AuthorityShowReply, Status> {
+    let authority = node.authority()?;
+    Ok(pb::AuthorityShowReply {
+        fingerprint: authority.fingerprint().to_string(),
+        old_fingerprint: authority.old().map(|old| old.to_string()),
+        unrenewed: node.controller.replica().read(|state| state.unrenewed().into_iter().map(Into::into).collect()),
+    })
+}
+
+/// Begins a rotation. A request that is repeated gets its first answer, although its authority is no next one any more.
+pub(super) async fn rotate<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    request: pb::AuthorityRotateRequest,
+) -> Result<pb::MutationReply, Status> {
+    let name = request_id(request.mutation.as_ref())?;
+    if let Some(first) = node.controller.replica().read(|state| state.answered(&name).cloned()) {
+        let reply = first.reply.map_err(|rejected| status::rejected(&rejected))?;
+        return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
+    }
+    step(node, by, request.mutation.as_ref(), beginning(node, request.brought)?).await
+}
+
+pub(super) async fn retire<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: &pb::Mutation,
+) -> Result<pb::MutationReply, Status> {
+    node.tell_who_renewed().await?;
+    step(node, by, Some(mutation), Change::Authority(AuthorityStep::Retire)).await
+}
+
+/// Returns the change that lets the next authority sign.
+pub(super) fn beginning<E: Environment>(node: &Node<E>, brought: Option<pb::ClearAuthority>) -> Result<Change, Status> {
+    let unusable = |error: authority::Error| Status::invalid_argument(error.to_string());
+    let now = SystemTime::now();
+    let next = match brought {
+        Some(brought) => {
+            let pem = checked_certificate(Path::new("field 'ca_pem'"), &brought.ca_pem, now);
+            let pem = pem.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            Authority::from_pem(&pem, &Secret::new(brought.ca_key_pem))
+        }
+        None => Authority::create(&node.description.cluster, now),
+    };
+    let next = next.map_err(unusable)?;
+    let after = node.controller.replica().read(|state| state.authority().map(|row| row.changed));
+    let bridge = node.authority()?.vouch_for(&next, now).map_err(unusable)?;
+    let seen = node.register.shown().into_keys().map(Actor::from);
+    let people = seen.filter(|member| matches!(member, Actor::Operator(_) | Actor::Reader(_))).collect();
+    let next = next.seal(&node.cluster_key).map_err(unusable)?;
+    Ok(Change::Authority(AuthorityStep::Begin { next, bridge, after, people }))
+}
+
+/// Takes a step, so that its own answer tells the operator to renew.
+async fn step<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    change: Change,
+) -> Result<pb::MutationReply, Status> {
+    let reply = propose(node, by, mutation, change).await?;
+    node.controller.replica().read(|state| node.register.read(state));
+    Ok(reply)
+}

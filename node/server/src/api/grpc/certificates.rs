@@ -1,0 +1,53 @@
+//! Who has a certificate, and how good it is.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use quorumfence_machine::Actor;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_node_pki::revocation::Shown;
+use quorumfence_proto::pb;
+
+use super::super::Node;
+
+/// Returns every member that the log knows, and every other one that came to this controller.
+pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::CertificateReport> {
+    let mut members: BTreeMap<Actor, bool> = node.controller.replica().read(|state| {
+        node.register.read(state);
+        let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
+        // A name of the cluster that this one was restored from is free, and not revoked.
+        let people = people.filter(|row| row.joined || row.refused.is_some());
+        let people = people.map(|row| (row.of.clone(), row.joined));
+        let controllers = state.controllers().map(|row| (Actor::Controller(row.id), true));
+        let agents = state.hosts().map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));
+        people.chain(controllers).chain(agents).collect()
+    });
+    let said = Arc::clone(&node.register.said().borrow());
+    let mut shown = node.register.shown();
+    let own = node.identity.get();
+    shown.insert(own.peer().clone(), Shown { bearer: own.bearer().clone(), at: SystemTime::now() });
+    // Who founded the cluster, or was let in on a controller's machine, is not in the log.
+    for peer in shown.keys() {
+        members.entry(peer.clone().into()).or_insert(true);
+    }
+    let report = |(of, joined): (Actor, bool)| {
+        let last = shown.get(&Peer::from(of.clone()));
+        let refused =
+            last.is_some_and(|last| said.get(&of).is_some_and(|row| row.refusal(last.bearer.as_of).is_some()));
+        pb::CertificateReport {
+            of: Some(of.into()),
+            joined,
+            refused,
+            ends_ms: last.map(|last| since_epoch(last.bearer.validity.ends)),
+            shown_ms: last.map(|last| since_epoch(last.at)),
+        }
+    };
+    members.into_iter().map(report).collect()
+}
+
+fn since_epoch(moment: SystemTime) -> u64 {
+    let since_epoch = moment.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,40 @@
+//! What one controller sees for itself, for somebody who compares it with what the others see.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
+use quorumfence_proto::pb::contact::Kind;
+use quorumfence_raft::{Clock, Peer};
+
+use super::super::Node;
+use super::hosts;
+
+/// A member that does not answer in this time counts as silent.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+pub(super) async fn reply<E: Environment>(node: &Node<E>) -> pb::ExamineReply {
+    let received = node.clock.wall();
+    let raft = node.controller.replica().status();
+    let mut others: Vec<Peer> =
+        raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
+    others.sort();
+    let members = join_all(others.iter().map(|peer| contact(node, peer))).await;
+    pb::ExamineReply {
+        controller: raft.id.0,
+        received_ms: received.0,
+        members,
+        knows_boot: Some(node.controller.knows_boot()),
+        hosts: hosts::list(node),
+        answered_ms: node.clock.wall().0,
+    }
+}
+
+async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
+    let kind = match node.controller.replica().reach(peer, PATIENCE).await {
+        Ok(time) => Kind::AnsweredAfterMs(time.0),
+        Err(error) => Kind::Silent(error.to_string()),
+    };
+    pb::Contact { controller: peer.id.0, kind: Some(kind) }
+}

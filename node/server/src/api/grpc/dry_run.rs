@@ -1,0 +1,91 @@
+//! What a change would do: applied to a copy of the state, and then judged as a leader judges.
+
+use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
+use quorumfence_node_core::controller::{Controller, Foresight};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb::foresee_request::Wish;
+use quorumfence_proto::{convert, pb, status};
+use quorumfence_raft::Runtime;
+use tonic::Status;
+
+use super::super::Node;
+use super::cluster::checked_reason;
+use super::{authority, enrolment, members, upgrade};
+
+pub(super) async fn reply<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    request: pb::ForeseeRequest,
+) -> Result<pb::ForeseeReply, Status> {
+    let known = Version(request.known_version);
+    let mut reply = of_wish(node, by, request.wish).await?;
+    // An older client fails on an event that it cannot read.
+    let is_known = |event: &pb::Event| Event::try_from(event.clone()).is_ok_and(|event| event.is_known_in(known));
+    reply.events.retain(is_known);
+    reply.next.retain(is_known);
+    Ok(reply)
+}
+
+async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Status> {
+    let change: Change = match wish {
+        Some(Wish::Change(change)) => change.try_into()?,
+        Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
+        Some(Wish::Request(name)) => return unanswered(node, RequestId(convert::uuid(name, "request")?)),
+        Some(Wish::HostCredentials(request)) => enrolment::login_change(node, request).await?,
+        Some(Wish::AuthorityRotate(request)) => authority::beginning(node, request.brought)?,
+        Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::foresee(node, by, wish).await,
+        Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
+            Some(to) => Change::ClusterUpgrade { to },
+            None => return Ok(pb::ForeseeReply::default()),
+        },
+        Some(Wish::LeaderTransfer(pb::LeaderTransferRequest { wish: Some(wish), .. })) => {
+            return members::foresee_transfer(node, wish).await;
+        }
+        Some(Wish::Member(pb::MemberWish { wish: None }) | Wish::LeaderTransfer(_)) | None => {
+            return Err(Status::invalid_argument("field 'wish': it is missing"));
+        }
+    };
+    if let Change::Arm { reason }
+    | Change::Disarm { reason }
+    | Change::DisarmFor { reason, .. }
+    | Change::HostMaintenance { reason: Some(reason), .. }
+    | Change::HostConfirmDead { reason, .. } = &change
+    {
+        checked_reason(reason)?;
+    }
+    if let Change::Host { step, .. } = &change {
+        super::lifecycle::check_step(step)?;
+    }
+    told(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
+}
+
+/// Refuses a request that was answered before, and says how.
+fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Status> {
+    let Some(first) = node.controller.replica().read(|state| state.answered(&request).cloned()) else {
+        return Ok(pb::ForeseeReply::default());
+    };
+    let outcome = first.reply.map_or_else(|why| format!("refused ({why})"), |_| "carried out".into());
+    Err(Status::already_exists(format!(
+        "this request was {outcome} before (log {}), so nothing was done now. Things may have changed since: \
+         'quorumfence event list' shows how, and another --request-id asks anew",
+        first.at
+    )))
+}
+
+/// Returns what a look into the future shows, which may take a while.
+pub(super) async fn told<E: Environment>(
+    node: &Node<E>,
+    steps: Vec<String>,
+    look: impl FnOnce(&Controller<E>) -> Result<Foresight, Rejected> + Send + 'static,
+) -> Result<pb::ForeseeReply, Status> {
+    let controller = node.controller.clone();
+    let foreseen = E::Runtime::spawn_blocking(move || look(&controller)).await;
+    let foreseen = foreseen.map_err(|error| Status::internal(error.to_string()))?;
+    let foresight = foreseen.map_err(|rejected| status::rejected(&rejected))?;
+    Ok(pb::ForeseeReply {
+        events: foresight.events.into_iter().map(Into::into).collect(),
+        next: foresight.next.into_iter().map(Into::into).collect(),
+        steps,
+        arm_effects: foresight.arm_effects,
+    })
+}

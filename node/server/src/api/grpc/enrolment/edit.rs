@@ -1,0 +1,136 @@
+//! Merges an enrolment request into what a host has, so that a request never drops what it does not mention.
+
+use quorumfence_machine::{Added, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
+use quorumfence_proto::{convert, pb};
+use tonic::Status;
+
+use crate::production::probes::{Probe, ProbeError};
+
+const PING: &str = "ping address";
+const HEALTH: &str = "health endpoint";
+
+/// A requested change of a host's enrolment.
+pub(super) struct Edit {
+    pub(super) host: HostId,
+    segment: Option<SegmentId>,
+    pings: ProbeEdit,
+    health: ProbeEdit,
+    /// The request's levels, once their devices were logged in to.
+    pub(super) levels: Vec<Level>,
+    clear_levels: bool,
+}
+
+struct ProbeEdit {
+    kind: &'static str,
+    given: Vec<String>,
+    remove: Vec<String>,
+    clear: bool,
+    only_adds: bool,
+}
+
+impl Edit {
+    /// Reads all of a request but its levels.
+    pub(super) fn of(request: &pb::HostEnrolRequest) -> Result<Self, Status> {
+        let probes = |kind, first: &Option<String>, edit: &Option<pb::ProbeEdit>| {
+            let pb::ProbeEdit { more, remove, clear } = edit.clone().unwrap_or_default();
+            let given: Vec<String> = first.iter().cloned().chain(more).collect();
+            check_count(kind, &given)?;
+            let only_adds = request.add_probes || !remove.is_empty();
+            Ok::<_, Status>(ProbeEdit { kind, given: merged(Vec::new(), &given, String::eq), remove, clear, only_adds })
+        };
+        let segment = Some(request.segment.clone()).filter(|name| !name.is_empty());
+        Ok(Self {
+            host: convert::name(request.host.clone(), "host")?,
+            segment: segment.map(|name| convert::name(name, "segment")).transpose()?,
+            pings: probes(PING, &request.ping, &request.pings)?,
+            health: probes(HEALTH, &request.health, &request.health_checks)?,
+            levels: Vec::new(),
+            clear_levels: request.clear_levels,
+        })
+    }
+
+    /// Returns the enrolment that results.
+    pub(super) fn applied_to(&self, known: Option<&Enrolment>) -> Result<Enrolment, Status> {
+        let host = &self.host;
+        let segment = self.segment.as_ref().or(known.map(|known| &known.segment)).cloned().ok_or_else(|| {
+            Status::invalid_argument(format!("host {host} is not enrolled yet, so it needs a segment; add --segment"))
+        })?;
+        let kept = known.map(|known| known.levels.clone());
+        let kept = kept.filter(|kept| !self.clear_levels && self.levels.len() < kept.len());
+        let levels = kept.map_or_else(|| self.levels.clone(), |kept| merged(kept, &self.levels, has_same_devices));
+        let mut enrolment = Enrolment { segment, ping: None, health: None, levels, more_probes: Added::default() };
+        enrolment.set_probes(
+            self.pings.applied_to(host, known.into_iter().flat_map(Enrolment::pings).cloned().collect())?,
+            self.health.applied_to(host, known.into_iter().flat_map(Enrolment::health_checks).cloned().collect())?,
+        );
+        Ok(enrolment)
+    }
+
+    /// Returns the given probes that the host does not have yet, each with its name for messages. Refuses malformed ones.
+    pub(super) fn new_probes(&self, known: Option<&Enrolment>) -> Result<Vec<(String, Probe)>, Status> {
+        let known = known.map(parts).unwrap_or_default();
+        let pings = self.pings.given.iter().map(|address| (PING, address, Probe::ping(address)));
+        let health = self.health.given.iter().map(|address| (HEALTH, address, Probe::health(address)));
+        let mut probes = Vec::new();
+        for (kind, address, probe) in pings.chain(health) {
+            let malformed =
+                |error: ProbeError| Status::invalid_argument(format!("{kind} {address:?} is malformed: {error}"));
+            probes.push((format!("{kind} {address}"), probe.map_err(malformed)?));
+        }
+        probes.retain(|(name, _)| !known.contains(name));
+        Ok(probes)
+    }
+}
+
+impl ProbeEdit {
+    fn applied_to(&self, host: &HostId, mut known: Vec<String>) -> Result<Vec<String>, Status> {
+        if let Some(missing) = self.remove.iter().find(|address| !known.contains(address)) {
+            return Err(Status::not_found(format!(
+                "host {host} has no {} {missing}; 'quorumfence host show {host}' lists its probes",
+                self.kind
+            )));
+        }
+        let replaces = self.clear || (!self.only_adds && self.given.len() >= known.len());
+        known.retain(|address| !replaces && !self.remove.contains(address));
+        let all = merged(known, &self.given, String::eq);
+        check_count(self.kind, &all).map(|()| all)
+    }
+}
+
+fn check_count(kind: &str, addresses: &[String]) -> Result<(), Status> {
+    addresses.get(PROBES_MAX).map_or(Ok(()), |extra| {
+        Err(Status::invalid_argument(format!("{kind} {extra} is too many; a host has at most {PROBES_MAX} of a kind")))
+    })
+}
+
+/// Puts each given item in the place of the same known one, or else at the end.
+fn merged<T: Clone>(mut known: Vec<T>, given: &[T], is_same: fn(&T, &T) -> bool) -> Vec<T> {
+    for item in given {
+        match known.iter_mut().find(|other| is_same(other, item)) {
+            Some(other) => other.clone_from(item),
+            None => known.push(item.clone()),
+        }
+    }
+    known
+}
+
+fn has_same_devices(one: &Level, other: &Level) -> bool {
+    one.devices.iter().map(|device| &device.address).eq(other.devices.iter().map(|device| &device.address))
+}
+
+/// Names each probe and device of an enrolment.
+fn parts(enrolment: &Enrolment) -> Vec<String> {
+    let pings = enrolment.pings().map(|address| format!("{PING} {address}"));
+    let health = enrolment.health_checks().map(|address| format!("{HEALTH} {address}"));
+    let devices = enrolment.levels.iter().flat_map(|level| &level.devices);
+    pings.chain(health).chain(devices.map(|device| format!("BMC {}", device.address))).collect()
+}
+
+/// Describes how the segment, the probes and the devices of two enrolments differ.
+pub fn differences(before: &Enrolment, after: &Enrolment) -> Vec<String> {
+    let moved = (before.segment != after.segment).then(|| format!("moved to segment {}", after.segment));
+    let (before, after) = (parts(before), parts(after));
+    let removed = before.iter().filter(|part| !after.contains(part)).map(|part| format!("{part} removed"));
+    let added = after.iter().filter(|part| !before.contains(part)).map(|part| format!("{part} added"));
+    moved.into_iter().chain(removed).chain(added).collect()
+}

@@ -1,0 +1,50 @@
+//! The explanation of a host or an instance: its state, its fences and its recent events.
+
+use quorumfence_machine::{EventRecord, InstanceId, State, Version};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb::explain_request::Subject;
+use quorumfence_proto::{convert, pb};
+use tonic::Status;
+
+use super::super::Node;
+use super::{fences, hosts, instances};
+
+/// Events that an explanation shows, the newest.
+const EVENTS_MAX: usize = 40;
+
+pub(super) fn reply<E: Environment>(node: &Node<E>, request: pb::ExplainRequest) -> Result<pb::ExplainReply, Status> {
+    let (host, instance) = match request.subject {
+        Some(Subject::Host(host)) => (convert::name(host, "host")?, None),
+        Some(Subject::Instance(instance)) => {
+            let row = instances::show(node, &pb::InstanceRequest { instance, ..Default::default() })?;
+            (convert::name(row.owner.clone(), "owner")?, Some(row))
+        }
+        None => return Err(Status::invalid_argument("field 'subject': it is missing")),
+    };
+    let found = node.controller.replica().read(|state| hosts::known(state, &host).cloned())?;
+    let needle = match &instance {
+        Some(row) => InstanceId(convert::uuid(row.id.clone(), "instance")?).to_string(),
+        None => host.to_string(),
+    };
+    let mut events = node.controller.replica().read(|state| named(state, &needle));
+    events.retain(|record| record.event.is_known_in(Version(request.known_version)));
+    Ok(pb::ExplainReply {
+        host: Some(hosts::report(node, found)),
+        instance,
+        fences: fences::status(node, Some(&host))?.into_iter().map(Into::into).collect(),
+        events: events.into_iter().map(Into::into).collect(),
+    })
+}
+
+/// Returns the newest kept events that name a host or an instance, oldest first.
+fn named(state: &State, name: &str) -> Vec<EventRecord> {
+    let names = |record: &&EventRecord| {
+        let words = record.event.to_string();
+        words
+            .split(|letter: char| !(letter.is_ascii_alphanumeric() || "-_.".contains(letter)))
+            .any(|word| word.trim_end_matches('.') == name)
+    };
+    let mut named: Vec<EventRecord> = state.events_from(0).filter(names).cloned().collect();
+    named.drain(..named.len().saturating_sub(EVENTS_MAX));
+    named
+}

@@ -1,0 +1,80 @@
+//! The health check that gRPC clients and load balancers know (`grpc.health.v1`).
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{FutureExt, Stream, stream};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_raft::Runtime;
+use tonic::{Request, Response, Status};
+use tonic_health::pb::health_check_response::ServingStatus;
+use tonic_health::pb::health_server::Health;
+use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
+
+use super::super::Node;
+use super::super::health::Watched;
+use super::caller;
+
+/// Between two looks for somebody who wants to hear of changes.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Answers members who ask whether this controller serves.
+#[derive(Debug)]
+pub(super) struct Face<E: Environment> {
+    node: Arc<Node<E>>,
+}
+
+impl<E: Environment> Face<E> {
+    pub(super) fn new(node: Arc<Node<E>>) -> Self {
+        Self { node }
+    }
+}
+
+#[tonic::async_trait]
+impl<E: Environment> Health for Face<E> {
+    type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
+
+    async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
+        admit(&request)?;
+        Ok(Response::new(response(status(&self.node).await)))
+    }
+
+    async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
+        admit(&request)?;
+        let node = Arc::clone(&self.node);
+        Ok(Response::new(Box::pin(stream::unfold((node, None), |(node, told)| async move {
+            let news = changed(&node, told).boxed().await;
+            Some((Ok(response(news)), (node, Some(news))))
+        }))))
+    }
+}
+
+fn admit(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
+    caller::member(request)?;
+    if request.get_ref().service.is_empty() {
+        return Ok(());
+    }
+    Err(Status::not_found("health is that of the whole controller; ask without the name of a service"))
+}
+
+/// The same question as `/readyz`.
+async fn status<E: Environment>(node: &Node<E>) -> ServingStatus {
+    let is_ready = node.ready().await.iter().all(|check| check.trouble.is_none());
+    if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing }
+}
+
+/// Waits until the status is another than the one that was told.
+async fn changed<E: Environment>(node: &Node<E>, told: Option<ServingStatus>) -> ServingStatus {
+    loop {
+        let seen = status(node).await;
+        if told != Some(seen) {
+            return seen;
+        }
+        E::Runtime::sleep(LOOK_INTERVAL).await;
+    }
+}
+
+fn response(status: ServingStatus) -> HealthCheckResponse {
+    HealthCheckResponse { status: status.into() }
+}

@@ -1,0 +1,157 @@
+//! Hosts, with what this controller knows beyond the log.
+
+use std::sync::Arc;
+
+use quorumfence_machine::{
+    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Report, State, silence_that_condemns,
+};
+use quorumfence_node_core::controller::Glimpse;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
+use tonic::Status;
+
+use super::super::Node;
+use super::{instances, status};
+use crate::service::problems;
+use crate::service::problems::{Now, Problem};
+
+/// Answers of a device that one attempt may wait for.
+const ANSWERS_PER_ATTEMPT: u64 = 4;
+
+/// Allowance for handing an attempt to a voter and for committing its permit and result.
+const ATTEMPT_OVERHEAD: Millis = Millis(4000);
+
+/// Allowance for an election before the first attempt.
+const FENCE_OVERHEAD: Millis = Millis(10_000);
+
+pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
+    let (report, mut sights, now) = (reasons(node), node.controller.sights(), Now::at(node));
+    let (hosts, mut found) = node.controller.replica().read(|state| {
+        let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host))).collect();
+        (hosts, problems::of_all(state, &sights, now))
+    });
+    let reports = hosts.into_iter().map(|(host, fence)| {
+        let (sight, found) = (sights.remove(&host.id).unwrap_or_default(), found.remove(&host.id).unwrap_or_default());
+        host_report(host, &sight, &report, &found, fence)
+    });
+    reports.collect()
+}
+
+pub(super) fn show<E: Environment>(node: &Node<E>, id: &HostId) -> Result<pb::HostShowReply, Status> {
+    let down = node.controller.hypervisors_down();
+    let found = node.controller.replica().read(|state| {
+        let host = state.host(id)?.clone();
+        let fence = host.fence().and_then(|token| state.fence(&token)).cloned();
+        let instances = state.instances_of(id).map(|row| owned(row, instances::presence(state, &down, row))).collect();
+        Some((host, fence, instances))
+    });
+    let (host, fence, instances) = found.ok_or_else(|| unknown(id))?;
+    Ok(pb::HostShowReply { host: Some(report(node, host)), fence: fence.map(Into::into), instances })
+}
+
+/// Returns a host with its reasons and what this controller sees of it.
+pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostReport {
+    let sight = node.controller.sight(&host.id);
+    let now = Now::at(node);
+    let read = |state: &State| (problems::of_host(state, &host, &sight, now), FenceFacts::of(state, &host));
+    let (found, fence) = node.controller.replica().read(read);
+    host_report(host, &sight, &reasons(node), &found, fence)
+}
+
+/// Returns the host, or that it is not known.
+pub(super) fn known<'a>(state: &'a State, id: &HostId) -> Result<&'a Host, Status> {
+    state.host(id).ok_or_else(|| unknown(id))
+}
+
+fn unknown(id: &HostId) -> Status {
+    quorumfence_proto::status::rejected(&quorumfence_machine::Rejected::UnknownHost(id.clone()))
+}
+
+fn reasons<E: Environment>(node: &Node<E>) -> Arc<Report> {
+    Arc::clone(&node.controller.report().borrow())
+}
+
+/// What the state says about fencing a host, beyond the host's record.
+struct FenceFacts {
+    paused: Option<pb::PausedFence>,
+    bounds: Option<pb::FenceBounds>,
+}
+
+impl FenceFacts {
+    fn of(state: &State, host: &Host) -> Self {
+        let paused = host.fence().and_then(|token| status::paused(state, state.fence(&token)?));
+        Self { paused, bounds: bounds(state, host) }
+    }
+}
+
+/// Returns the bounds of L1. The worst case is that only the last level works, and only from the voter that tries last;
+/// `chaos/src/liveness/reach.rs` holds simulated fences to the same sum.
+fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
+    let (cluster, levels) = (state.cluster()?, host.enrolment.as_ref()?.levels.len() as u64);
+    let settings = &cluster.settings;
+    let attempts = u64::from(settings.attempts_per_level);
+    let attempt = settings.device_deadline.times(ANSWERS_PER_ATTEMPT) + ATTEMPT_OVERHEAD;
+    let pauses = settings.retry_pause.times(1 << attempts.saturating_sub(1).min(10));
+    let slow_rounds = (cluster.voters.len() as u64).saturating_sub(attempts);
+    let slow_rounds = (settings.human_retry_pause + attempt.times(levels)).times(slow_rounds);
+    let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses).times(levels) + slow_rounds;
+    let silence = silence_that_condemns(state, host);
+    Some(pb::FenceBounds {
+        suspect_ms: settings.suspect_after.0,
+        silence_ms: silence.0,
+        dead_ms: (levels > 0).then(|| ((settings.suspect_after + attempt).min(silence) + fence).0),
+        silent_ms: (levels > 0).then(|| (silence + fence).0),
+        stop_grace_ms: state.protects_hosts().then(|| state.stop_grace(host).0),
+    })
+}
+
+fn host_report(host: Host, sight: &Glimpse, report: &Report, found: &[Problem], fence: FenceFacts) -> pb::HostReport {
+    let reasons = report.hosts.get(&host.id).cloned().unwrap_or_default();
+    pb::HostReport {
+        hypervisor_down: sight.hypervisor_down && host.up_boot().is_some(),
+        problems: found.iter().map(|problem| problem.message(&host.id)).collect(),
+        probes: problems::probes(&host, sight).map(probe).collect(),
+        paused_fence: fence.paused,
+        bounds: fence.bounds,
+        host: Some(host.into()),
+        reasons: reasons.into_iter().map(Into::into).collect(),
+        heartbeat_age_ms: sight.heartbeat_age.map(|age| age.0),
+        lease_left_ms: sight.lease_left.map(|left| left.0),
+        attending: sight.attending,
+        laboratory: sight.laboratory,
+        autostarts: sight.autostarts,
+        readiness: sight.readiness.as_ref().map(|readiness| pb::Readiness {
+            at_ms: readiness.at.0,
+            fenceable_at_ms: readiness.fenceable_at.map(|at| at.0),
+            devices: readiness.outcomes.iter().map(reading).collect(),
+        }),
+    }
+}
+
+fn probe((address, outcome): &(String, Outcome<bool>)) -> pb::ProbeReading {
+    let not_sent = match outcome {
+        Outcome::Refused(Refusal::Privilege) => Some("the system does not permit it"),
+        Outcome::Refused(_) => Some("bad address, no route or an overloaded controller"),
+        Outcome::Observed(_) | Outcome::Unknown(_) => None,
+    };
+    pb::ProbeReading {
+        address: address.clone(),
+        answers: *outcome == Outcome::Observed(true),
+        not_sent: not_sent.map(Into::into),
+    }
+}
+
+fn reading((address, power): &(String, Outcome<Power>)) -> pb::DeviceReading {
+    pb::DeviceReading { address: address.clone(), power: Some(power.clone().into()) }
+}
+
+fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {
+    pb::OwnedInstance {
+        id: instance.id.0.to_vec(),
+        name: instance.name.clone(),
+        state: pb::InstanceState::from(instances::shown_state(instance, presence)).into(),
+        presence: pb::Presence::from(presence).into(),
+        ha_enabled: instance.ha_enabled,
+        recovery: instance.recovery.clone().map(Into::into),
+    }
+}

@@ -1,0 +1,189 @@
+//! Reads of libvirt guests: their rows, their names, and where they could be recovered or migrated.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use quorumfence_drivers::hypervisor::definition;
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{
+    DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle, pinned,
+    plan_drain,
+};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::{convert, pb, status};
+use tonic::Status;
+
+use super::super::Node;
+
+/// Targets and obstacles that are listed for each guest when all guests are asked for.
+const HOSTS_LISTED: usize = 3;
+
+/// Returns all instances. Their definitions are opened one by one, as they are sent.
+pub(super) fn list<E: Environment>(node: &Node<E>) -> impl Iterator<Item = pb::Instance> + Send + use<E> {
+    let down = node.controller.hypervisors_down();
+    let rows = |state: &State| state.instances().map(|row| (row.clone(), presence(state, &down, row))).collect();
+    let rows: Vec<_> = node.controller.replica().read(rows);
+    let key = node.cluster_key.clone();
+    rows.into_iter().map(move |(row, presence)| shown(&key, row, presence))
+}
+
+pub(super) fn show<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Status> {
+    let down = node.controller.hypervisors_down();
+    let found = |state: &State| find(state, request).map(|row| (row.clone(), presence(state, &down, row)));
+    let (row, presence) = node.controller.replica().read(found)?;
+    Ok(shown(&node.cluster_key, row, presence))
+}
+
+/// Returns an instance with its whole definition.
+pub(super) fn export<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Status> {
+    let row = node.controller.replica().read(|state| find(state, request).cloned())?;
+    let Instance { name, owner, .. } = &row;
+    if row.tracking.definition_outdated {
+        let why = format!("the cluster lacks the present definition of {name}; use 'virsh dumpxml' on {owner}");
+        return Err(Status::failed_precondition(why));
+    }
+    let definition = node.cluster_key.open_definition(row.id, &row.definition).map_err(|error| {
+        Status::internal(format!("the cluster.key of this controller does not open the definition of {name}: {error}"))
+    })?;
+    Ok(pb::Instance { definition, ..row.into() })
+}
+
+fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Instance, Status> {
+    let name = &request.name;
+    if name.is_empty() || !request.instance.is_empty() {
+        let id = InstanceId(convert::uuid(request.instance.clone(), "instance")?);
+        return state.instance(&id).ok_or_else(|| unknown(&id.to_string()));
+    }
+    let mut named: Vec<&Instance> = state.instances().filter(|row| row.name == *name).collect();
+    // A guest that was deleted does not compete with the one that was made in its place.
+    if named.iter().any(|row| !row.tracking.undefined) {
+        named.retain(|row| !row.tracking.undefined);
+    }
+    match named[..] {
+        [] => Err(unknown(name)),
+        [row] => Ok(row),
+        [first, second, ..] => Err(Status::already_exists(format!(
+            "{} guests are named {name}, such as {} on {} and {} on {}; give the UUID",
+            named.len(),
+            first.id,
+            first.owner,
+            second.id,
+            second.owner
+        ))),
+    }
+}
+
+fn unknown(guest: &str) -> Status {
+    Status::not_found(format!("instance {guest} is not known; 'quorumfence instance list' shows the known ones"))
+}
+
+/// Returns how far the last report about a guest still holds. `down` are the hosts whose hypervisor does not answer.
+pub(super) fn presence(state: &State, down: &BTreeSet<HostId>, row: &Instance) -> Presence {
+    match state.presence(row) {
+        Presence::AsReported if row.state == InstanceState::Running && down.contains(&row.owner) => Presence::Unknown,
+        presence @ (Presence::AsReported | Presence::Down | Presence::Unknown) => presence,
+    }
+}
+
+/// Returns the state for a reply, so that a client which does not know `presence` never reads running of a guest that is down.
+pub(super) fn shown_state(row: &Instance, presence: Presence) -> InstanceState {
+    if presence == Presence::Down { InstanceState::Crashed } else { row.state }
+}
+
+/// Returns an instance without the passwords in its definition, or without a definition if that cannot be read.
+fn shown(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
+    let opened = key.open_definition(row.id, &row.definition);
+    let definition = opened.ok().and_then(|xml| definition::without_passwords(&xml).ok()).unwrap_or_default();
+    let row = Instance { definition: definition.into(), state: shown_state(&row, presence), ..row };
+    pb::Instance { presence: pb::Presence::from(presence).into(), ..row.into() }
+}
+
+/// Returns where one guest, or each protected one, could be recovered. The state is locked for one guest at a time.
+pub(super) fn targets<E: Environment>(
+    node: Arc<Node<E>>,
+    one: Option<InstanceId>,
+) -> impl Iterator<Item = pb::InstanceTargetsReply> + Send {
+    let down = node.controller.hypervisors_down();
+    let is_protected = |row: &&Instance| row.ha_enabled && !row.tracking.undefined;
+    let all = |state: &State| state.instances().filter(is_protected).map(|row| row.id).collect();
+    let (ids, most) =
+        one.map_or_else(|| (node.controller.replica().read(all), HOSTS_LISTED), |id| (vec![id], usize::MAX));
+    ids.into_iter().filter_map(move |id| {
+        node.controller.replica().read(|state| Some(targets_of(state, &down, state.instance(&id)?, most)))
+    })
+}
+
+fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: usize) -> pb::InstanceTargetsReply {
+    let mut reply =
+        pb::InstanceTargetsReply { instance: guest.id.0.into(), name: guest.name.clone(), ..Default::default() };
+    let segment = state.host(&guest.owner).and_then(|owner| state.segment(owner.segment()?));
+    reply.pinned = match segment {
+        _ if !guest.ha_enabled => "it is not protected".into(),
+        None => "its host is not enrolled".into(),
+        Some(segment) if !segment.evacuation_enabled => Parking::EvacuationDisabled.to_string(),
+        Some(segment) => pinned(guest, &segment.placement).map(|why| why.to_string()).unwrap_or_default(),
+    };
+    let Some(segment) = segment.filter(|_| reply.pinned.is_empty()) else { return reply };
+    for host in state.hosts().filter(|host| host.segment() == Some(&segment.id) && host.id != guest.owner) {
+        if reply.targets.len() >= most {
+            reply.has_more = true;
+            break;
+        }
+        let silent = down
+            .contains(&host.id)
+            .then_some(quorumfence_machine::Obstacle::Unavailable("has a hypervisor that does not answer"));
+        match silent.or_else(|| obstacle(state, segment, guest, host)) {
+            None => reply.targets.push(host.id.to_string()),
+            Some(_) if reply.obstacles.len() >= most => reply.has_more = true,
+            Some(why) => reply
+                .obstacles
+                .push(pb::instance_targets_reply::Obstacle { host: host.id.to_string(), why: why.to_string() }),
+        }
+    }
+    reply
+}
+
+/// Plans the drain of a host, among the targets that this controller hears.
+pub(super) fn drain_plan<E: Environment>(
+    node: &Node<E>,
+    request: pb::HostDrainPlanRequest,
+) -> Result<pb::HostDrainPlanReply, Status> {
+    let host: HostId = convert::name(request.host, "host")?;
+    let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
+    let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
+    let sights = node.controller.sights();
+    let trouble = |id: &HostId| match sights.get(id).filter(|sight| sight.attending) {
+        None => Some("has an agent that is not connected"),
+        Some(sight) => sight.hypervisor_down.then_some("has a hypervisor that does not answer"),
+    };
+    let excluded = |id: &HostId| {
+        if targets.is_empty() || targets.contains(id) { trouble(id) } else { Some("is not a chosen target") }
+    };
+    let planned = node.controller.replica().read(|state| {
+        if let Some(unknown) = targets.iter().find(|id| state.host(id).is_none()) {
+            return Err(Rejected::UnknownHost(unknown.clone()));
+        }
+        let plan = plan_drain(state, &host, excluded)?;
+        match trouble(&host) {
+            Some(why) => Err(Rejected::Conflict(format!("{host} {why}; see 'quorumfence host show {host}'"))),
+            None => Ok(plan.into_iter().map(|(guest, step)| planned_guest(guest, step)).collect()),
+        }
+    });
+    Ok(pb::HostDrainPlanReply { guests: planned.map_err(|why| status::rejected(&why))? })
+}
+
+fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {
+    use pb::host_drain_plan_reply::guest::Step;
+    let (step, copy_files) = match step {
+        DrainStep::Move { to, copy_files } => (Step::MoveTo(to.to_string()), copy_files),
+        DrainStep::UnderWay(to) => (Step::UnderWayTo(to.to_string()), Vec::new()),
+        DrainStep::Blocked(why) => (Step::Blocked(why), Vec::new()),
+        DrainStep::Stays(why) => (Step::Stays(why.into()), Vec::new()),
+    };
+    pb::host_drain_plan_reply::Guest {
+        instance: guest.id.0.into(),
+        name: guest.name.clone(),
+        step: Some(step),
+        copy_files,
+    }
+}

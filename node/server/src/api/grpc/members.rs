@@ -1,0 +1,348 @@
+//! The controllers that decide, and how that changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorumfence_machine::{Actor, Change, Controller, ControllerId, LogIndex, Millis};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb::leader_transfer_request::Wish;
+use quorumfence_proto::pb::member_wish;
+use quorumfence_proto::{pb, status};
+use quorumfence_raft::{MembershipError, Peer, Status as RaftStatus, VoteChange};
+use tokio::time::{Instant, sleep};
+use tonic::Status;
+
+use super::super::Node;
+use super::cluster::propose;
+use super::dry_run::told;
+use super::idempotency::Receipt;
+use super::refusal;
+
+/// How long a new leader waits for the first answers of the voters: time for a connection and a heartbeat.
+const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+const FIRST_ANSWER_POLL: Duration = Duration::from_millis(10);
+
+/// Returns every controller that joined, with what it does in Raft.
+pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
+    let replica = node.controller.replica();
+    let seen = Seen {
+        raft: replica.status(),
+        answering: replica.answering(),
+        answered: replica.answered(),
+        quorum_silence: replica.quorum_silence(),
+    };
+    let joined = |row: &Controller| (row.id, row.address.clone());
+    let mut all: BTreeMap<ControllerId, String> = replica.read(|state| state.controllers().map(joined).collect());
+    // A removal that was interrupted must show.
+    let members = seen.raft.voters.iter().chain(&seen.raft.learners);
+    all.extend(members.map(|peer| (peer.id, peer.address.clone())));
+    all.into_iter().map(|(id, address)| member(&seen, Peer { id, address })).collect()
+}
+
+/// What this controller sees of the others. All but who votes and who leads is known to a leader only.
+struct Seen {
+    raft: RaftStatus,
+    answering: BTreeSet<ControllerId>,
+    answered: BTreeMap<ControllerId, Millis>,
+    quorum_silence: Option<Duration>,
+}
+
+fn member(seen: &Seen, controller: Peer) -> pb::Member {
+    let Seen { raft, answering, answered, quorum_silence } = seen;
+    let id = controller.id;
+    let is_among = |peers: &[Peer]| peers.iter().any(|peer| peer.id == id);
+    let role = if is_among(&raft.voters) {
+        pb::MemberRole::Voter
+    } else if is_among(&raft.learners) {
+        pb::MemberRole::Learner
+    } else {
+        pb::MemberRole::Outside
+    };
+    let told = pb::Member {
+        leader: raft.leader.as_ref().is_some_and(|leader| leader.id == id),
+        peer: Some(pb::Peer { id: id.0, address: controller.address }),
+        role: role.into(),
+        ..Default::default()
+    };
+    if !raft.leads || role == pb::MemberRole::Outside {
+        return told;
+    }
+    if id == raft.id {
+        let answered_ms = quorum_silence.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+        let matched = raft.last_log.map(|last| last.0);
+        return pb::Member { matched, behind: Some(0), answers: Some(true), answered_ms, ..told };
+    }
+    let follower = raft.followers.get(&id);
+    pb::Member {
+        matched: follower.and_then(|follower| follower.matched).map(|index| index.0),
+        behind: follower.map(|follower| follower.lag),
+        snapshot: follower
+            .and_then(|follower| follower.snapshot)
+            .map(|sent| pb::SnapshotSent { bytes: sent.bytes, of_bytes: sent.of }),
+        answers: Some(answering.contains(&id)),
+        answered_ms: answered.get(&id).map(|age| age.0),
+        ..told
+    }
+}
+
+/// Returns a controller that joined and has not left, or why there is none.
+async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Status> {
+    let replica = node.controller.replica();
+    replica.linearizable().await.map_err(refusal::of_read)?;
+    let (joined, last) = replica.read(|state| {
+        let row = state.controllers().find(|row| row.id == id).cloned();
+        (row, state.cluster().map(|cluster| cluster.last_controller))
+    });
+    match joined {
+        Some(Controller { address, .. }) => Ok(Peer { id, address }),
+        None => Err(if Some(id) <= last { retired(id) } else { stranger(id) }),
+    }
+}
+
+/// Returns a controller that joined, if it could follow the log.
+async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Status> {
+    let replica = node.controller.replica();
+    let peer = joined(node, id).await?;
+    let (leads, in_force) = (replica.status().leads, replica.version());
+    // Whoever does not answer is told by the log, and stops there if it does not understand it.
+    if leads
+        && let Ok(speaks) = replica.ask_version(&peer).await
+        && speaks < in_force
+    {
+        return Err(Status::failed_precondition(format!(
+            "{id} runs an older release, which speaks cluster version {speaks} at most, and version {in_force} is in force; \
+             install the release there that the others run"
+        )));
+    }
+    Ok(peer)
+}
+
+/// Makes a joined controller a learner; one that is a member already stays what it is.
+pub(super) async fn add<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+    let peer = newcomer(node, id).await?;
+    done(node.controller.replica().add_learner(peer).await)
+}
+
+fn stranger(id: ControllerId) -> Status {
+    Status::not_found(format!("{id} has not joined; let it in with 'quorumfence token create --role controller'"))
+}
+
+fn retired(id: ControllerId) -> Status {
+    Status::failed_precondition(format!(
+        "{id} left the cluster for good, and an id is never used again; let its machine join anew in an empty directory, with \
+         'quorumfence controller join'"
+    ))
+}
+
+/// Waits until every voter has answered this leader once. One that was elected a moment ago would take them for silent.
+async fn await_first_answers<E: Environment>(node: &Node<E>) {
+    let replica = node.controller.replica();
+    let is_waiting = || {
+        let (status, answered) = (replica.status(), replica.answered());
+        status.leads && status.voters.iter().any(|voter| voter.id != status.id && !answered.contains_key(&voter.id))
+    };
+    let deadline = Instant::now() + FIRST_ANSWER_TIMEOUT;
+    while is_waiting() && Instant::now() < deadline {
+        sleep(FIRST_ANSWER_POLL).await;
+    }
+}
+
+/// Makes a learner a voter.
+pub(super) async fn promote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+    done(node.controller.replica().promote(id).await)
+}
+
+/// Takes a voter's vote. A leader first hands over, and its successor is asked instead.
+pub(super) async fn demote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+    await_first_answers(node).await;
+    match node.controller.replica().demote(id).await {
+        Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
+        changed => done(changed),
+    }
+}
+
+/// Gives a voter's vote to a learner. A leader first hands over, and its successor is asked instead.
+pub(super) async fn replace<E: Environment>(
+    node: &Node<E>,
+    old: ControllerId,
+    new: ControllerId,
+) -> Result<pb::MutationReply, Status> {
+    await_first_answers(node).await;
+    match node.controller.replica().replace(old, new).await {
+        Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
+        changed => done(changed),
+    }
+}
+
+/// Says who leads, if that is as wished. Otherwise this leader hands over, and its successor is asked instead.
+pub(super) async fn transfer<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    wish: Wish,
+) -> Result<pb::LeaderTransferReply, Status> {
+    let words = match wish {
+        Wish::To(id) => format!("let {} lead", ControllerId(id)),
+        Wish::AwayFrom(id) => format!("let another than {} lead", ControllerId(id)),
+    };
+    let receipt = Receipt::new(node, by, mutation, words)?;
+    let replica = node.controller.replica();
+    let leadership = replica.leadership().borrow().clone();
+    let leader = leadership.leader.as_ref().map(refusal::peer);
+    let Some(term) = leadership.lead_term else { return Err(status::not_leader(leader)) };
+    let me = replica.id().0;
+    let reply = pb::LeaderTransferReply { leader, term: term.0 };
+    if receipt.earlier()?.is_some() {
+        return Ok(reply);
+    }
+    match wish {
+        Wish::To(id) if id != me => Err(succeeded(node, Some(ControllerId(id))).await),
+        Wish::AwayFrom(id) if id == me => Err(succeeded(node, None).await),
+        Wish::To(_) | Wish::AwayFrom(_) => receipt.commit().await.map(|()| reply),
+    }
+}
+
+/// Returns to whom this leader would hand over, or why it would not.
+pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Status> {
+    await_first_answers(node).await;
+    let replica = node.controller.replica();
+    let me = replica.id();
+    let next = match wish {
+        Wish::To(id) if id != me.0 => replica.successor(ControllerId(id)),
+        Wish::AwayFrom(id) if id == me.0 => replica.best_successor(),
+        Wish::To(_) | Wish::AwayFrom(_) => return Ok(pb::ForeseeReply::default()),
+    };
+    let next = next.map_err(refusal::of_membership)?;
+    Ok(pb::ForeseeReply { steps: vec![format!("{me} hands the leadership over to {next}")], ..Default::default() })
+}
+
+/// Hands over and returns the answer that sends the caller to the successor, or why there is none.
+async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Status {
+    await_first_answers(node).await;
+    let replica = node.controller.replica();
+    match replica.hand_over(to).await {
+        Ok(()) => status::not_leader(replica.status().leader.as_ref().map(refusal::peer)),
+        Err(error) => refusal::of_membership(error),
+    }
+}
+
+/// Takes a learner out of the cluster, for good: its address is free, and its id is not.
+pub(super) async fn remove<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    request: pb::MemberRequest,
+) -> Result<pb::MutationReply, Status> {
+    let (replica, controller) = (node.controller.replica(), ControllerId(request.controller));
+    let removed = done(replica.remove(controller).await)?;
+    let retire = Change::ControllerRetire { controller };
+    if replica.version() < retire.since() {
+        return Ok(removed);
+    }
+    propose(node, by, request.mutation.as_ref(), retire).await
+}
+
+/// Returns what a change of the members would do, or why it would be refused.
+pub(super) async fn foresee<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    wish: member_wish::Wish,
+) -> Result<pb::ForeseeReply, Status> {
+    use member_wish::Wish;
+    await_first_answers(node).await;
+    let replica = node.controller.replica();
+    let members = replica.status();
+    if members.changing {
+        return Err(refusal::of_membership(MembershipError::InProgress));
+    }
+    let is_among = |peers: &[Peer], id| peers.iter().any(|peer| peer.id == id);
+    match wish {
+        Wish::Add(id) => {
+            let id = ControllerId(id);
+            let is_member = is_among(&members.voters, id) || is_among(&members.learners, id);
+            let steps = if is_member { Vec::new() } else { vec![follows(newcomer(node, id).await?.id)] };
+            Ok(pb::ForeseeReply { steps, ..Default::default() })
+        }
+        Wish::Remove(id) => {
+            let id = ControllerId(id);
+            if is_among(&members.voters, id) {
+                return Err(refusal::of_membership(MembershipError::StillVotes(id)));
+            }
+            let leaves = is_among(&members.learners, id).then(|| stops(id));
+            let leaves = leaves.into_iter().collect();
+            told(node, leaves, move |controller| controller.foresee_members(by, None, Some(id))).await
+        }
+        Wish::Promote(id) => foresee_votes(node, by, VoteChange::Give(ControllerId(id))).await,
+        Wish::Demote(id) => foresee_votes(node, by, VoteChange::Take(ControllerId(id))).await,
+        Wish::Replace(pb::MemberReplaceRequest { old, new, .. }) => {
+            let (old, new) = (ControllerId(old), ControllerId(new));
+            let last = replica.read(|state| state.cluster().map(|cluster| cluster.last_controller));
+            if Some(old) > last {
+                return Err(stranger(old));
+            }
+            let is_learner = is_among(&members.learners, new);
+            if !is_learner && !is_among(&members.voters, new) {
+                // It follows the log first, whatever comes of the vote.
+                let new = newcomer(node, new).await?.id;
+                let refused = match members.voters.as_slice() {
+                    voters if !is_among(voters, old) => Some(MembershipError::NoVoteToGive { old, new }),
+                    [_] => Some(MembershipError::LastVoter(old)),
+                    _ => None,
+                };
+                return refused
+                    .map_or_else(|| Ok(later(old, new, vec![follows(new)])), |why| Err(refusal::of_membership(why)));
+            }
+            match replica.voters_after(VoteChange::Pass { old, new }) {
+                Err(MembershipError::NotCaughtUp { .. }) => Ok(later(old, new, Vec::new())),
+                _ => foresee_votes(node, by, VoteChange::Pass { old, new }).await,
+            }
+        }
+    }
+}
+
+async fn foresee_votes<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    change: VoteChange,
+) -> Result<pb::ForeseeReply, Status> {
+    let replica = node.controller.replica();
+    let voters = replica.voters_after(change).map_err(refusal::of_membership)?;
+    let mut steps = Vec::new();
+    if voters.is_some() && change.leaver() == Some(replica.id()) {
+        let next = replica.best_successor().map_err(refusal::of_membership)?;
+        steps.push(format!("{} hands the leadership over to {next}", replica.id()));
+    }
+    let gone = match change {
+        VoteChange::Give(_) => None,
+        VoteChange::Take(id) => {
+            steps.extend(voters.is_some().then(|| format!("{id} loses its vote, and stays as a learner")));
+            None
+        }
+        VoteChange::Pass { old, .. } => {
+            let status = replica.status();
+            let is_member = status.voters.iter().chain(&status.learners).any(|peer| peer.id == old);
+            steps.extend(is_member.then(|| stops(old)));
+            Some(old)
+        }
+    };
+    told(node, steps, move |controller| controller.foresee_members(by, voters.as_ref(), gone)).await
+}
+
+/// What `member replace` does once the newcomer has caught up: by then others may vote and lead.
+fn later(old: ControllerId, new: ControllerId, mut steps: Vec<String>) -> pb::ForeseeReply {
+    steps.push(format!("once {new} has caught up, it votes in place of {old}, which leaves for good"));
+    pb::ForeseeReply { steps, ..Default::default() }
+}
+
+fn follows(id: ControllerId) -> String {
+    format!("{id} follows the log as a learner")
+}
+
+fn stops(id: ControllerId) -> String {
+    format!("{id} stops receiving the log")
+}
+
+fn done(changed: Result<LogIndex, MembershipError>) -> Result<pb::MutationReply, Status> {
+    let at = changed.map_err(refusal::of_membership)?;
+    Ok(pb::MutationReply { at: at.0, reply: Some(quorumfence_machine::Reply::Done.into()) })
+}

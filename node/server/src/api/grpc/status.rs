@@ -1,0 +1,94 @@
+//! The cluster at a glance.
+
+use std::time::Duration;
+
+use quorumfence_machine::{Fence, Host, HostState, RecoveryStage, Stage, State};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
+
+use super::super::Node;
+use super::{members, refusal};
+use crate::service::problems;
+use crate::service::problems::Now;
+
+pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
+    let replica = node.controller.replica();
+    let raft = replica.status();
+    let members = members::list(node);
+    let lease = Duration::from(replica.options().election_max);
+    let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
+    // The leader's clock goes on between two entries; elsewhere the last entry's must do.
+    let now = replica.cluster_time();
+    // What a linearizable read waits for. Consensus hears of it later, and a leader's first entry leaves no trace in the state.
+    let applied = *replica.applied().borrow();
+    let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
+    let (sights, clocks) = (node.controller.sights(), Now::at(node));
+    let found = replica.read(|state| problems::of_all(state, &sights, clocks));
+    let host_problems = problems::grouped(&found);
+    replica.read(|state| pb::StatusReply {
+        cluster: state.cluster().cloned().map(Into::into),
+        controller: raft.id.0,
+        leader: raft.leader.as_ref().map(refusal::peer),
+        term: raft.term.0,
+        applied: state.cluster().map_or(applied, |cluster| cluster.applied.max(applied)).0,
+        members,
+        hosts: Some(counts(state)),
+        instances: count(state.instances()),
+        fences: state
+            .fences()
+            .filter(|fence| match fence.stage {
+                Stage::Working | Stage::NeedsHuman => true,
+                Stage::Proven { .. } => false,
+            })
+            .cloned()
+            .map(Into::into)
+            .collect(),
+        parked: count(state.instances().filter(|instance| {
+            let stage = instance.recovery.as_ref().map(|recovery| &recovery.stage);
+            matches!(stage, Some(RecoveryStage::Parked(_)))
+        })),
+        laboratory: node.laboratory,
+        version: env!("CARGO_PKG_VERSION").into(),
+        digest: state.digest().to_string(),
+        hypervisors_down,
+        host_problems,
+        segments_off: state.segments().filter(|row| !row.policy.enabled).map(|row| row.id.to_string()).collect(),
+        paused_fences: state.fences().filter_map(|fence| paused(state, fence)).collect(),
+        guest_problems: state.guest_problems().into_iter().map(Into::into).collect(),
+        members_changing: raft.changing,
+        never_armed: state.cluster().is_none_or(|cluster| !cluster.was_armed()),
+        rearm_in_ms: state.cluster().and_then(|cluster| Some(cluster.rearm.0?.since(now.unwrap_or(cluster.clock)).0)),
+        lease_left_ms: lease_left.map(|left| u64::try_from(left.as_millis()).unwrap_or(u64::MAX)),
+    })
+}
+
+/// Returns which of these fences are paused, and why.
+pub(super) fn paused_fences<E: Environment>(node: &Node<E>, fences: &[Fence]) -> Vec<pb::PausedFence> {
+    node.controller.replica().read(|state| fences.iter().filter_map(|fence| paused(state, fence)).collect())
+}
+
+pub(super) fn paused(state: &State, fence: &Fence) -> Option<pb::PausedFence> {
+    state.fence_hold(fence).map(|why| pb::PausedFence { token: fence.token.0.0, why: why.to_string() })
+}
+
+fn counts(state: &State) -> pb::HostCounts {
+    let mut counts = pb::HostCounts {
+        maintenance: count(state.hosts().filter(|host| host.maintenance.is_some())),
+        ..Default::default()
+    };
+    for Host { state, .. } in state.hosts() {
+        let counted = match state {
+            HostState::New => &mut counts.new,
+            HostState::Up { .. } => &mut counts.up,
+            HostState::Lost { .. } => &mut counts.lost,
+            HostState::Fencing { .. } => &mut counts.fencing,
+            HostState::Fenced { .. } => &mut counts.fenced,
+        };
+        *counted += 1;
+    }
+    counts
+}
+
+fn count<T>(rows: impl Iterator<Item = T>) -> u32 {
+    u32::try_from(rows.count()).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,94 @@
+//! Join tokens: made, listed and revoked.
+
+use quorumfence_machine::{
+    Actor, Change, ClusterTime, JoinToken, JoinTokenId, JoinTokenState, Millis, RequestId, Role,
+};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::token::SecretHash;
+use quorumfence_proto::{convert, pb};
+use sha2::{Digest, Sha256};
+use tonic::Status;
+
+use super::super::Node;
+use super::cluster::request_id;
+use super::refusal;
+
+/// Longest life of a token: a year is no token any more but a standing door.
+const LIFE_MAX: Millis = Millis(366 * 24 * 60 * 60 * 1000);
+
+pub(super) async fn create<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    request: pb::TokenCreateRequest,
+) -> Result<pb::TokenCreateReply, Status> {
+    let name = request_id(request.mutation.as_ref())?;
+    let role: Role = convert::number::<pb::Role, _>(request.role, "role")?;
+    let life = Millis(request.life_ms);
+    if life == Millis::ZERO || life > LIFE_MAX || request.uses == 0 {
+        return Err(Status::invalid_argument("a join token lives from 1 ms to 366 days and has at least one use"));
+    }
+    let (id, secret) = drawn(node, name);
+    let secret_hash = SecretHash::of(&secret).0;
+    let change = Change::JoinTokenCreate { id: id.clone(), secret_hash, role, life, uses: request.uses };
+    let chosen = request.remembered_as.map(|name| convert::uuid(name, "remembered_as")).transpose()?.map(RequestId);
+    let proposed = node.controller.replica().propose(by, chosen.or(Some(name)), change).await;
+    let (at, _) = proposed.map_err(refusal::of_proposal)?;
+    if chosen.is_some() {
+        require_kept(node, secret_hash).await?;
+    }
+    let ca_fingerprint = node.authority()?.fingerprint().0.to_vec();
+    Ok(pb::TokenCreateReply { at: at.0, id: id.into(), secret, ca_fingerprint })
+}
+
+/// Refuses to hand out a secret that opens nothing: the log's answer may be that to another request under the same chosen name.
+async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Status> {
+    node.linearizable().await.map_err(|error| Status::deadline_exceeded(error.to_string()))?;
+    if node.controller.replica().read(|state| state.join_tokens().any(|token| token.secret_hash == secret_hash)) {
+        return Ok(());
+    }
+    Err(Status::already_exists(
+        "this request was carried out before, and its token is not shown again; another --request-id makes another one",
+    ))
+}
+
+/// Returns every join token that is kept.
+pub(super) fn list<E: Environment>(node: &Node<E>) -> pb::TokenListReply {
+    let replica = node.controller.replica();
+    // The leader's clock goes on between two entries; elsewhere the last entry's must do.
+    let now = replica.cluster_time();
+    replica.read(|state| {
+        let clock = now.or_else(|| state.cluster().map(|cluster| cluster.clock)).unwrap_or_default();
+        pb::TokenListReply { tokens: state.join_tokens().map(|token| report(token, clock)).collect() }
+    })
+}
+
+fn report(token: &JoinToken, clock: ClusterTime) -> pb::JoinTokenReport {
+    let state = match token.state(clock) {
+        JoinTokenState::Valid => pb::JoinTokenState::Valid,
+        JoinTokenState::Revoked => pb::JoinTokenState::Revoked,
+        JoinTokenState::UsedUp => pb::JoinTokenState::UsedUp,
+        JoinTokenState::Expired => pb::JoinTokenState::Expired,
+    };
+    pb::JoinTokenReport {
+        id: token.id.clone().into(),
+        role: pb::Role::from(token.role).into(),
+        state: state.into(),
+        uses_left: token.uses_left,
+        left_ms: token.ends.since(clock).0,
+    }
+}
+
+/// Draws id and secret from the request's unguessable name and the cluster key, which all controllers have.
+///
+/// A client that asks again, at whichever controller, so gets the token that the log holds the hash of.
+fn drawn<E: Environment>(node: &Node<E>, request: RequestId) -> (JoinTokenId, String) {
+    let part = |label: &[u8]| -> String {
+        let mut hash = Sha256::new();
+        hash.update(node.cluster_key.expose());
+        hash.update(label);
+        hash.update(request.0);
+        hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+    };
+    let id = part(b"quorumfence join token id:    ")[..8].parse().expect("hexadecimal digits are a name");
+    (id, part(b"quorumfence join token secret:")[..40].to_string())
+}

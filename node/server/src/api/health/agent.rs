@@ -1,0 +1,35 @@
+//! When an agent lives, and when its host can be relied on.
+
+use quorumfence_machine::Millis;
+use quorumfence_node_core::agent::Status;
+use quorumfence_node_core::environment::AgentEnvironment;
+
+use super::{Check, Watched};
+use crate::api::{AgentNode, metrics};
+
+/// Each loop does something within sixteen seconds: the hypervisor gets five to answer and is asked every ten.
+const IDLE_MAX: Millis = Millis(60_000);
+
+impl<E: AgentEnvironment> Watched for AgentNode<E> {
+    async fn live(&self) -> Vec<Check> {
+        let Status { idle, .. } = self.agent.status();
+        let trouble = (idle > IDLE_MAX).then(|| format!("one has done nothing for {idle}"));
+        vec![Check { name: "loops run", trouble }]
+    }
+
+    async fn ready(&self) -> Vec<Check> {
+        let Status { acknowledged, controllers, hypervisor_answers, .. } = self.agent.status();
+        let (attended, known) = (acknowledged.len(), controllers.len());
+        let too_few = (attended * 2 <= known).then(|| format!("{attended} of {known} answer"));
+        let silent = (!hypervisor_answers).then(|| "it did not list its instances when it was asked last".into());
+        vec![
+            Check { name: "most controllers answer", trouble: too_few },
+            Check { name: "hypervisor answers", trouble: silent },
+            super::certificate(&self.identity),
+        ]
+    }
+
+    fn metrics(&self) -> String {
+        metrics::agent::text(self)
+    }
+}

@@ -1,0 +1,83 @@
+//! When a controller lives, and when it can decide.
+
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use quorumfence_machine::{LogIndex, Millis};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_raft::{ReadError, Runtime};
+
+use super::{Check, Watched};
+use crate::api::{Node, metrics};
+
+/// A loop that does nothing for this long hangs. Installing a large snapshot takes less; whoever asks should ask more than
+/// once before it ends the process.
+const LIVE_WITHIN: Millis = Millis(3000);
+
+/// The same for the thread that serves the agents, whose turn comes after that of every host: a restart would only make all of them call
+/// again.
+const LISTENS_WITHIN: Millis = Millis(30_000);
+
+/// A quorum that works confirms a read in milliseconds. Who asks waits no longer than a second by default.
+const READY_WITHIN: Duration = Duration::from_millis(900);
+
+impl<E: Environment> Watched for Node<E> {
+    async fn live(&self) -> Vec<Check> {
+        let replica = self.controller.replica().clone();
+        let pulse = async move { E::Runtime::timeout(LIVE_WITHIN.into(), replica.pulse()).await }.boxed().await;
+        let hangs = match pulse {
+            Ok(Ok(())) => None,
+            Ok(Err(error)) => Some(error.to_string()),
+            Err(_) => Some(format!("consensus or the loop that applies entries did not answer within {LIVE_WITHIN}")),
+        };
+        let idle = self.controller.idle();
+        let watches_none = (idle > LIVE_WITHIN).then(|| format!("the loop that judges hosts last ran {idle} ago"));
+        let deaf = self.controller.deaf();
+        let hears_none =
+            (deaf > LISTENS_WITHIN).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
+        vec![
+            Check { name: "entries are applied", trouble: hangs },
+            Check { name: "hosts are watched", trouble: watches_none.or(hears_none) },
+        ]
+    }
+
+    /// A read through the quorum says more than the leader's name: a follower that is cut off knows that for ever.
+    async fn ready(&self) -> Vec<Check> {
+        let replica = self.controller.replica().clone();
+        let read = async move { E::Runtime::timeout(READY_WITHIN, replica.linearizable()).await }.boxed().await;
+        let read = read.unwrap_or(Err(ReadError::TimedOut));
+        let stopped = (read == Err(ReadError::Stopped)).then(|| "it stopped, and the process ends".into());
+        let unled = read.err().map(|error| error.to_string());
+        let status = self.controller.replica().status();
+        // Where the read was confirmed, what was committed before it is applied.
+        let behind = unled.is_some() && status.applied < status.committed;
+        let behind = behind.then(|| {
+            let index = |place: Option<LogIndex>| place.map_or(0, |place| place.0);
+            format!("entry {} is committed and {} is the last applied", index(status.committed), index(status.applied))
+        });
+        vec![
+            Check { name: "replica runs", trouble: stopped },
+            Check { name: "leader known", trouble: unled },
+            Check { name: "log applied", trouble: behind },
+            Check { name: "fencing devices answer", trouble: self.no_device_answers() },
+            super::certificate(&self.identity),
+        ]
+    }
+
+    fn metrics(&self) -> String {
+        metrics::controller::text(self)
+    }
+}
+
+impl<E: Environment> Node<E> {
+    /// One dead BMC is its host's trouble, and an alert. When none answers, this controller is the one that is cut off.
+    fn no_device_answers(&self) -> Option<String> {
+        let sights = self.controller.sights();
+        let looks: Vec<bool> =
+            sights.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
+        let none_answers = !looks.is_empty() && !looks.contains(&true);
+        none_answers.then(|| {
+            format!("the devices of none of {} host(s) answered the last slow look; check the way to them", looks.len())
+        })
+    }
+}

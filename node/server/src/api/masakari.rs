@@ -1,0 +1,256 @@
+//! The Masakari v1 API, OpenStack's Instance HA, for its clients and its monitors.
+//!
+//! A failover segment is a [`Segment`](quorumfence_machine::Segment), a host is one that is enrolled in a segment, and a
+//! notification is evidence. All of them are the machine's: nothing is kept here, a write is answered once it is committed,
+//! and a read sees every write that was answered before. MUST NOT claim what the product does not do: what it cannot do is
+//! refused, in Masakari's own form.
+
+mod body;
+pub mod certificates;
+mod discovery;
+mod extensions;
+mod fault;
+mod hosts;
+pub mod keystone;
+mod listing;
+mod names;
+mod notifications;
+mod openapi;
+mod operations;
+mod rate_limit;
+mod schema;
+mod segments;
+pub mod tokens;
+mod vmoves;
+mod workflow;
+
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, VARY};
+use axum::http::uri::Authority;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{any, get};
+use futures_util::{FutureExt, TryFutureExt};
+use quorumfence_machine::{Actor, Change, ClusterId, PersonId, Platform, RequestId, WallMillis};
+use quorumfence_node_core::environment;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_raft::{Clock, ProposeError, Runtime};
+
+use self::certificates::ClientCertificate;
+use self::discovery::Microversion;
+use self::fault::Fault;
+use self::keystone::Keystone;
+use self::rate_limit::{Kind, Rates};
+use self::tokens::Tokens;
+use super::Node;
+
+/// Masakari's own limit.
+const BODY_BYTES_MAX: usize = 114_688;
+
+const TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
+
+/// What keystoneauth sends for a token where there is none (`--os-auth-type none`).
+const NO_TOKEN: &str = "notused";
+
+const REQUEST_ID: HeaderName = HeaderName::from_static("x-openstack-request-id");
+
+/// Who asks where nobody has to say who it is: its name in the history.
+const ANYBODY: &str = "masakari";
+
+/// What the API needs to answer.
+pub struct Desk<E: Environment> {
+    node: Arc<Node<E>>,
+    doors: Doors,
+    rates: Rates,
+    /// Whose the instances are in the segments that clients make.
+    platform: Platform,
+}
+
+/// Who may ask. Where there is none of them, everybody may, which is for a loopback address only.
+#[derive(Debug, Default)]
+pub struct Doors {
+    /// Whoever has one of these tokens.
+    pub tokens: Option<Tokens>,
+    /// Whoever shows a certificate of an authority that is trusted with this.
+    pub takes_certificates: bool,
+    /// The administrators of a cloud.
+    pub keystone: Option<Keystone>,
+}
+
+/// Who sent a request.
+#[derive(Debug, Clone)]
+struct Caller(Actor);
+
+impl<E: Environment> Desk<E> {
+    /// Returns the desk of a controller.
+    pub fn new(node: Arc<Node<E>>, doors: Doors, platform: Platform) -> Self {
+        Self { node, doors, rates: Rates::default(), platform }
+    }
+
+    fn cluster(&self) -> ClusterId {
+        self.node.description.cluster
+    }
+
+    fn wall(&self) -> WallMillis {
+        self.node.clock.wall()
+    }
+
+    /// Returns a caller once it is its turn.
+    async fn in_turn(&self, caller: Caller, kind: Kind) -> Result<Caller, Fault> {
+        let wait = self.rates.wait(&caller, kind, self.node.clock.now())?;
+        if !wait.is_zero() {
+            E::Runtime::sleep(wait).await;
+        }
+        Ok(caller)
+    }
+
+    /// Looks at a state that holds everything which was acknowledged before. `look` must be short: applying waits for it.
+    async fn look<T>(&self, look: impl FnOnce(&quorumfence_machine::State) -> T) -> Result<T, Fault> {
+        self.node.linearizable().await?;
+        Ok(self.node.controller.replica().read(look))
+    }
+
+    /// Commits a change, and returns the name under which its answer is kept.
+    async fn change(&self, by: &Caller, change: Change) -> Result<RequestId, ProposeError> {
+        let request = environment::request::<E>();
+        let replica = self.node.controller.replica();
+        replica.propose(by.0.clone(), Some(request), change).boxed().await.map(|_| request)
+    }
+}
+
+/// Returns every route. Each exists with a project's id too, as catalogs of OpenStack have it; there is one project here.
+pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
+    let desk = Arc::new(desk);
+    let (mut api, mut described) = (Router::new(), Vec::new());
+    for (operation, answer) in operations::all::<E>() {
+        api = api.route(operation.path, answer);
+        described.push(operation);
+    }
+    let document = Bytes::from(openapi::document(&described));
+    let api = api
+        .method_not_allowed_fallback(not_allowed)
+        .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
+        .layer(from_fn_with_state(Arc::clone(&desk), attend::<E>))
+        .with_state(desk);
+    Router::new()
+        .route("/", any(discovery::versions))
+        .route("/v1", get(discovery::version))
+        .route("/v1/", get(discovery::version))
+        .route("/healthcheck", get("OK"))
+        .route("/openapi.json", get(([(CONTENT_TYPE, "application/json")], document)))
+        .nest("/v1", api.clone())
+        .nest("/v1/{project}", api)
+        .fallback(missing)
+}
+
+async fn not_allowed() -> Fault {
+    Fault::new(StatusCode::METHOD_NOT_ALLOWED, "This resource does not know the request method.")
+}
+
+async fn missing() -> Fault {
+    Fault::new(StatusCode::NOT_FOUND, "The resource could not be found; the API is at /v1.")
+}
+
+/// Finds out who asks and in which microversion, and says so in the answer.
+async fn attend<E: Environment>(State(desk): State<Arc<Desk<E>>>, mut request: Request, next: Next) -> Response {
+    let version = Microversion::asked(request.headers());
+    let certificate = request.extensions().get::<ClientCertificate>();
+    let kind = Kind::of(request.method(), request.uri().path());
+    let caller = caller(&desk, request.uri(), request.headers(), certificate);
+    let caller = caller.and_then(|caller| desk.in_turn(caller, kind)).await;
+    let mut response = match (version.clone(), caller, check_content_type(request.headers())) {
+        (_, Err(fault), _) | (Err(fault), _, _) | (_, _, Err(fault)) => fault.into_response(),
+        (Ok(version), Ok(caller), Ok(())) => {
+            request.extensions_mut().insert(version);
+            request.extensions_mut().insert(caller);
+            next.run(request).await
+        }
+    };
+    let id = HeaderValue::try_from(format!("req-{}", environment::request::<E>()));
+    let headers = response.headers_mut();
+    headers.insert(REQUEST_ID, id.expect("it is made of letters, digits and dashes"));
+    headers.insert(VARY, discovery::MICROVERSION_HEADER.into());
+    if let Ok(version) = version {
+        headers.insert(discovery::MICROVERSION_HEADER, version.into());
+    }
+    response
+}
+
+async fn caller<E: Environment>(
+    desk: &Desk<E>,
+    uri: &Uri,
+    headers: &HeaderMap,
+    certificate: Option<&ClientCertificate>,
+) -> Result<Caller, Fault> {
+    let Doors { tokens, takes_certificates, keystone } = &desk.doors;
+    if tokens.is_none() && !takes_certificates && keystone.is_none() {
+        return anybody(uri, headers);
+    }
+    let shown = headers.get(TOKEN).and_then(|token| token.to_str().ok()).filter(|token| *token != NO_TOKEN);
+    // A browser shows certificates and passwords by itself, whoever made the page that asks.
+    if !headers.contains_key(TOKEN) && headers.contains_key(ORIGIN) {
+        return Err(Fault::new(StatusCode::FORBIDDEN, "Pages of a browser may use this API with a token only."));
+    }
+    let named = |name: &str| Caller(Actor::Operator(format!("{ANYBODY}/{name}")));
+    let known = |name: &PersonId, may_only_report: bool, what: &str| {
+        if may_only_report && !uri.path().starts_with("/notifications") {
+            let why = format!("The {what} of '{name}' is a monitor's: it may send and read notifications.");
+            return Err(Fault::new(StatusCode::FORBIDDEN, why));
+        }
+        Ok(named(name.as_str()))
+    };
+    if let Some(bearer) = tokens.as_ref().and_then(|tokens| tokens.bearer(headers)) {
+        return known(&bearer.name, bearer.may_only_report, "token");
+    }
+    if let Some(certificate) = certificate.filter(|_| *takes_certificates && shown.is_none()) {
+        let holder = certificate.holder()?;
+        return known(&holder.name, holder.may_only_report, "certificate");
+    }
+    let (Some(keystone), Some(token)) = (keystone, shown) else { return Err(Fault::nobody()) };
+    let now = desk.node.clock.now();
+    keystone.admin(token, now, desk.wall()).await.map(|name| named(&name))
+}
+
+/// The address keeps other machines out, and not the pages that a browser on this one shows. A page whose name leads here sends no
+/// origin when it reads, and its own name as the host.
+fn anybody(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
+    if headers.contains_key(ORIGIN) || !asks_this_machine(uri, headers) {
+        let why = "Pages of a browser may not use this API, which asks nobody for a token. Ask for localhost or a loopback address.";
+        return Err(Fault::new(StatusCode::FORBIDDEN, why));
+    }
+    Ok(Caller(Actor::Operator(ANYBODY.into())))
+}
+
+/// Returns whether a request names this machine as the one that it asks; whoever names none is no browser.
+fn asks_this_machine(uri: &Uri, headers: &HeaderMap) -> bool {
+    let said = headers.get(HOST).map(|host| Authority::try_from(host.as_bytes()).ok());
+    let said = said.or_else(|| uri.authority().cloned().map(Some));
+    let is_local = |host: &str| {
+        let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
+        host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
+    };
+    said.is_none_or(|authority| authority.is_some_and(|authority| is_local(authority.host())))
+}
+
+fn check_content_type(headers: &HeaderMap) -> Result<(), Fault> {
+    const KNOWN: [&str; 4] = ["", "text/plain", "application/json", "application/vnd.openstack.masakari+json"];
+    let said = headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or("?")).unwrap_or_default();
+    let kind = said.split(';').next().unwrap_or_default().trim();
+    if KNOWN.contains(&kind) {
+        return Ok(());
+    }
+    Err(Fault::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Unsupported Content-Type"))
+}
+
+impl<E: Environment> fmt::Debug for Desk<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Desk").field("node", &self.node).field("doors", &self.doors).finish()
+    }
+}

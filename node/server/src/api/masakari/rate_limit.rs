@@ -1,0 +1,95 @@
+//! How often one caller is answered by one controller.
+//!
+//! Reads, notifications and other changes have a rate each, so a script that adds hosts without end does not silence the monitors
+//! that share its token.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use axum::http::{Method, StatusCode};
+use quorumfence_machine::Millis;
+
+use super::Caller;
+use super::fault::Fault;
+use crate::net::rate_limit;
+
+/// What a request costs the cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    Read,
+    Notification,
+    Change,
+}
+
+impl Kind {
+    /// `path` is what follows the version and the project.
+    pub(super) fn of(method: &Method, path: &str) -> Self {
+        match (method.is_safe(), path) {
+            (true, _) => Self::Read,
+            (false, "/notifications") => Self::Notification,
+            (false, _) => Self::Change,
+        }
+    }
+
+    fn per_second(self) -> u32 {
+        match self {
+            Self::Read => 10_000,
+            // The monitors of all hosts have one name, and many of them report when a rack fails.
+            Self::Notification => 5000,
+            // Each is an entry of the log, and people make them.
+            Self::Change => 100,
+        }
+    }
+}
+
+/// Until when what each caller asked takes their time, on this controller's clock.
+#[derive(Debug, Default)]
+pub(super) struct Rates(Mutex<BTreeMap<(String, Kind), Duration>>);
+
+impl Rates {
+    /// Returns how long a request has to wait that arrives at `now`, or why it is not looked at.
+    pub(super) fn wait(&self, Caller(caller): &Caller, kind: Kind, now: Millis) -> Result<Duration, Fault> {
+        let (now, per_second) = (Duration::from(now), kind.per_second());
+        let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        rates.retain(|_, taken_until| *taken_until > now);
+        let taken_until = rates.entry((caller.to_string(), kind)).or_insert(now);
+        rate_limit::wait(taken_until, per_second, now).ok_or_else(|| {
+            let why =
+                format!("More than {per_second} such requests a second; this one was not looked at. Send it again.");
+            Fault::new(StatusCode::TOO_MANY_REQUESTS, why)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::header::RETRY_AFTER;
+    use axum::response::IntoResponse;
+    use quorumfence_machine::Actor;
+
+    use super::*;
+
+    fn caller(name: &str) -> Caller {
+        Caller(Actor::Operator(name.into()))
+    }
+
+    #[test]
+    fn a_flood_counts_against_its_own_caller_and_kind_alone() {
+        let rates = Rates::default();
+        let taken = |(name, method, path): (&str, Method, &str)| {
+            (0..50_000).take_while(|_| rates.wait(&caller(name), Kind::of(&method, path), Millis(7)).is_ok()).count()
+        };
+        let floods = [
+            ("ada", Method::POST, "/segments"),
+            ("ada", Method::DELETE, "/segments/1"),
+            ("ada", Method::POST, "/notifications"),
+            ("ada", Method::GET, "/notifications"),
+            ("bob", Method::PUT, "/segments/1"),
+        ];
+        assert_eq!(floods.map(taken), [216, 0, 10_016, 20_016, 216]);
+        let refused = rates.wait(&caller("bob"), Kind::Change, Millis(7)).unwrap_err().into_response();
+        assert_eq!((refused.status().as_u16(), refused.headers()[RETRY_AFTER].as_bytes()), (429, &b"1"[..]));
+        assert_eq!(rates.wait(&caller("bob"), Kind::Change, Millis(1007)), Ok(Duration::ZERO));
+    }
+}

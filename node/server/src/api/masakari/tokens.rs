@@ -1,0 +1,209 @@
+//! Who may use the API: a file of names and secret tokens. Clients send theirs as `X-Auth-Token`, as a bearer token (RFC 6750),
+//! or as the password of their name (HTTP basic, RFC 7617).
+//!
+//! ```text
+//! # NAME TOKEN [monitor]
+//! ada 0f3a...
+//! hosts 77c1... monitor
+//! ```
+//!
+//! Monitors run on every hypervisor, so their token is on every one of them: it only lets them send and read notifications.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use axum::http::HeaderMap;
+use axum::http::header::AUTHORIZATION;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use quorumfence_machine::PersonId;
+use quorumfence_node_pki::file;
+use sha2::{Digest, Sha256};
+use subtle::ConstantTimeEq;
+
+/// A token that can be guessed is none: 32 hexadecimal digits are 128 bits.
+const TOKEN_BYTES_MIN: usize = 32;
+
+/// Why a file of tokens was not accepted.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// It cannot be read.
+    #[error("the tokens of Masakari's clients cannot be read")]
+    File(#[from] file::Error),
+    /// A line does not say who has which token.
+    #[error("{}:{line}: {why}; write a name, a space and a token, which 'openssl rand -hex 32' makes", path.display())]
+    Line {
+        /// The file.
+        path: PathBuf,
+        /// The line, from 1.
+        line: usize,
+        /// What is wrong.
+        why: String,
+    },
+    /// There is none.
+    #[error(
+        "{} has no token, so nobody could use Masakari's API; write a name, a space and a token, which 'openssl rand -hex 32' \
+         makes", path.display()
+    )]
+    Empty {
+        /// The file.
+        path: PathBuf,
+    },
+}
+
+/// The tokens by which callers are known. The secrets themselves are forgotten once they are read.
+#[derive(Clone)]
+pub struct Tokens(Vec<Bearer>);
+
+/// Whose token a request shows.
+#[derive(Clone)]
+pub(super) struct Bearer {
+    pub(super) name: PersonId,
+    hash: [u8; 32],
+    /// Whether it is a monitor.
+    pub(super) may_only_report: bool,
+}
+
+impl Tokens {
+    /// Reads a file that nobody but its owner can read.
+    pub fn read(path: &Path) -> Result<Self, Error> {
+        let text = file::read_private(path)?;
+        let mut tokens = Vec::new();
+        for (line, text) in
+            (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty() && !text.starts_with('#'))
+        {
+            let token = parse(text).map_err(|why| Error::Line { path: path.into(), line, why })?;
+            tokens.push(token);
+        }
+        if tokens.is_empty() {
+            return Err(Error::Empty { path: path.into() });
+        }
+        Ok(Self(tokens))
+    }
+
+    /// Returns whose token a request shows; `None` where it is nobody's.
+    pub(super) fn bearer(&self, headers: &HeaderMap) -> Option<&Bearer> {
+        let token = headers.get(super::TOKEN).map(|token| hash(token.as_bytes()));
+        let token = token.or_else(|| authorization(headers, "bearer").map(|token| hash(token.as_bytes())));
+        let basic = basic(headers);
+        let shown = token.or_else(|| basic.as_ref().map(|(_, password)| hash(password.as_bytes())));
+        // All are compared, so that the time tells nothing.
+        let bearer = self.0.iter().fold(None, |known, bearer| {
+            let is_it = shown.is_some_and(|shown| shown.ct_eq(&bearer.hash).into());
+            if is_it { Some(bearer) } else { known }
+        });
+        bearer.filter(|bearer| token.is_some() || basic.is_some_and(|(user, _)| user == bearer.name.as_str()))
+    }
+}
+
+/// Returns the user and the password that a request shows.
+fn basic(headers: &HeaderMap) -> Option<(String, String)> {
+    let shown = BASE64.decode(authorization(headers, "basic")?).ok()?;
+    let (user, password) = str::from_utf8(&shown).ok()?.split_once(':')?;
+    Some((user.into(), password.into()))
+}
+
+/// Returns what a request shows under a scheme of HTTP.
+fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
+    let (named, shown) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then_some(shown.trim())
+}
+
+fn parse(text: &str) -> Result<Bearer, String> {
+    let words: Vec<&str> = text.split_whitespace().collect();
+    let (name, token, may_only_report) = match *words.as_slice() {
+        [name, token] => (name, token, false),
+        [name, token, "monitor"] => (name, token, true),
+        [_, _, role] => return Err(format!("'{role}' is no role; the only one is 'monitor'")),
+        _ => return Err(format!("{} word(s) stand there", words.len())),
+    };
+    if token.len() < TOKEN_BYTES_MIN {
+        return Err(format!("the token has fewer than {TOKEN_BYTES_MIN} characters, so it could be guessed"));
+    }
+    let name = name.parse().map_err(|error: quorumfence_machine::ParseError| error.to_string())?;
+    Ok(Bearer { name, hash: hash(token.as_bytes()), may_only_report })
+}
+
+pub(super) fn hash(token: &[u8]) -> [u8; 32] {
+    Sha256::digest(token).into()
+}
+
+impl fmt::Debug for Tokens {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.iter().map(|bearer| bearer.name.as_str())).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::Permissions;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+    fn read(text: &str, mode: u32) -> Result<Tokens, String> {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("tokens");
+        std::fs::write(&path, text).expect("a file");
+        std::fs::set_permissions(&path, Permissions::from_mode(mode)).expect("its owner may");
+        let place = format!("{}", path.display());
+        Tokens::read(&path).map_err(|error| error.to_string().replace(&place, "tokens"))
+    }
+
+    #[test]
+    fn a_bearer_is_known_by_the_whole_token_and_by_nothing_else() {
+        let other = TOKEN.replace('f', "e");
+        let text = format!("# who\n\nmonitors {TOKEN} monitor\n  ada   {other}  \n");
+        let tokens = read(&text, 0o600).expect("they are read");
+        let bearer = |token: &str| {
+            let headers =
+                HeaderMap::from_iter([("x-auth-token".parse().expect("a name"), token.parse().expect("a value"))]);
+            tokens.bearer(&headers).map(|bearer| (bearer.name.as_str(), bearer.may_only_report))
+        };
+        assert_eq!(bearer(TOKEN), Some(("monitors", true)));
+        assert_eq!(bearer(&other), Some(("ada", false)));
+        assert_eq!([&TOKEN[1..], "", "monitors"].map(bearer), [None; 3]);
+        assert!(tokens.bearer(&HeaderMap::new()).is_none());
+        assert_eq!(format!("{tokens:?}"), "{\"monitors\", \"ada\"}");
+    }
+
+    #[test]
+    fn a_token_is_also_the_password_of_its_name_alone() {
+        let other = TOKEN.replace('f', "e");
+        let tokens = read(&format!("ada {TOKEN}\nbob {other}\n"), 0o600).expect("they are read");
+        let bearer = |said: String| {
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, said.parse().expect("a value"))]);
+            tokens.bearer(&headers).map(|bearer| bearer.name.as_str())
+        };
+        let shows = |scheme: &str, text: &str| bearer(format!("{scheme} {}", BASE64.encode(text)));
+        assert_eq!(shows("Basic", &format!("ada:{TOKEN}")), Some("ada"));
+        assert_eq!(shows("basic", &format!("bob:{other}")), Some("bob"));
+        assert_eq!(shows("Basic", &format!("bob:{TOKEN}")), None, "it is another's");
+        for text in [TOKEN, &format!("ada {TOKEN}"), "ada:", ":", ""] {
+            assert_eq!(shows("Basic", text), None, "{text}");
+        }
+        assert_eq!([TOKEN, &TOKEN[1..]].map(|token| bearer(format!("Bearer {token}"))), [Some("ada"), None]);
+        assert_eq!(shows("Bearer", &format!("ada:{TOKEN}")), None);
+        assert_eq!([bearer(format!("Basic ada:{TOKEN}")), bearer("Basic".into())], [None; 2], "it is not encoded");
+    }
+
+    #[test]
+    fn a_file_that_lets_in_nobody_or_anybody_is_refused() {
+        let make = "; write a name, a space and a token, which 'openssl rand -hex 32' makes";
+        let refused = |text: &str| read(text, 0o600).expect_err("it is refused");
+        assert_eq!(refused("\nada\n"), format!("tokens:2: 1 word(s) stand there{make}"));
+        assert_eq!(
+            refused(&format!("ada {}", &TOKEN[1..])),
+            format!("tokens:1: the token has fewer than 32 characters, so it could be guessed{make}")
+        );
+        assert_eq!(
+            refused(&format!("ada {TOKEN} king")),
+            format!("tokens:1: 'king' is no role; the only one is 'monitor'{make}")
+        );
+        assert!(refused(&format!("Ada {TOKEN}")).starts_with("tokens:1: 'Ada' holds 'A'"));
+        assert!(refused("# nobody\n").starts_with("tokens has no token"));
+        assert!(read(&format!("ada {TOKEN}"), 0o640).is_err(), "others can read it");
+    }
+}

@@ -1,0 +1,217 @@
+//! VMoves: where the instances of a host went that a notification is about.
+//!
+//! They are read out of the cluster's history, so there are as many as it keeps.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::extract::{Path, RawQuery, State};
+use axum::response::{IntoResponse, Response};
+use quorumfence_machine::{ClusterId, Destination, Event, InstanceId, Notification, Stay, WallMillis};
+use quorumfence_node_core::environment::Environment;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::body::Json;
+use super::fault::Fault;
+use super::listing::{Cell, Row, Stamp, Wanted, written};
+use super::names::{Identity, Kind};
+use super::notifications::{self, identity};
+use super::workflow::{fence, history};
+use super::{Desk, schema};
+
+/// Masakari's word for an instance that is started elsewhere because its host is dead.
+const EVACUATION: &str = "evacuation";
+
+/// One instance's way to another host.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Way {
+    name: String,
+    source: String,
+    target: Option<String>,
+    began: Option<WallMillis>,
+    ended: Option<WallMillis>,
+    status: &'static str,
+    message: Option<String>,
+}
+
+/// Returns the ways of all instances of the host that a notification is about.
+fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<InstanceId, Way> {
+    let (host, mut ways) = (&row.notice.host, BTreeMap::new());
+    let Some(fence) = fence(state, row) else { return ways };
+    let name = |id: &InstanceId| match (state.instance(id), state.evacuee(&fence, id)) {
+        (Some(instance), _) => instance.name.clone(),
+        (None, Some(evacuee)) => evacuee.instance.name.clone(),
+        (None, None) => String::new(),
+    };
+    let waiting = |id: &InstanceId| Way {
+        name: name(id),
+        source: host.to_string(),
+        target: None,
+        began: None,
+        ended: None,
+        status: "pending",
+        message: None,
+    };
+    let of_fence = |instance: &&quorumfence_machine::Instance| {
+        instance.owner == *host && instance.recovery.as_ref().is_some_and(|recovery| recovery.fence == fence)
+    };
+    for instance in state.instances().filter(of_fence) {
+        ways.insert(instance.id, waiting(&instance.id));
+    }
+    for evacuation in state.evacuations().filter(|evacuation| evacuation.fence == fence) {
+        ways.extend(evacuation.evacuees.keys().map(|id| (*id, waiting(id))));
+    }
+    for record in history(state, host, fence) {
+        if let Event::RecoveryPlanned { instance, to, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            match to {
+                Destination::Host { host, .. } => {
+                    way.began.get_or_insert(record.wall);
+                    (way.target, way.ended, way.message) = (Some(host.to_string()), None, None);
+                    way.status = "ongoing";
+                }
+                Destination::Parked(why) => {
+                    (way.target, way.ended, way.message) = (None, Some(record.wall), Some(why.to_string()));
+                    way.status = "failed";
+                }
+            }
+        } else if let Event::StartRefused { instance, refusal, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            (way.target, way.message, way.status) = (None, Some(refusal.to_string()), "pending");
+        } else if let Event::InstanceStarted { instance, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            (way.ended, way.status) = (Some(record.wall), "succeeded");
+        } else if let Event::EvacuationBegun { instance, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            (way.began, way.status) = (Some(record.wall), "ongoing");
+        } else if let Event::InstanceEvacuated { instance, to, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            (way.target, way.ended, way.message) = (Some(to.to_string()), Some(record.wall), None);
+            way.status = "succeeded";
+        } else if let Event::InstanceStays { instance, why: Stay::NotOptedIn, .. } = &record.event {
+            // Masakari has no vmove for what nobody asked to move.
+            ways.remove(instance);
+        } else if let Event::InstanceStays { instance, why, .. } = &record.event {
+            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            (way.ended, way.message, way.status) = (Some(record.wall), Some(why.to_string()), "failed");
+        }
+    }
+    ways
+}
+
+/// A vmove as clients see it.
+#[derive(Debug, Clone, Serialize, JsonSchema)]
+#[schemars(rename = "VMove", deny_unknown_fields)]
+pub(super) struct Shown {
+    #[serde(flatten)]
+    stamp: Stamp,
+    #[schemars(with = "schema::Uuid")]
+    uuid: String,
+    #[schemars(with = "schema::Uuid")]
+    notification_uuid: String,
+    #[schemars(with = "schema::Uuid")]
+    instance_uuid: String,
+    instance_name: String,
+    #[schemars(with = "schema::Name")]
+    source_host: String,
+    dest_host: Option<String>,
+    #[schemars(with = "Option<schema::Moment>")]
+    start_time: Option<String>,
+    #[schemars(with = "Option<schema::Moment>")]
+    end_time: Option<String>,
+    #[serde(rename = "type")]
+    #[schemars(extend("const" = EVACUATION))]
+    kind: &'static str,
+    #[schemars(extend("enum" = ["pending", "ongoing", "succeeded", "failed"]))]
+    status: &'static str,
+    message: Option<String>,
+}
+
+impl Shown {
+    fn of(cluster: ClusterId, row: &Notification, instance: InstanceId, way: Way) -> Self {
+        let identity_of_way = Identity::of(cluster, Kind::Vmove, &format!("{}/{instance}", row.at.0));
+        Self {
+            stamp: Stamp::new(&identity_of_way, way.began, way.ended),
+            uuid: identity_of_way.uuid,
+            notification_uuid: identity(cluster, row.at).uuid,
+            instance_uuid: instance.to_string(),
+            instance_name: way.name,
+            source_host: way.source,
+            dest_host: way.target,
+            start_time: way.began.map(written),
+            end_time: way.ended.map(written),
+            kind: EVACUATION,
+            status: way.status,
+            message: way.message,
+        }
+    }
+}
+
+impl Row for Shown {
+    fn stamp(&self) -> &Stamp {
+        &self.stamp
+    }
+
+    fn uuid(&self) -> &str {
+        &self.uuid
+    }
+
+    fn cell(&self, column: &str) -> Option<Cell<'_>> {
+        Some(match column {
+            "uuid" => self.uuid.as_str().into(),
+            "notification_uuid" => self.notification_uuid.as_str().into(),
+            "instance_uuid" => self.instance_uuid.as_str().into(),
+            "instance_name" => self.instance_name.as_str().into(),
+            "source_host" => self.source_host.as_str().into(),
+            "dest_host" => Cell::Text(self.dest_host.as_deref()),
+            "start_time" => Cell::Text(self.start_time.as_deref()),
+            "end_time" => Cell::Text(self.end_time.as_deref()),
+            "type" => self.kind.into(),
+            "status" => self.status.into(),
+            _ => return None,
+        })
+    }
+}
+
+async fn rows<E: Environment>(desk: &Desk<E>, notification: &str) -> Result<Vec<Shown>, Fault> {
+    let (report, ways) = desk.report(notification, ways).await?;
+    if !report.row.notice.kind.is_about_a_host() {
+        return Err(Fault::bad(format!("This notification {notification} without vm moves.")));
+    }
+    let shown = |(instance, way)| Shown::of(desk.cluster(), &report.row, instance, way);
+    Ok(ways.into_iter().map(shown).collect())
+}
+
+pub(super) async fn list<E: Environment>(
+    State(desk): State<Arc<Desk<E>>>,
+    Path(named): Path<notifications::Named>,
+    RawQuery(query): RawQuery,
+) -> Result<Response, Fault> {
+    let wanted = Wanted::of(query.as_deref())?;
+    let mut rows = rows(&desk, &named.notification).await?;
+    rows.retain(|row| wanted.picks("type", row.kind) && wanted.picks("status", row.status));
+    wanted.page("vmoves", rows)
+}
+
+/// What a path names.
+#[derive(Debug, Deserialize)]
+pub(super) struct Named {
+    notification: String,
+    vmove: String,
+}
+
+pub(super) async fn show<E: Environment>(
+    State(desk): State<Arc<Desk<E>>>,
+    Path(Named { notification, vmove }): Path<Named>,
+) -> Result<Response, Fault> {
+    let found = rows(&desk, &notification)
+        .await?
+        .into_iter()
+        .find(|row| row.uuid == vmove || vmove.parse() == Ok(row.stamp.number()));
+    let found = found.ok_or_else(|| Fault::missing(format!("No vm move with id {vmove}.")))?;
+    Ok(Json([("vmove", found)]).into_response())
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,124 @@
+//! Metrics as OpenMetrics text.
+//!
+//! Each table below is the whole truth about what a process tells: a metric's name, what it means, and how it is read out of
+//! what the process knows anyway. Nothing is counted on the side, so there is no registry. Names are a contract: alerts and
+//! dashboards rest on them.
+
+pub(crate) mod agent;
+pub(crate) mod controller;
+
+use std::borrow::Cow;
+use std::fmt::{Display, Write};
+use std::time::SystemTime;
+
+use quorumfence_machine::Millis;
+use quorumfence_node_pki::validity::Validity;
+
+/// What the text is, to whoever asks for it.
+pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// One metric of what is read as `R`.
+struct Metric<R> {
+    /// As it is asked for, with its unit, and `_total` or `_info` where its kind wants it.
+    name: &'static str,
+    kind: Kind,
+    help: &'static str,
+    read: fn(&R, &mut Samples<'_>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Gauge,
+    Counter,
+    Histogram,
+    Info,
+}
+
+/// Takes the samples of one metric.
+struct Samples<'a> {
+    name: &'static str,
+    text: &'a mut String,
+}
+
+fn text<R>(metrics: &[Metric<R>], reading: &R) -> String {
+    let mut text = String::new();
+    for Metric { name, kind, help, read } in metrics {
+        let (family, kind) = match kind {
+            Kind::Gauge => (*name, "gauge"),
+            Kind::Counter => (name.trim_end_matches("_total"), "counter"),
+            Kind::Histogram => (*name, "histogram"),
+            Kind::Info => (name.trim_end_matches("_info"), "info"),
+        };
+        put(&mut text, format_args!("# TYPE {family} {kind}\n# HELP {family} {help}\n"));
+        read(reading, &mut Samples { name, text: &mut text });
+    }
+    text.push_str("# EOF\n");
+    text
+}
+
+impl Samples<'_> {
+    /// Adds the one value of a metric without labels.
+    fn value(&mut self, value: impl Display) {
+        put(self.text, format_args!("{} {value}\n", self.name));
+    }
+
+    /// Adds one value.
+    fn labelled<const N: usize>(&mut self, labels: [(&str, &str); N], value: impl Display) {
+        self.part("", labels, value);
+    }
+
+    /// Adds a value of a metric that has several, which its suffix tells apart.
+    fn part<const N: usize>(&mut self, suffix: &str, labels: [(&str, &str); N], value: impl Display) {
+        put(self.text, format_args!("{}{suffix}", self.name));
+        for (at, (label, value)) in labels.into_iter().enumerate() {
+            let before = if at == 0 { '{' } else { ',' };
+            put(self.text, format_args!("{before}{label}=\"{}\"", escaped(value)));
+        }
+        let end = if N == 0 { "" } else { "}" };
+        put(self.text, format_args!("{end} {value}\n"));
+    }
+}
+
+fn put(text: &mut String, words: std::fmt::Arguments<'_>) {
+    text.write_fmt(words).expect("a String takes every word");
+}
+
+fn escaped(value: &str) -> Cow<'_, str> {
+    if value.contains(['\\', '"', '\n']) {
+        value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n").into()
+    } else {
+        value.into()
+    }
+}
+
+fn seconds(time: Millis) -> f64 {
+    std::time::Duration::from(time).as_secs_f64()
+}
+
+fn expiry(certificate: Validity) -> u64 {
+    certificate.ends.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_secs()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const METRICS: [Metric<u8>; 3] = [
+        Metric { name: "a", kind: Kind::Gauge, help: "A.", read: |reading, samples| samples.value(*reading) },
+        Metric {
+            name: "b_total",
+            kind: Kind::Counter,
+            help: "B.",
+            read: |_, samples| samples.labelled([("x", "a\"\\\n"), ("y", "")], seconds(Millis(1500))),
+        },
+        Metric { name: "c_info", kind: Kind::Info, help: "C.", read: |_, _| {} },
+    ];
+
+    #[test]
+    fn a_table_is_written_as_open_metrics() {
+        let expected = "# TYPE a gauge\n# HELP a A.\na 7\n\
+                        # TYPE b counter\n# HELP b B.\nb_total{x=\"a\\\"\\\\\\n\",y=\"\"} 1.5\n\
+                        # TYPE c info\n# HELP c C.\n# EOF\n";
+        assert_eq!(text(&METRICS, &7), expected);
+    }
+}

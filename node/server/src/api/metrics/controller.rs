@@ -1,0 +1,489 @@
+//! What a controller tells.
+//!
+//! What is replicated is the same on every controller: take the maximum, not the sum.
+
+mod cloud;
+mod coverage;
+mod guests;
+mod hosts;
+mod phases;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_drivers::hypervisor::nova::traffic::Traffic;
+use quorumfence_machine::{
+    ControllerId, HostId, HostState, Millis, ProofClass, RecoveryStage, Report, Stage, State, silence_that_condemns,
+};
+use quorumfence_node_core::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally, newly_blocked};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::validity::Validity;
+use quorumfence_raft::Status;
+
+use self::coverage::Cover;
+use super::{Kind, Metric, Samples, expiry, seconds};
+use crate::api::Node;
+use crate::service::problems;
+use crate::service::problems::{Now, Problems};
+
+/// Writes what a controller tells at this moment. Must be called inside the environment's runtime.
+pub(crate) fn text<E: Environment>(node: &Node<E>) -> String {
+    super::text(METRICS, &Reading::of(node))
+}
+
+/// What one scrape reads, copied, so that nobody waits while it is written.
+struct Reading {
+    laboratory: bool,
+    certificate: Validity,
+    raft: Status,
+    /// The voters that answer a leader, with itself; `None` where it does not lead.
+    answering: Option<usize>,
+    quorum_silence: Option<Duration>,
+    facts: Facts,
+    sights: BTreeMap<HostId, Glimpse>,
+    problems: Problems,
+    knows_boot: bool,
+    report: Arc<Report>,
+    tally: Tally,
+    noticed: Noticed,
+    snapshot_time: Option<Duration>,
+    traffic: Traffic,
+}
+
+/// What a scrape takes out of the replicated state.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Facts {
+    /// Whether the cluster may fence, and whether the storm brake is closed; `None` before it was founded.
+    guard: Option<(bool, bool)>,
+    hosts: Vec<HostFacts>,
+    fences_working: usize,
+    fences_that_need_a_human: usize,
+    instances_protected: usize,
+    instances_parked: usize,
+    cover: Cover,
+    guests: guests::GuestCounts,
+    holds: hosts::Holds,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+struct HostFacts {
+    id: HostId,
+    state: &'static str,
+    in_maintenance: bool,
+    silence_max: Millis,
+}
+
+impl Reading {
+    fn of<E: Environment>(node: &Node<E>) -> Self {
+        let replica = node.controller.replica();
+        let raft = replica.status();
+        let answers = replica.answering();
+        let votes = |id: &ControllerId| *id == raft.id || answers.contains(id);
+        let answering = raft.leads.then(|| raft.voters.iter().filter(|voter| votes(&voter.id)).count());
+        let (sights, now) = (node.controller.sights(), Now::at(node));
+        Self {
+            laboratory: node.laboratory,
+            certificate: node.identity.get().validity(),
+            answering,
+            quorum_silence: replica.quorum_silence(),
+            facts: replica.read(Facts::of),
+            problems: replica.read(|state| problems::of_all(state, &sights, now)),
+            knows_boot: node.controller.knows_boot(),
+            sights,
+            report: Arc::clone(&node.controller.report().borrow()),
+            tally: node.controller.tally(),
+            noticed: node.controller.noticed(),
+            snapshot_time: replica.snapshot_time(),
+            traffic: node.nova.as_ref().map(|nova| nova.traffic()).unwrap_or_default(),
+            raft,
+        }
+    }
+}
+
+impl Facts {
+    /// Applying waits for this: two passes over each table, and only the hosts' names and numbers are copied.
+    fn of(state: &State) -> Self {
+        let hosts = state.hosts().map(|host| HostFacts {
+            id: host.id.clone(),
+            state: state_name(host.state),
+            in_maintenance: host.maintenance.is_some(),
+            silence_max: silence_that_condemns(state, host),
+        });
+        let mut facts = Self {
+            guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
+            hosts: hosts.collect(),
+            cover: Cover::of(state),
+            guests: guests::GuestCounts::of(state),
+            holds: hosts::Holds::of(state),
+            ..Self::default()
+        };
+        for fence in state.fences() {
+            match fence.stage {
+                Stage::Working => facts.fences_working += 1,
+                Stage::NeedsHuman => facts.fences_that_need_a_human += 1,
+                Stage::Proven { .. } => {}
+            }
+        }
+        for instance in state.instances() {
+            facts.instances_protected += usize::from(instance.ha_enabled);
+            let stage = instance.recovery.as_ref().map(|recovery| &recovery.stage);
+            facts.instances_parked += usize::from(matches!(stage, Some(RecoveryStage::Parked(_))));
+        }
+        facts
+    }
+}
+
+const HOST_STATES: [&str; 5] = ["new", "up", "lost", "fencing", "fenced"];
+
+fn state_name(state: HostState) -> &'static str {
+    let [new, up, lost, fencing, fenced] = HOST_STATES;
+    match state {
+        HostState::New => new,
+        HostState::Up { .. } => up,
+        HostState::Lost { .. } => lost,
+        HostState::Fencing { .. } => fencing,
+        HostState::Fenced { .. } => fenced,
+    }
+}
+
+const METRICS: &[Metric<Reading>] = &[
+    Metric {
+        name: "quorumfence_build_info",
+        kind: Kind::Info,
+        help: "The version that runs.",
+        read: |_, samples| samples.labelled([("version", env!("CARGO_PKG_VERSION"))], 1),
+    },
+    Metric {
+        name: "quorumfence_laboratory",
+        kind: Kind::Gauge,
+        help: "1 where simulated hosts are let in and this controller can be held at any step. Never in production.",
+        read: |reading, samples| samples.value(u8::from(reading.laboratory)),
+    },
+    Metric {
+        name: "quorumfence_certificate_expiry_timestamp_seconds",
+        kind: Kind::Gauge,
+        help: "When this node's own certificate ends, in seconds since 1970. Two thirds into its life it is renewed.",
+        read: |reading, samples| samples.value(expiry(reading.certificate)),
+    },
+    Metric {
+        name: "quorumfence_raft_term",
+        kind: Kind::Gauge,
+        help: "The term of this controller. It grows with every election.",
+        read: |reading, samples| samples.value(reading.raft.term),
+    },
+    Metric {
+        name: "quorumfence_raft_is_leader",
+        kind: Kind::Gauge,
+        help: "1 where this controller leads and a quorum answers it.",
+        read: |reading, samples| samples.value(u8::from(reading.raft.leads)),
+    },
+    Metric {
+        name: "quorumfence_raft_leader_changes_total",
+        kind: Kind::Counter,
+        help: "How often this controller saw another one lead than before, since its start.",
+        read: |reading, samples| samples.value(reading.noticed.leader_changes),
+    },
+    Metric {
+        name: "quorumfence_raft_commit_index",
+        kind: Kind::Gauge,
+        help: "The last log entry that this controller knows to be committed.",
+        read: |reading, samples| samples.value(reading.raft.committed.map_or(0, |index| index.0)),
+    },
+    Metric {
+        name: "quorumfence_raft_applied_index",
+        kind: Kind::Gauge,
+        help: "The last log entry that this controller has applied.",
+        read: |reading, samples| samples.value(reading.raft.applied.map_or(0, |index| index.0)),
+    },
+    Metric {
+        name: "quorumfence_raft_snapshot_index",
+        kind: Kind::Gauge,
+        help: "The last log entry in this controller's newest snapshot.",
+        read: |reading, samples| samples.value(reading.raft.snapshot.map_or(0, |index| index.0)),
+    },
+    Metric {
+        name: "quorumfence_raft_snapshot_seconds",
+        kind: Kind::Gauge,
+        help: "How long this controller's last snapshot took, from reading the state until it was on the disk.",
+        read: |reading, samples| reading.snapshot_time.iter().for_each(|time| samples.value(time.as_secs_f64())),
+    },
+    Metric {
+        name: "quorumfence_raft_voters",
+        kind: Kind::Gauge,
+        help: "Controllers that vote.",
+        read: |reading, samples| samples.value(reading.raft.voters.len()),
+    },
+    Metric {
+        name: "quorumfence_raft_voters_answering",
+        kind: Kind::Gauge,
+        help: "Voters that answer the leader, with itself. Told by the leader.",
+        read: |reading, samples| {
+            if let Some(answering) = reading.answering {
+                samples.value(answering);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_raft_last_contact_seconds",
+        kind: Kind::Gauge,
+        help: "Time since a quorum last acknowledged the leader. Told by the leader, also by one that lost its quorum.",
+        read: |reading, samples| {
+            if let Some(silence) = reading.quorum_silence {
+                samples.value(silence.as_secs_f64());
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_raft_follower_lag_entries",
+        kind: Kind::Gauge,
+        help: "Log entries that another controller lacks. Told by the leader.",
+        read: |reading, samples| {
+            for (id, follower) in reading.raft.followers.iter().filter(|_| reading.raft.leads) {
+                samples.labelled([("controller", &id.to_string())], follower.lag);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_armed",
+        kind: Kind::Gauge,
+        help: "1 while the cluster may fence, 0 while it only observes.",
+        read: |reading, samples| {
+            if let Some((armed, _)) = reading.facts.guard {
+                samples.value(u8::from(armed));
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_storm_brake_closed",
+        kind: Kind::Gauge,
+        help: "1 while the storm brake holds every fence back. Only 'quorumfence arm' opens it.",
+        read: |reading, samples| {
+            if let Some((_, closed)) = reading.facts.guard {
+                samples.value(u8::from(closed));
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_host_state",
+        kind: Kind::Gauge,
+        help: "1 for the state that the log gives a host, 0 for the others.",
+        read: |reading, samples| {
+            for host in &reading.facts.hosts {
+                for state in HOST_STATES {
+                    samples.labelled([("host", host.id.as_str()), ("state", state)], u8::from(state == host.state));
+                }
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_host_maintenance",
+        kind: Kind::Gauge,
+        help: "1 for a host in maintenance; others have no sample.",
+        read: |reading, samples| {
+            for host in reading.facts.hosts.iter().filter(|host| host.in_maintenance) {
+                samples.labelled([("host", host.id.as_str())], 1);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_host_suspicion",
+        kind: Kind::Gauge,
+        help: "A host's silence as a share of the silence that condemns it: above 1 this controller may vote against it.",
+        read: |reading, samples| {
+            for host in &reading.facts.hosts {
+                if let Some(age) = reading.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
+                    let share = seconds(age) / seconds(host.silence_max);
+                    samples.labelled([("host", host.id.as_str()), ("channel", "heartbeat")], share);
+                }
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_heartbeat_age_seconds",
+        kind: Kind::Gauge,
+        help: "Time since this controller last heard a host's agent.",
+        read: |reading, samples| {
+            for (host, sight) in &reading.sights {
+                if let Some(age) = sight.heartbeat_age {
+                    samples.labelled([("host", host.as_str())], seconds(age));
+                }
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_heartbeat_gap_seconds",
+        kind: Kind::Histogram,
+        help: "Time between two heartbeats of one boot, of all hosts, as this controller heard them.",
+        read: |reading, samples| histogram(&reading.noticed.heartbeat_gaps, samples),
+    },
+    Metric {
+        name: "quorumfence_verdicts_withheld_total",
+        kind: Kind::Counter,
+        help: "How often a silent host was not condemned because its heartbeats, calls or probes waited for this controller.",
+        read: |reading, samples| samples.value(reading.noticed.verdicts_withheld),
+    },
+    Metric {
+        name: "quorumfence_bmc_reachable",
+        kind: Kind::Gauge,
+        help: "1 where every fencing device of some level answered this controller's last slow look, once a minute.",
+        read: |reading, samples| {
+            for (host, sight) in &reading.sights {
+                if let Some(readiness) = &sight.readiness {
+                    samples.labelled([("host", host.as_str())], u8::from(readiness.is_fenceable()));
+                }
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_bmc_last_verified_timestamp_seconds",
+        kind: Kind::Gauge,
+        help: "When this controller last found a host fenceable since its start, in seconds since 1970.",
+        read: |reading, samples| {
+            for (host, sight) in &reading.sights {
+                if let Some(at) = sight.readiness.as_ref().and_then(|readiness| readiness.fenceable_at) {
+                    samples.labelled([("host", host.as_str())], at.0 / 1000);
+                }
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_fences_open",
+        kind: Kind::Gauge,
+        help: "Fences without a proof: devices are being asked, or a person is needed.",
+        read: |reading, samples| {
+            samples.labelled([("stage", "working")], reading.facts.fences_working);
+            samples.labelled([("stage", "needs_human")], reading.facts.fences_that_need_a_human);
+        },
+    },
+    Metric {
+        name: "quorumfence_fence_total",
+        kind: Kind::Counter,
+        help: "Fences that ended, by their proof. Counted from the replicated events since this controller's start.",
+        read: |reading, samples| {
+            // IPMI is the one driver that this program has.
+            let proofs = [
+                ("ipmi", "power_off", ProofClass::PowerOffVerified),
+                ("none", "new_boot", ProofClass::NewBootId),
+                ("none", "human", ProofClass::Human),
+            ];
+            for (driver, result, class) in proofs {
+                let count = reading.tally.proven.get(&class).copied().unwrap_or(0);
+                samples.labelled([("driver", driver), ("result", result)], count);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_fence_attempts_failed_total",
+        kind: Kind::Counter,
+        help: "Attempts that proved no host off. Counted from the replicated events since this controller's start.",
+        read: |reading, samples| {
+            samples.labelled([("why", "refused")], reading.tally.attempts_refused);
+            samples.labelled([("why", "unclear")], reading.tally.attempts_unclear);
+        },
+    },
+    Metric {
+        name: "quorumfence_fence_duration_seconds",
+        kind: Kind::Histogram,
+        help: "From a fence's decision to its proof. Counted from the replicated events since this controller's start.",
+        read: |reading, samples| histogram(&reading.tally.fence_durations, samples),
+    },
+    Metric {
+        name: "quorumfence_instances_protected",
+        kind: Kind::Gauge,
+        help: "Instances that are started elsewhere when their host dies.",
+        read: |reading, samples| samples.value(reading.facts.instances_protected),
+    },
+    Metric {
+        name: "quorumfence_instances_parked",
+        kind: Kind::Gauge,
+        help: "Instances of dead hosts that found no place yet.",
+        read: |reading, samples| samples.value(reading.facts.instances_parked),
+    },
+    Metric {
+        name: "quorumfence_recovery_total",
+        kind: Kind::Counter,
+        help: "What became of recoveries. Counted from the replicated events since this controller's start.",
+        read: |reading, samples| {
+            samples.labelled([("result", "started")], reading.tally.started);
+            samples.labelled([("result", "refused")], reading.tally.starts_refused);
+            samples.labelled([("result", "parked")], reading.tally.parked);
+        },
+    },
+    Metric {
+        name: "quorumfence_recovery_vms",
+        kind: Kind::Gauge,
+        help: "Instances of fenced hosts that do not run elsewhere yet, by what became of them so far.",
+        read: |reading, samples| {
+            for (result, count) in reading.facts.cover.recoveries.named() {
+                samples.labelled([("result", result)], count);
+            }
+        },
+    },
+    phases::DURATIONS,
+    guests::PROBLEMS,
+    guests::COPIES_STOPPED,
+    guests::STATE_LEFT,
+    guests::WITHOUT_GUARD,
+    hosts::PROBLEM,
+    hosts::PROBLEM_DURATION,
+    hosts::NEEDS_PERSON,
+    hosts::FENCES_PAUSED,
+    hosts::SEGMENT_ENABLED,
+    hosts::LOSSES_ALLOWED,
+    hosts::BOOT_ID_KNOWN,
+    Metric {
+        name: "quorumfence_vms_unprotected",
+        kind: Kind::Gauge,
+        help: "Running instances that would stay down if their host died, by the first reason. Not Nova's.",
+        read: |reading, samples| {
+            for (reason, count) in reading.facts.cover.unprotected.named() {
+                samples.labelled([("reason", reason)], count);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_capacity_host_failures_tolerated",
+        kind: Kind::Gauge,
+        help: "Hosts that a segment may lose at once with memory left for all protected instances, 8 at most.",
+        read: |reading, samples| {
+            for (segment, losses) in reading.facts.cover.losses_tolerated() {
+                samples.labelled([("segment", segment.as_str())], losses);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_hosts_blocked",
+        kind: Kind::Gauge,
+        help: "Hosts that are not fenced, recovered or admitted, by what holds it back. Told by the leader.",
+        read: |reading, samples| {
+            for (reason, hosts) in newly_blocked(&Report::default(), &reading.report) {
+                samples.labelled([("reason", reason)], hosts);
+            }
+        },
+    },
+    Metric {
+        name: "quorumfence_decision_blocked_total",
+        kind: Kind::Counter,
+        help: "How often something began to hold a host back while this controller led.",
+        read: |reading, samples| {
+            for (reason, count) in &reading.noticed.blocked {
+                samples.labelled([("reason", *reason)], *count);
+            }
+        },
+    },
+    cloud::REQUESTS,
+    cloud::DURATIONS,
+];
+
+fn histogram(durations: &Durations, samples: &mut Samples<'_>) {
+    for (bound, count) in DURATIONS.into_iter().zip(durations.within) {
+        samples.part("_bucket", [("le", &format!("{:?}", seconds(bound)))], count);
+    }
+    samples.part("_bucket", [("le", "+Inf")], durations.count);
+    samples.part("_count", [], durations.count);
+    samples.part("_sum", [], seconds(durations.sum));
+}
+
+#[cfg(test)]
+mod tests;

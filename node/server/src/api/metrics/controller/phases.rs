@@ -1,0 +1,32 @@
+//! How long recoveries took, phase by phase.
+
+use quorumfence_node_core::controller::{DURATIONS as BOUNDS, Tally};
+
+use super::{Kind, Metric, Reading, seconds};
+
+pub(super) const DURATIONS: Metric<Reading> = Metric {
+    name: "quorumfence_recovery_duration_seconds",
+    kind: Kind::Histogram,
+    help: "Phases of recoveries: detect, decide and fence for each host, place and boot for each instance. 'recover' is from a \
+           fence's decision until its instances are started or parked, where one was started.",
+    read: |reading, samples| {
+        let Tally { phases, fence_durations, recovery_durations, .. } = &reading.tally;
+        let phases = [
+            ("detect", &phases.detect),
+            ("decide", &phases.decide),
+            ("fence", fence_durations),
+            ("place", &phases.place),
+            ("boot", &phases.boot),
+            ("recover", recovery_durations),
+        ];
+        for (phase, durations) in phases {
+            let phase = ("phase", phase);
+            for (bound, count) in BOUNDS.into_iter().zip(durations.within) {
+                samples.part("_bucket", [phase, ("le", &format!("{:?}", seconds(bound)))], count);
+            }
+            samples.part("_bucket", [phase, ("le", "+Inf")], durations.count);
+            samples.part("_count", [phase], durations.count);
+            samples.part("_sum", [phase], seconds(durations.sum));
+        }
+    },
+};

@@ -1,0 +1,50 @@
+//! What a node that runs takes of a configuration that was read again. The rest waits for its next start.
+
+use std::collections::BTreeSet;
+
+use serde::Serialize;
+
+use super::{Agent, Controller, masakari};
+
+/// A configuration of which some keys can change while its node runs.
+pub(crate) trait Reload: Serialize + Sized {
+    /// Returns this one with those keys as `read` has them, or why they do not fit the keys that stay.
+    fn reloaded(&self, read: &Self) -> Result<Self, String>;
+}
+
+impl Reload for Controller {
+    fn reloaded(&self, read: &Self) -> Result<Self, String> {
+        let next = Self {
+            metrics_listen: read.metrics_listen.clone(),
+            otlp_endpoint: read.otlp_endpoint.clone(),
+            masakari_listen: read.masakari_listen.clone(),
+            masakari_tokens: read.masakari_tokens.clone(),
+            masakari_certificate: read.masakari_certificate.clone(),
+            masakari_key: read.masakari_key.clone(),
+            masakari_client_ca: read.masakari_client_ca.clone(),
+            masakari_keystone: read.masakari_keystone,
+            ..self.clone()
+        };
+        // Keystone may be the port's only guard: without a cloud everybody would be let in, and with another its administrators.
+        if next.masakari_keystone && !self.masakari_keystone && next.openstack != read.openstack {
+            let why = "masakari_keystone rests on an [openstack] that is not in force; start this controller again";
+            return Err(why.into());
+        }
+        masakari::check(&next)?;
+        Ok(next)
+    }
+}
+
+impl Reload for Agent {
+    /// `controllers` only says whom to call first: an agent that runs goes by what the log says.
+    fn reloaded(&self, read: &Self) -> Result<Self, String> {
+        Ok(Self { metrics_listen: read.metrics_listen.clone(), ..self.clone() })
+    }
+}
+
+/// Returns the keys in which two configurations differ.
+pub fn differences<T: Serialize>(both: [&T; 2]) -> BTreeSet<String> {
+    let [one, other] =
+        both.map(|config| toml::Table::try_from(config).expect("configurations have texts, numbers and lists"));
+    one.keys().chain(other.keys()).filter(|key| one.get(*key) != other.get(*key)).cloned().collect()
+}

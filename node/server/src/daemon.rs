@@ -1,0 +1,7 @@
+//! Daemons: start, reload and stop of a controller or an agent.
+
+pub mod agent;
+pub mod controller;
+pub mod process;
+mod renewal;
+mod systemd;

@@ -1,0 +1,343 @@
+//! A running agent: its files, its hypervisor and its loops put together.
+
+mod guard;
+mod shutdown;
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use quorumfence_drivers::fencing::identity::known;
+use quorumfence_drivers::hypervisor::guard::GuardFiles;
+use quorumfence_drivers::hypervisor::libvirt::{Libvirt, Starts};
+use quorumfence_drivers::lab::remote::RemoteHypervisor;
+use quorumfence_machine::{BootId, HostId, ParseError, Refused, SystemUuid};
+use quorumfence_node_core::agent::{Agent, LEASE, Setup};
+use quorumfence_node_core::message::Controllers;
+use quorumfence_node_pki::current::CurrentIdentity;
+use quorumfence_node_pki::directory;
+use quorumfence_node_pki::directory::refusals::Refusals;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerAddress, Lock};
+use quorumfence_raft::{Peer, SystemClock};
+use tokio::net::UnixListener;
+use tokio::task::JoinSet;
+
+use super::systemd::{Line, Told};
+use super::{renewal, systemd};
+use crate::agent_protocol::client::TlsLink;
+use crate::api::AgentNode;
+use crate::api::health::{self, Watched};
+use crate::config;
+use crate::net::http;
+use crate::net::http::{Claim, NotTaken, Port, Site};
+use crate::production::{HostHypervisor, Production, failpoints};
+
+/// A host keeps a sixteenth of its memory for its kernel, its services and the overhead of QEMU, which grows with the guests.
+const RESERVE_DIVISOR: u64 = 16;
+const RESERVE_MIB_MIN: u64 = 512;
+
+/// Why an agent did not start, or ended.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Its directory is unusable.
+    #[error(transparent)]
+    Directory(#[from] directory::Error),
+    /// The configuration names another host than the certificate.
+    #[error(
+        "the configuration says host {configured}, but this agent joined as {joined}; correct 'host', or join again in \
+         another directory"
+    )]
+    OtherHost {
+        /// What the configuration says.
+        configured: HostId,
+        /// What the certificate says.
+        joined: HostId,
+    },
+    /// A fact about this machine cannot be read.
+    #[error("cannot read {}, so this agent cannot tell {what}", path.display())]
+    Fact {
+        /// The file.
+        path: PathBuf,
+        /// What it tells.
+        what: &'static str,
+        /// Why.
+        #[source]
+        source: std::io::Error,
+    },
+    /// A fact about this machine makes no sense.
+    #[error("{} does not tell {what}", path.display())]
+    Senseless {
+        /// The file.
+        path: PathBuf,
+        /// What it should tell.
+        what: &'static str,
+        /// Why.
+        #[source]
+        source: Option<ParseError>,
+    },
+    /// The laboratory's hypervisor is not there.
+    #[error("no laboratory listens at {}, and this agent has no other hypervisor; start the laboratory first", socket.display())]
+    NoLaboratory {
+        /// Its socket.
+        socket: PathBuf,
+        /// Why.
+        #[source]
+        source: std::io::Error,
+    },
+    /// The port for monitoring cannot be taken.
+    #[error(transparent)]
+    Listen(#[from] NotTaken),
+    /// No controller is known.
+    #[error("no controller is known; name one under 'controllers' in the configuration")]
+    NoController,
+    /// A loop stopped by itself.
+    #[error("this agent ends, because {0}; its instances go on. Start it again before its host is taken for dead")]
+    Fatal(String),
+    /// Signals cannot be received.
+    #[error("signals cannot be received, so nobody could stop this agent in order")]
+    Signals(#[source] std::io::Error),
+}
+
+/// An agent that runs until it is told to stop.
+#[derive(Debug)]
+pub struct Running {
+    node: Arc<AgentNode<Production>>,
+    /// Keep this agent's certificate good, and answer the start guard.
+    _tasks: JoinSet<()>,
+    /// What is in force.
+    config: config::Agent,
+    monitoring: Option<Port>,
+    _lock: Lock,
+}
+
+/// Starts the agent of this machine. Must be called inside tokio.
+pub async fn start(config: &config::Agent) -> Result<Running, Error> {
+    quorumfence_node_pki::install_crypto();
+    let directory = AgentDirectory::open(&config.data_dir)?;
+    let lock = directory.lock()?;
+    let description = directory.description()?;
+    if description.host != config.host {
+        return Err(Error::OtherHost { configured: config.host.clone(), joined: description.host });
+    }
+    // Whoever is named in the configuration is only called first: a list older than the remembered one stays unbelieved.
+    let at = description.controllers_at;
+    let known_controllers =
+        if config.controllers.is_empty() { description.controllers } else { config.controllers.clone() };
+    if known_controllers.is_empty() {
+        return Err(Error::NoController);
+    }
+    let identity = CurrentIdentity::new(directory.identity()?);
+    let boot = boot(&config.boot_id_file)?;
+    if config.laboratory {
+        failpoints::obey(&config.data_dir);
+        let warning = "laboratory = true: whoever can write to 'stalls' in its directory holds this agent at any step, and its \
+                       hypervisor may be a simulated one; take it out where real instances run";
+        tracing::warn!(host = %config.host, directory = %config.data_dir.display(), "{warning}");
+    }
+    let monitored = Port::claim(None, config.metrics_listen.as_deref()).await?;
+    let system_uuid = system_uuid(&config.system_uuid_file)?;
+    let (place, refusals) = directory.refusals(boot)?;
+    let place = Mutex::new(place);
+    tracing::info!(host = %config.host, %boot, "agent starts");
+    let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
+    let hypervisor = hypervisor(config)?;
+    let guard = guard_socket(config, &hypervisor);
+    let agent = Agent::start(Setup {
+        host: config.host.clone(),
+        boot,
+        system_uuid,
+        memory_mib: guest_memory_mib(config, Path::new("/proc/meminfo"))?,
+        lease: LEASE,
+        controllers: Controllers {
+            at,
+            peers: known_controllers.into_iter().map(|known| Peer { id: known.id, address: known.address }).collect(),
+        },
+        hypervisor,
+        link: link.clone(),
+        clock: SystemClock,
+        found: Box::new(move |controllers| remember(&remembered, controllers)),
+        refusals,
+        keep: Box::new(move |refusals| keep(&place, refusals)),
+        laboratory: config.laboratory,
+    });
+    let node = Arc::new(AgentNode { agent, identity });
+    let monitoring = monitor(&node, monitored, None);
+    let mut tasks = JoinSet::new();
+    if let Some((listener, starts)) = guard {
+        tasks.spawn(guard::serve(listener, node.agent.clone(), starts));
+    }
+    tasks.spawn(renewal::of_agent(Arc::clone(&node), link, directory));
+    Ok(Running { node, _tasks: tasks, config: config.clone(), monitoring, _lock: lock })
+}
+
+fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Option<Port>) -> Option<Port> {
+    claim.map(|claim| claim.serve(present, Site::plain(health::routes(Arc::clone(node)), http::Callers::Probes)))
+}
+
+impl Running {
+    /// Waits until the process is told to stop, and stops in order; or until the agent fails. `read` reads the configuration
+    /// again, whenever the process is told to.
+    pub async fn until_stopped(mut self, read: impl Fn() -> Result<config::Agent, config::Error>) -> Result<(), Error> {
+        let mut service = Line::begin().map_err(Error::Signals)?;
+        let ended = loop {
+            let told = tokio::select! {
+                told = service.told() => told,
+                why = self.node.agent.wait_for_fatal() => break Err(Error::Fatal(why)),
+            };
+            match told {
+                Told::Stop => break Ok(()),
+                Told::Reload => {
+                    let apply = async |next: &config::Agent| {
+                        let claim = Port::claim(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
+                        claim.map(|claim| self.monitoring = monitor(&self.node, claim, self.monitoring.take()))
+                    };
+                    systemd::reload(&mut self.config, &read, apply).await;
+                }
+                Told::Live => service.show_life(self.node.live()).await,
+            }
+        };
+        systemd::ends();
+        tracing::info!("agent stops");
+        // A failure is no planned stop, and gets no grace.
+        if ended.is_ok() {
+            announce_stop(&self.node.agent).await;
+        }
+        self.node.agent.shutdown().await;
+        ended
+    }
+
+    /// Returns the agent's loops.
+    pub fn agent(&self) -> &Agent<Production> {
+        &self.node.agent
+    }
+}
+
+async fn announce_stop(agent: &Agent<Production>) {
+    let kind = shutdown::stop_kind().await;
+    let (acknowledged, controllers) = (agent.announce_stop(kind).await, agent.status().controllers.len());
+    if acknowledged > controllers / 2 {
+        tracing::info!(?kind, acknowledged, controllers, "announced a planned stop");
+    } else {
+        let warning = "too few controllers acknowledged the planned stop, so this host may be fenced; start the agent again, or \
+                       put the host in maintenance";
+        tracing::warn!(?kind, acknowledged, controllers, "{warning}");
+    }
+}
+
+fn hypervisor(config: &config::Agent) -> Result<HostHypervisor, Error> {
+    let Some(socket) = config.laboratory_hypervisor() else {
+        let uri = &config.hypervisor;
+        let libvirt = guard_files(config).map_or_else(|| Libvirt::new(uri), |files| Libvirt::guarded(uri, files));
+        return Ok(HostHypervisor::Libvirt(libvirt));
+    };
+    let opened = RemoteHypervisor::open(socket);
+    let opened = opened.map_err(|source| Error::NoLaboratory { socket: socket.into(), source })?;
+    tracing::warn!(host = %config.host, "the hypervisor is a laboratory's: nothing real runs here");
+    Ok(HostHypervisor::Laboratory(opened))
+}
+
+/// The start guard is a hook of libvirt's QEMU driver.
+fn guard_files(config: &config::Agent) -> Option<GuardFiles> {
+    config.hypervisor.starts_with("qemu").then(|| GuardFiles::new(&config.data_dir))
+}
+
+/// A failure does not stop the agent: without its heartbeats the host would be fenced.
+fn guard_socket(config: &config::Agent, hypervisor: &HostHypervisor) -> Option<(UnixListener, Starts)> {
+    let HostHypervisor::Libvirt(libvirt) = hypervisor else { return None };
+    let listener = guard::listen(&guard_files(config)?).inspect_err(|error| {
+        tracing::error!(%error, "cannot open guard.sock in the agent's directory, so the start guard refuses recoveries here");
+    });
+    Some((listener.ok()?, libvirt.starts()))
+}
+
+/// Returns the memory for guests. A configured `memory_mib` is all theirs unless a reserve is configured too.
+fn guest_memory_mib(config: &config::Agent, meminfo: &Path) -> Result<u64, Error> {
+    let (total, reserve) = match config.memory_mib {
+        Some(total) => (total, 0),
+        None => memory_mib(meminfo).map(|total| (total, (total / RESERVE_DIVISOR).max(RESERVE_MIB_MIN)))?,
+    };
+    Ok(total.saturating_sub(config.reserved_memory_mib.unwrap_or(reserve)))
+}
+
+fn remember(directory: &AgentDirectory, controllers: &Controllers) {
+    let addresses: Vec<ControllerAddress> =
+        controllers.peers.iter().map(|peer| ControllerAddress { id: peer.id, address: peer.address.clone() }).collect();
+    if let Err(error) = directory.remember(controllers.at, &addresses) {
+        tracing::warn!(%error, "the controllers' addresses were not saved; the next start begins from older ones");
+    }
+}
+
+fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
+    let kept = place.lock().expect("nothing panics while it keeps refusals").keep(refusals);
+    if let Err(error) = &kept {
+        let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
+        tracing::error!(%error, cause, "refusals cannot be kept");
+    }
+    kept.is_ok()
+}
+
+/// Reads which boot of this machine runs.
+pub fn boot(path: &Path) -> Result<BootId, Error> {
+    let what = "which boot of this host runs";
+    let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
+    text.trim().parse().map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })
+}
+
+/// Firmware without a UUID, and a machine without firmware tables, have none: that is a fact, and no error.
+fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
+    let what = "which machine this is";
+    let text = match std::fs::read_to_string(path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+        Err(source) => return Err(Error::Fact { path: path.into(), what, source }),
+    };
+    let uuid = text.trim().to_ascii_lowercase().parse();
+    let uuid = uuid.map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })?;
+    Ok(known(uuid))
+}
+
+fn memory_mib(path: &Path) -> Result<u64, Error> {
+    let what = "how much memory this host has";
+    let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
+    let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
+    let kib = total.and_then(|total| total.trim().strip_suffix("kB")).and_then(|kib| kib.trim().parse::<u64>().ok());
+    kib.map(|kib| kib / 1024).ok_or_else(|| Error::Senseless { path: path.into(), what, source: None })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn facts_are_read_from_files() {
+        let place = tempfile::tempdir().expect("a directory");
+        let file = |name: &str, text: &str| {
+            let path = place.path().join(name);
+            std::fs::write(&path, text).expect("it can be written");
+            path
+        };
+        let uuid = "33221100-5544-7766-8899-aabbccddeeff";
+        assert_eq!(boot(&file("boot", &format!("{uuid}\n"))).expect("a boot").to_string(), uuid);
+        let upper = system_uuid(&file("uuid", &uuid.to_uppercase())).expect("a UUID");
+        assert_eq!(upper.map(|uuid| uuid.to_string()).as_deref(), Some(uuid));
+        assert_eq!(system_uuid(&file("unset", "00000000-0000-0000-0000-000000000000")).expect("a UUID"), None);
+        assert_eq!(system_uuid(&place.path().join("absent")).expect("no table is a fact"), None);
+        let memory = "MemTotal:       16318444 kB\nMemFree:  1 kB\n";
+        assert_eq!(memory_mib(&file("memory", memory)).expect("a number"), 15935);
+        for (memory_mib, reserved_memory_mib, for_guests) in [
+            (None, None, 14940),
+            (None, Some(0), 15935),
+            (Some(4096), None, 4096),
+            (Some(4096), Some(1024), 3072),
+            (Some(1), Some(2), 0),
+        ] {
+            let config = config::Agent {
+                memory_mib,
+                reserved_memory_mib,
+                ..config::Agent::new("/d".into(), "h".parse().expect("a name"))
+            };
+            assert_eq!(guest_memory_mib(&config, &file("memory", memory)).expect("a number"), for_guests);
+        }
+        assert!(matches!(boot(&file("odd", "x")), Err(Error::Senseless { .. })));
+        assert!(matches!(memory_mib(&file("less", "MemFree: 1 kB")), Err(Error::Senseless { .. })));
+    }
+}

@@ -1,0 +1,58 @@
+//! The agent's socket for the start guard, which asks there whether a guest may start.
+
+use std::io;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use quorumfence_drivers::hypervisor::guard::{ANSWER_TIMEOUT, GuardAnswer, GuardFiles};
+use quorumfence_drivers::hypervisor::libvirt::Starts;
+use quorumfence_machine::InstanceId;
+use quorumfence_node_core::agent::Agent;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::time::{sleep, timeout};
+
+use crate::production::Production;
+
+/// Questions at once. libvirt has 20 worker threads by default.
+const QUESTIONS_MAX: usize = 32;
+
+/// Time for a quorum to answer. Every start on the host waits this long while there is none.
+const QUORUM_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Pause after a failure, such as a lack of file descriptors.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// Opens the socket. The caller MUST hold the lock of the agent's directory.
+pub(crate) fn listen(files: &GuardFiles) -> io::Result<UnixListener> {
+    files.with_socket(|path| match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+        Ok(()) | Err(_) => UnixListener::bind(path),
+    })
+}
+
+/// Answers until it is dropped.
+pub(crate) async fn serve(listener: UnixListener, agent: Agent<Production>, starts: Starts) {
+    let accepted = stream::poll_fn(|cx| listener.poll_accept(cx).map(Some));
+    let each = accepted.for_each_concurrent(QUESTIONS_MAX, |accepted| async {
+        let answered = async { timeout(ANSWER_TIMEOUT, answer(accepted?.0, &agent, &starts)).await? };
+        if let Err(error) = answered.await {
+            tracing::warn!(%error, "the start guard got no answer, and decides by its table");
+            sleep(PAUSE).await;
+        }
+    });
+    each.await;
+}
+
+async fn answer(mut hook: UnixStream, agent: &Agent<Production>, starts: &Starts) -> io::Result<()> {
+    let mut instance = InstanceId([0; 16]);
+    hook.read_exact(&mut instance.0).await?;
+    let answer = match starts.resumes(instance) {
+        Some(resumes) => GuardAnswer::Ordered { resumes },
+        None => {
+            let confirmed = timeout(QUORUM_TIMEOUT, agent.ownership(instance)).await.ok().flatten();
+            confirmed.map_or(GuardAnswer::NoQuorum, GuardAnswer::Confirmed)
+        }
+    };
+    hook.write_all(&serde_json::to_vec(&answer)?).await
+}

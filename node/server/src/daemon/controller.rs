@@ -1,0 +1,444 @@
+//! A running controller: its files, database, loops and gRPC port put together.
+
+mod ports;
+
+use std::fs::OpenOptions;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use quorumfence_drivers::hypervisor::nova::Nova;
+use quorumfence_drivers::secret::ClusterKey;
+use quorumfence_machine::{Actor, BootId, Change, Rejected, RequestId, Version};
+use quorumfence_node_core::controller;
+use quorumfence_node_core::controller::Controller;
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::current::CurrentIdentity;
+use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
+use quorumfence_node_pki::signer::Signer;
+use quorumfence_node_pki::{directory, identity};
+use quorumfence_raft::offline::Place;
+use quorumfence_raft::{
+    CredentialsError, Expect, Fatal, Folder, Grpc, InitializeError, OpenError, Options, ProposeError, Replica, Rocks,
+    Setup, SystemClock, TokioRuntime, TooOld, Witness,
+};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use self::ports::{HttpPorts, Serving};
+use super::systemd::{Line, Told};
+use super::{agent, renewal, systemd};
+use crate::api::Node;
+use crate::api::health::Watched;
+use crate::api::masakari::tokens;
+use crate::config::{self, OpenStack};
+use crate::net::acceptor;
+use crate::net::http::{NotTaken, listen};
+use crate::net::https::with_causes;
+use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
+use crate::service::read_batcher::Rounds;
+use crate::telemetry::apply_observer::Testimony;
+
+/// Marks that this node's database was made: from then on an empty one is an error, not a beginning.
+const OPENED: &str = "opened";
+
+/// The database and the snapshots, below the directory's store.
+const DATABASE: &str = "rocksdb";
+const SNAPSHOTS: &str = "snapshots";
+
+/// Streams that are open when this controller stops get this long to end.
+const DRAIN_LIMIT: Duration = Duration::from_millis(500);
+
+/// Handing leadership over before a stop may take this long; without it the others need an election.
+const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+
+/// How often founding the cluster is proposed before the start fails; each try waits for the leader by itself.
+const FOUNDING_TRIES: u32 = 5;
+
+/// Why a controller did not start, or ended.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// Its directory is unusable.
+    #[error(transparent)]
+    Directory(#[from] directory::Error),
+    /// Its own key or certificate is unusable.
+    #[error("this controller's certificate cannot be used")]
+    Credentials(#[from] CredentialsError),
+    /// Its port cannot be protected.
+    #[error("this controller's certificate cannot be shown")]
+    Identity(#[from] identity::Error),
+    /// A file of its store cannot be made or read.
+    #[error("cannot use {}", path.display())]
+    Store {
+        /// The place.
+        path: PathBuf,
+        /// Why.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The cluster was upgraded since this release ran here.
+    #[error("this controller did not start: {0}")]
+    TooOld(TooOld),
+    /// The replica cannot be opened.
+    #[error("this controller's replica cannot be opened; another process may use it, or it needs a repair")]
+    Replica(#[source] OpenError),
+    /// The laboratory's witness is not there.
+    #[error(
+        "no laboratory listens at {}, and this controller may not run unseen; start the laboratory first", socket.display()
+    )]
+    NoLaboratory {
+        /// The witness's socket.
+        socket: PathBuf,
+        /// Why.
+        #[source]
+        source: std::io::Error,
+    },
+    /// Nobody could be told from anybody at Masakari's API.
+    #[error(transparent)]
+    Masakari(#[from] tokens::Error),
+    /// The port cannot be taken.
+    #[error(transparent)]
+    Listen(#[from] NotTaken),
+    /// The files for HTTPS are no use.
+    #[error("{0}")]
+    Https(String),
+    /// The thread for the agents' lines cannot run.
+    #[error("the thread that listens to agents cannot be started; raise TasksMax and LimitNOFILE of this controller")]
+    Thread(#[source] std::io::Error),
+    /// The gRPC server cannot run.
+    #[error("the gRPC server failed")]
+    Server(#[source] tonic::transport::Error),
+    /// The first start could not found the cluster.
+    #[error("the cluster could not be founded; start this controller again, it goes on from here")]
+    Found(#[source] Box<dyn std::error::Error + Send + Sync>),
+    /// The replica or a loop stopped by itself.
+    #[error("this controller takes no part any more: {0}")]
+    Fatal(String),
+    /// Signals cannot be received.
+    #[error("signals cannot be received, so nobody could stop this controller in order")]
+    Signals(#[source] std::io::Error),
+}
+
+/// What a controller of this program runs on, whatever makes its drivers.
+pub trait Wired:
+    Environment<Probes = NetworkProbes, Evacuator = Nova>
+    + quorumfence_raft::Environment<
+        Runtime = TokioRuntime,
+        Kv = Rocks,
+        Files = Folder,
+        Transport = Grpc,
+        Clock = SystemClock,
+    >
+{
+}
+
+impl<E> Wired for E where
+    E: Environment<Probes = NetworkProbes, Evacuator = Nova>
+        + quorumfence_raft::Environment<
+            Runtime = TokioRuntime,
+            Kv = Rocks,
+            Files = Folder,
+            Transport = Grpc,
+            Clock = SystemClock,
+        >
+{
+}
+
+/// A controller that runs.
+#[derive(Debug)]
+pub struct Running<E: Wired = Production> {
+    node: Arc<Node<E>>,
+    replica: Replica<E>,
+    server: JoinSet<Result<(), tonic::transport::Error>>,
+    closing: watch::Sender<bool>,
+    /// Keeps this controller's certificate good, and those out whose certificate is not.
+    certificates: JoinSet<()>,
+    /// What is in force.
+    config: config::Controller,
+    /// Answers monitoring and Masakari's clients until the very end.
+    http: Serving<E>,
+    /// Tells a laboratory of off orders.
+    _tales: JoinSet<()>,
+}
+
+/// Starts the controller that a configuration describes. Must be called inside tokio.
+pub async fn start(config: &config::Controller) -> Result<Running, Error> {
+    start_release(config, Version::NEWEST).await
+}
+
+/// The same, as a release does that speaks cluster versions up to `speaks`.
+///
+/// Boxed, or whoever calls it from another crate compiles the whole controller again.
+pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFuture<'_, Result<Running, Error>> {
+    Box::pin(start_with(config, speaks, SealedDevices::new))
+}
+
+/// Starts a controller whose drivers are made by what `devices` makes of the cluster key.
+pub async fn start_with<E: Wired>(
+    config: &config::Controller,
+    speaks: Version,
+    devices: impl FnOnce(ClusterKey) -> E::Devices,
+) -> Result<Running<E>, Error> {
+    quorumfence_node_pki::install_crypto();
+    let directory = ControllerDirectory::open(&config.data_dir)?;
+    let description = directory.description()?;
+    let cluster_key = directory.cluster_key()?;
+    let authority = directory.authority()?.with_life(config.certificate_life());
+    let identity = CurrentIdentity::new(renewal::good_identity(&directory, &authority)?);
+    let listener = listen(&config.listen).await?;
+    let http_ports = HttpPorts::take(config).await?;
+    let testimony = config.laboratory_socket.as_ref().map(|socket| {
+        let opened = Testimony::open(description.controller, socket);
+        opened.map_err(|source| Error::NoLaboratory { socket: socket.clone(), source })
+    });
+    let testimony = testimony.transpose()?;
+    if config.laboratory {
+        failpoints::obey(&config.data_dir);
+    }
+    let witness = testimony.clone().map(|testimony| testimony as Arc<dyn Witness>);
+    let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
+    let replica = open(config, speaks, &directory, transport.clone(), &description, witness).await?;
+    let devices = devices(cluster_key.clone());
+    let nova = config.openstack.as_ref().map(nova);
+    let setup = controller::Setup {
+        replica: replica.clone(),
+        devices: devices.clone(),
+        probes: NetworkProbes,
+        clock: SystemClock,
+        boot: this_boot(),
+        nova: nova.clone(),
+    };
+    let node = Arc::new(Node {
+        controller: Controller::start(setup),
+        devices,
+        nova: nova.clone(),
+        clock: SystemClock,
+        signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
+        identity,
+        register: Arc::default(),
+        cluster_key,
+        description,
+        laboratory: config.laboratory,
+        settings_turn: tokio::sync::Mutex::default(),
+        rounds: Rounds::default(),
+    });
+    let (closing, closed) = watch::channel(false);
+    let certificates = keep_certificates(&node, &directory, transport);
+    let server = acceptor::serve(&node, listener, closed).await?;
+    let http = http_ports.serve(&node, nova);
+    let tales = tell(&node, testimony);
+    let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tales: tales };
+    tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
+        listen = config.listen, "controller runs");
+    if config.laboratory {
+        let warning = "laboratory = true: whoever can write to 'stalls' in its directory holds this controller at any step, \
+                       and agents of simulated hosts are let in; take it out where real hosts are fenced";
+        tracing::warn!(directory = %config.data_dir.display(), "{warning}");
+    }
+    if directory.bootstrap_is_due() {
+        running.found(config).await?;
+        directory.bootstrap_is_done()?;
+    }
+    running.replica.end_if_left().boxed().await;
+    Ok(running)
+}
+
+/// Tells of what this controller does, where a laboratory wants to hear it.
+fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>) -> JoinSet<()> {
+    let mut tales = JoinSet::new();
+    if let Some(testimony) = testimony {
+        testimony.runs(*node.controller.replica().applied().borrow());
+        tales.spawn(testimony.follow_orders(node.controller.clone()));
+    }
+    tales
+}
+
+/// Renews this controller's certificate in time, and keeps the register of everybody's up to date with the log.
+fn keep_certificates<E: Wired>(node: &Arc<Node<E>>, directory: &ControllerDirectory, transport: Grpc) -> JoinSet<()> {
+    let mut tasks = JoinSet::new();
+    tasks.spawn(renewal::of_controller(Arc::clone(node), directory.clone(), transport));
+    let mut events = node.controller.replica().events();
+    let node = Arc::clone(node);
+    let read = move || node.controller.replica().read(|state| node.register.read(state));
+    // Before anybody is let in.
+    read();
+    tasks.spawn(async move {
+        while events.changed().await.is_ok() {
+            read();
+        }
+    });
+    tasks
+}
+
+/// Returns how to ask Nova. A cloud that cannot be read is no reason to have one vote less.
+fn nova(openstack: &OpenStack) -> Arc<Nova> {
+    if let Err(error) = openstack.check() {
+        let why = with_causes(&error);
+        tracing::error!(why, "nobody could ask Nova to evacuate a host; correct it, and it is read again");
+    }
+    Arc::new(openstack.nova())
+}
+
+/// Returns which boot of this machine runs. It may be a host's, and a controller does not condemn what it stands on.
+fn this_boot() -> Option<BootId> {
+    agent::boot(Path::new(config::BOOT_ID_FILE))
+        .inspect_err(|error| {
+            let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
+            let warning = "cannot read the boot id, so this controller may vote to fence the machine that it runs on; remove \
+                           ProcSubset=pid from its unit, or whatever else hides the file";
+            tracing::warn!(file = config::BOOT_ID_FILE, cause, "{warning}");
+        })
+        .inspect(|boot| tracing::info!(%boot, "read this machine's boot id"))
+        .ok()
+}
+
+/// Returns where a controller's database and snapshots are.
+pub fn place(directory: &ControllerDirectory) -> Place {
+    place_in(&directory.store())
+}
+
+/// Returns where the database and the snapshots of a store are.
+pub fn place_in(store: &Path) -> Place {
+    Place { database: store.join(DATABASE), snapshots: store.join(SNAPSHOTS) }
+}
+
+/// Returns whose database a controller's is.
+pub fn replica_identity(description: &ControllerDescription) -> quorumfence_raft::Identity {
+    quorumfence_raft::Identity { cluster: description.cluster.to_string(), node: description.controller.0 }
+}
+
+/// Returns whether the controller in this directory ever had a database.
+pub fn has_run(data_dir: &Path) -> bool {
+    data_dir.join(OPENED).exists()
+}
+
+/// Records that the controller in this directory has a database, so that an empty one is an error from there on.
+pub fn has_opened(data_dir: &Path) -> std::io::Result<()> {
+    mark(&data_dir.join(OPENED))
+}
+
+async fn open<E: Wired>(
+    config: &config::Controller,
+    speaks: Version,
+    directory: &ControllerDirectory,
+    transport: Grpc,
+    description: &ControllerDescription,
+    witness: Option<Arc<dyn Witness>>,
+) -> Result<Replica<E>, Error> {
+    let (store, place) = (directory.store(), place(directory));
+    let unusable = |path: &Path| {
+        let path = path.to_path_buf();
+        move |source: Box<dyn std::error::Error + Send + Sync>| Error::Store { path, source }
+    };
+    std::fs::create_dir_all(&store).map_err(|error| unusable(&store)(error.into()))?;
+    let opened = config.data_dir.join(OPENED);
+    let setup = Setup {
+        identity: replica_identity(description),
+        expect: if opened.exists() { Expect::Existing } else { Expect::New },
+        options: Options { speaks, ..config.raft() },
+        kv: Rocks::open(&place.database).map_err(|error| unusable(&store)(error.into()))?,
+        files: Folder::open(&place.snapshots).map_err(|error| unusable(&store)(error.into()))?,
+        transport,
+        clock: SystemClock,
+        fatal: Fatal::abort(),
+        witness,
+    };
+    let replica = Replica::open(setup)
+        .await
+        .map_err(|error| if let OpenError::TooOld(why) = error { Error::TooOld(why) } else { Error::Replica(error) })?;
+    mark(&opened).map_err(|error| unusable(&opened)(error.into()))?;
+    Ok(replica)
+}
+
+/// Writes an empty file that survives a power cut.
+fn mark(path: &Path) -> std::io::Result<()> {
+    OpenOptions::new().write(true).create(true).truncate(false).open(path)?.sync_all()?;
+    let parent = path.parent().expect("the marker lies in the data directory");
+    std::fs::File::open(parent)?.sync_all()
+}
+
+impl<E: Wired> Running<E> {
+    /// Returns the controller's loops and replica.
+    pub fn controller(&self) -> &Controller<E> {
+        &self.node.controller
+    }
+
+    /// Waits until the process is told to stop, and stops in order; or until the controller fails. `read` reads the
+    /// configuration again, whenever the process is told to.
+    pub async fn until_stopped(
+        mut self,
+        read: impl Fn() -> Result<config::Controller, config::Error>,
+    ) -> Result<(), Error> {
+        let mut service = Line::begin().map_err(Error::Signals)?;
+        let ended = loop {
+            tokio::select! {
+                told = service.told() => match told {
+                    Told::Stop => break Ok(()),
+                    Told::Reload => {
+                        systemd::reload(&mut self.config, &read, async |next| self.http.reload(next).await).await;
+                    }
+                    Told::Live => service.show_life(self.node.live()).await,
+                },
+                why = self.replica.wait_for_fatal() => break Err(Error::Fatal(why)),
+                why = self.node.controller.wait_for_fatal() => break Err(Error::Fatal(why)),
+                served = self.server.join_next() => break Err(match served {
+                    Some(Ok(Err(error))) => Error::Server(error),
+                    Some(Ok(Ok(())) | Err(_)) | None => Error::Fatal("its gRPC server ended".into()),
+                }),
+            }
+        };
+        systemd::ends();
+        self.shutdown().await;
+        ended
+    }
+
+    /// Stops in order: leadership goes first, so that the others need no election.
+    pub async fn shutdown(mut self) {
+        tracing::info!(controller = %self.replica.id(), "controller stops");
+        let status = self.replica.status();
+        if status.leads && status.voters.len() > 1 {
+            match timeout(HAND_OVER_LIMIT, self.replica.hand_over(None)).await {
+                Ok(Ok(())) => {}
+                Ok(Err(error)) => tracing::warn!(%error, "leadership was not handed over; the others elect a leader"),
+                Err(_) => tracing::warn!("leadership was not handed over in time; the others elect a leader"),
+            }
+        }
+        self.certificates.shutdown().await;
+        self.node.controller.shutdown().await;
+        self.closing.send_replace(true);
+        if timeout(DRAIN_LIMIT, self.server.join_next()).await.is_err() {
+            self.server.shutdown().await;
+        }
+        self.replica.shutdown().await;
+    }
+
+    /// Initialises the log of a cluster that this controller founds. May be cut and repeated.
+    async fn found(&self, config: &config::Controller) -> Result<(), Error> {
+        match self.replica.initialize_first(config.advertise.clone()).await {
+            Ok(()) | Err(InitializeError::Initialized) => {}
+            Err(error @ InitializeError::Stopped(_)) => return Err(Error::Found(error.into())),
+        }
+        let description = &self.node.description;
+        let change = Change::ClusterCreate {
+            cluster: description.cluster,
+            name: description.cluster_name.clone(),
+            address: config.advertise.clone(),
+            settings: config.raft_profile.settings(),
+            version: self.replica.speaks(),
+        };
+        let by = Actor::Controller(self.replica.id());
+        // A log is founded once, so the cluster's own name serves for the request's.
+        let request = Some(RequestId(description.cluster.0));
+        let mut tries = 1;
+        loop {
+            match self.replica.propose(by.clone(), request, change.clone()).await {
+                Ok(_) | Err(ProposeError::Rejected(Rejected::ClusterExists)) => return Ok(()),
+                Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_)) if tries < FOUNDING_TRIES => tries += 1,
+                Err(error) => return Err(Error::Found(error.into())),
+            }
+        }
+    }
+}

@@ -1,0 +1,280 @@
+//! Nodes get their next certificate long before the present one ends, and go on meanwhile.
+//!
+//! Every controller can sign, so it needs nobody. An agent asks any controller, under the certificate that it has.
+
+use std::sync::Arc;
+use std::time::{Duration, SystemTime};
+
+use futures_util::FutureExt;
+use quorumfence_machine::{Actor, LogIndex};
+use quorumfence_node_client::dial::{connect, is_foreign};
+use quorumfence_node_client::renewal::{Trouble, ask, foreign_words};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_node_pki::authority::Authority;
+use quorumfence_node_pki::current::CurrentIdentity;
+use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
+use quorumfence_node_pki::identity::Identity;
+use quorumfence_node_pki::revocation::Said;
+use quorumfence_node_pki::{directory, identity};
+use quorumfence_raft::{Credentials, Grpc, Peer};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::agent_protocol::client::TlsLink;
+use crate::api::{AgentNode, Node};
+use crate::production::Production;
+
+/// What the log wants renewed and could not be is tried again soon, as an election is short, and then half as often each time.
+const WANTED_AGAIN_MIN: Duration = Duration::from_secs(2);
+const WANTED_AGAIN_MAX: Duration = Duration::from_secs(60);
+
+/// Time between two tries to renew an expired certificate: until one succeeds the host is not heard, and its guests do not start.
+const EXPIRED_AGAIN: Duration = Duration::from_secs(5);
+
+/// Time between two entries of one controller about who has renewed under the next authority.
+const ROTATION_PAUSE: Duration = Duration::from_secs(1);
+
+/// Time for a controller to take a connection that says nothing.
+const INTRODUCTION_LIMIT: Duration = Duration::from_secs(5);
+
+/// Time between two looks at who has not seen a node's certificate.
+const INTRODUCTION_PAUSE: Duration = Duration::from_secs(2);
+
+/// Returns a controller's identity with a certificate that is good for a while, also after a year without a start.
+pub(crate) fn good_identity(
+    directory: &ControllerDirectory,
+    authority: &Authority,
+) -> Result<Identity, directory::Error> {
+    let identity = directory.identity()?;
+    let now = SystemTime::now();
+    if !identity.validity().is_due(now) {
+        return Ok(identity);
+    }
+    tracing::info!(until = identity.validity().until(), "this controller signs its next certificate");
+    directory.renew(authority, now, identity.as_of())
+}
+
+/// Renews a controller's certificate whenever it is time.
+pub(crate) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory: ControllerDirectory, peers: Grpc) {
+    let next = || {
+        let (node, directory, peers) = (Arc::clone(&node), directory.clone(), peers.clone());
+        async move {
+            let as_of = node.controller.replica().read(|state| state.cluster().map_or(LogIndex(0), |row| row.applied));
+            let (as_of, authority) = (as_of.max(node.signer.as_of), node.authority()?);
+            trust_at_once(&node.identity, &authority, &peers)?;
+            let next = spawn_blocking(move || directory.renew(&authority, SystemTime::now(), as_of)).await??;
+            peers.renew(&credentials(&next))?;
+            Ok::<_, Trouble>(next)
+        }
+    };
+    let me = Actor::Controller(node.description.controller);
+    let wanted = |said: &Arc<Said>| said.get(&me).and_then(|row| row.renewed).max(node.register.authority_changed());
+    let others = || {
+        let all = node.controller.replica().read(|state| state.controllers().cloned().collect::<Vec<_>>());
+        let others = all.into_iter().filter(|row| row.id != node.description.controller);
+        others.map(|row| Peer { id: row.id, address: row.address }).collect()
+    };
+    tokio::join!(
+        keep(&node.identity, Wanted { news: node.register.said(), read: wanted }, next),
+        introduce(&node.identity, others),
+        follow_rotations(&node)
+    );
+}
+
+/// Trusts whom the log names before anything is written: a full disk must not keep a retired authority good.
+fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc) -> Result<(), Trouble> {
+    let present = current.get();
+    if present.authority_pem() != authority.certificate_pem() {
+        let same =
+            Identity::from_pem(present.certificate_pem(), present.key_pem().clone(), authority.certificate_pem())?;
+        peers.renew(&credentials(&same))?;
+        current.replace(same);
+    }
+    Ok(())
+}
+
+/// Tells the log who has renewed, whenever an authority is being replaced. Never returns.
+async fn follow_rotations<E: Environment>(node: &Node<E>) {
+    loop {
+        sleep(ROTATION_PAUSE).await;
+        if let Err(error) = node.tell_who_renewed().boxed().await {
+            tracing::debug!(%error, "the log has not heard who renewed; it is told again");
+        }
+    }
+}
+
+/// Returns what a controller shows to others.
+pub(crate) fn credentials(identity: &Identity) -> Credentials {
+    Credentials {
+        ca_pem: identity.authority_pem().into(),
+        certificate_pem: identity.certificate_pem().into(),
+        key_pem: identity.key_pem().expose().into(),
+    }
+}
+
+/// Renews an agent's certificate whenever it is time.
+pub(crate) async fn of_agent(node: Arc<AgentNode<Production>>, link: TlsLink, directory: AgentDirectory) {
+    let next = || {
+        let directory = directory.clone();
+        let signed = signed(&node, &link);
+        async move {
+            let next = signed.await?;
+            let kept = next.clone();
+            spawn_blocking(move || directory.renew(&kept)).await??;
+            Ok::<_, Trouble>(next)
+        }
+    };
+    let wanted = |wanted: &Option<LogIndex>| *wanted;
+    tokio::join!(
+        keep(&node.identity, Wanted { news: node.agent.renewal_wanted(), read: wanted }, next),
+        introduce(&node.identity, || node.agent.status().controllers)
+    );
+}
+
+/// Asks one controller after the other.
+async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity, Trouble> {
+    let present = node.identity.get();
+    let mut last = None;
+    for controller in node.agent.status().controllers {
+        let asked = match link.dial(&controller).await {
+            Ok(channel) => ask(&present, channel).await,
+            Err(status) => Err(status.into()),
+        };
+        match asked {
+            Ok(next) => return Ok(next),
+            Err(error) => last = Some(error),
+        }
+    }
+    Err(last.unwrap_or_else(|| "no controller is known".into()))
+}
+
+/// Shows a node's certificate to each controller that did not see it yet: at its start, after each renewal, and to those that
+/// join later. Never returns.
+///
+/// The connections that are open showed the old one, for months: without this 'cert list' would say of a healthy node that
+/// its certificate ended.
+async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Peer>) {
+    let mut present = identity.watch();
+    loop {
+        let shown = Arc::clone(&present.borrow_and_update());
+        let (mut known, mut foreign) = (Vec::new(), Vec::new());
+        while !present.has_changed().expect("the identity that is watched is held here") {
+            for controller in
+                controllers().into_iter().filter(|controller| !known.contains(controller)).collect::<Vec<_>>()
+            {
+                let tls = shown.client_tls(&identity::Peer::Controller(controller.id));
+                match connect(&controller.address, tls, INTRODUCTION_LIMIT).await {
+                    Ok(_) => known.push(controller),
+                    Err(error) if is_foreign(&error) && !foreign.contains(&controller) => {
+                        tracing::error!(controller = %controller.id, "{}", foreign_words(shown.peer()));
+                        foreign.push(controller);
+                    }
+                    Err(error) => {
+                        tracing::debug!(controller = %controller.id, %error, "it does not know this node's certificate");
+                    }
+                }
+            }
+            sleep(INTRODUCTION_PAUSE).await;
+        }
+    }
+}
+
+/// Where the log says which entry the signer of a certificate must have known, or it is to be renewed.
+struct Wanted<T, R: Fn(&T) -> Option<LogIndex>> {
+    news: watch::Receiver<T>,
+    read: R,
+}
+
+impl<T, R: Fn(&T) -> Option<LogIndex>> Wanted<T, R> {
+    fn is_about(&mut self, identity: &Identity) -> bool {
+        (self.read)(&self.news.borrow_and_update()) > Some(identity.as_of())
+    }
+
+    async fn changed(&mut self) {
+        if self.news.changed().await.is_err() {
+            // The node ends, and this task with it.
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Renews an identity whenever two thirds of its life are over, or the log wants it. Never returns.
+///
+/// `renew` MUST have kept the next identity when it returns it. What fails is tried again until the certificate ends, and
+/// after that too: a clock may be set right.
+async fn keep<T, R, F>(current: &CurrentIdentity, mut wanted: Wanted<T, R>, renew: impl Fn() -> F)
+where
+    R: Fn(&T) -> Option<LogIndex>,
+    F: Future<Output = Result<Identity, Trouble>>,
+{
+    let mut again = WANTED_AGAIN_MIN;
+    loop {
+        let identity = current.get();
+        let is_wanted = wanted.is_about(&identity);
+        if is_wanted || identity.validity().is_due(SystemTime::now()) {
+            match renew().await {
+                Ok(next) => {
+                    tracing::info!(member = %next.peer(), until = next.validity().until(), "certificate renewed");
+                    current.replace(next);
+                }
+                Err(error) => complain(&identity, &*error),
+            }
+        }
+        // Also after a renewal: to a clock that is ahead the next certificate is old at once.
+        let pause = current.get().validity().pause(SystemTime::now());
+        let is_in_grace = current.get().validity().is_in_grace(identity.peer(), SystemTime::now() + EXPIRED_AGAIN);
+        let pause = if is_in_grace { pause.min(EXPIRED_AGAIN) } else { pause };
+        let is_still_wanted = wanted.is_about(&current.get());
+        let pause = if is_still_wanted { pause.min(again) } else { pause };
+        again = if is_still_wanted { WANTED_AGAIN_MAX.min(again * 2) } else { WANTED_AGAIN_MIN };
+        tokio::select! {
+            () = sleep(pause) => {}
+            () = wanted.changed() => {}
+        }
+    }
+}
+
+fn complain(identity: &Identity, error: &(dyn std::error::Error + 'static)) {
+    let member = identity.peer();
+    let causes = std::iter::successors(error.source(), |&cause| cause.source());
+    let cause = causes.last().map(ToString::to_string).unwrap_or_default();
+    match identity.validity().ended(member, SystemTime::now()) {
+        Some(ended) => tracing::error!(%member, %error, cause, "{ended}"),
+        None => {
+            let until = identity.validity().until();
+            tracing::warn!(%member, until, %error, cause, "the certificate could not be renewed; it is tried again");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_machine::{ClusterId, ControllerId};
+    use quorumfence_node_pki::authority::NODE_LIFE;
+    use quorumfence_node_pki::directory::{ControllerDescription, ControllerFiles, Entry, draw_cluster_key};
+    use quorumfence_node_pki::identity::Peer;
+
+    use super::*;
+
+    #[test]
+    fn a_controller_that_was_off_for_too_long_lets_itself_in() {
+        let place = tempfile::tempdir().expect("a directory");
+        let (now, controller) = (SystemTime::now(), ControllerId(1));
+        let authority = Authority::create(&ClusterId([7; 16]), now).expect("an authority");
+        let long_ago = now - NODE_LIFE * 5;
+        let old = authority.issue(&Peer::Controller(controller), long_ago, LogIndex(0)).expect("an identity");
+        let files = ControllerFiles {
+            description: &ControllerDescription { cluster: ClusterId([7; 16]), cluster_name: "lab".into(), controller },
+            authority: &authority,
+            identity: &old,
+            cluster_key: &draw_cluster_key().expect("entropy"),
+            entry: Entry::Founds,
+        };
+        let directory = ControllerDirectory::create(&place.path().join("c"), &files).expect("nothing is there");
+        let identity = good_identity(&directory, &authority).expect("it can sign");
+        identity.verify(now).expect("it is good again");
+        let kept = good_identity(&directory, &authority).expect("it was kept");
+        assert_eq!(kept.certificate_pem(), identity.certificate_pem(), "once is enough");
+    }
+}

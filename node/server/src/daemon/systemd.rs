@@ -1,0 +1,129 @@
+//! What a service manager hears of a node, and the signals by which the node is told what to do.
+//!
+//! systemd names a socket in `NOTIFY_SOCKET`; without it nobody listens and nothing is said. See sd_notify(3).
+
+use std::time::Duration;
+
+use sd_notify::NotifyState;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::time::{Interval, MissedTickBehavior, interval, timeout};
+
+use crate::api::health::Check;
+use crate::config;
+use crate::config::reload::{Reload, differences};
+use crate::net::https::with_causes;
+
+/// No sign of life is given during a reload, so a name server that is silent may not hold it for long.
+const RELOAD_LIMIT: Duration = Duration::from_secs(3);
+
+/// Signs of life in the time that the service manager is ready to wait for one.
+const SIGNS_PER_PATIENCE: u32 = 3;
+
+/// What a node is told to do.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Told {
+    /// To end in order.
+    Stop,
+    /// To read its configuration again.
+    Reload,
+    /// To show that it lives.
+    Live,
+}
+
+/// A node's line to whoever runs it.
+#[derive(Debug)]
+pub(crate) struct Line {
+    terminate: Signal,
+    interrupt: Signal,
+    hangup: Signal,
+    pulse: Option<Interval>,
+}
+
+impl Line {
+    /// Says that the node is ready. From here on no signal ends the process by itself.
+    pub(crate) fn begin() -> std::io::Result<Self> {
+        let pulse = sd_notify::watchdog_enabled().map(|patience| {
+            let mut pulse = interval(patience / SIGNS_PER_PATIENCE);
+            pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            pulse
+        });
+        let service = Self {
+            terminate: signal(SignalKind::terminate())?,
+            interrupt: signal(SignalKind::interrupt())?,
+            hangup: signal(SignalKind::hangup())?,
+            pulse,
+        };
+        tell(&[NotifyState::Ready]);
+        Ok(service)
+    }
+
+    /// Waits until there is something to do. May be dropped at any moment.
+    pub(crate) async fn told(&mut self) -> Told {
+        let pulse = async {
+            match &mut self.pulse {
+                Some(pulse) => pulse.tick().await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::select! {
+            _ = self.terminate.recv() => Told::Stop,
+            _ = self.interrupt.recv() => Told::Stop,
+            _ = self.hangup.recv() => Told::Reload,
+            _ = pulse => Told::Live,
+        }
+    }
+
+    /// Tells the service manager that the node lives, if its own loops say so. A node that hangs says nothing, and is started
+    /// again.
+    pub(crate) async fn show_life(&self, live: impl Future<Output = Vec<Check>>) {
+        let Some(pulse) = &self.pulse else { return };
+        match timeout(pulse.period(), live).await {
+            Ok(checks) if checks.iter().all(|check| check.trouble.is_none()) => tell(&[NotifyState::Watchdog]),
+            Ok(checks) => {
+                tracing::warn!(?checks, "this node does not do its work; the service manager may start it again")
+            }
+            Err(_) => tracing::warn!("this node does not answer itself; the service manager may start it again"),
+        }
+    }
+}
+
+/// Has the configuration read again, while the service manager waits. `present` is what is in force, before and after.
+///
+/// `apply` MUST change nothing when it fails, and nothing before its last wait.
+pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
+    present: &mut C,
+    read: impl Fn() -> Result<C, config::Error>,
+    apply: impl AsyncFnOnce(&C) -> Result<(), E>,
+) {
+    tell(&[NotifyState::Reloading]);
+    let taken = async {
+        let read = read().map_err(|error| with_causes(&error))?;
+        let next = present.reloaded(&read)?;
+        let applied = timeout(RELOAD_LIMIT, apply(&next)).await.map_err(|_| "an address was not resolved in time")?;
+        applied.map_err(|error| with_causes(&error))?;
+        Ok::<_, String>((next, read))
+    };
+    match taken.await {
+        Ok((next, read)) => {
+            tracing::info!(in_force = ?differences([&*present, &next]), "the configuration was read again");
+            let waiting = differences([&next, &read]);
+            if !waiting.is_empty() {
+                tracing::warn!(?waiting, "some keys hold only once this node is started again");
+            }
+            *present = next;
+        }
+        Err(why) => tracing::error!(why, "the configuration was not taken; this node goes on with the one that it has"),
+    }
+    tell(&[NotifyState::Ready]);
+}
+
+/// Says that the node ends in order.
+pub(crate) fn ends() {
+    tell(&[NotifyState::Stopping]);
+}
+
+fn tell(states: &[NotifyState<'_>]) {
+    if let Err(error) = sd_notify::notify(states) {
+        tracing::warn!(%error, "the service manager does not hear this node, and may start it again");
+    }
+}

@@ -1,0 +1,12 @@
+//! Controller and agent daemons: service layer, APIs, networking, configuration and telemetry.
+
+pub mod agent_protocol;
+pub mod api;
+pub mod config;
+pub mod daemon;
+#[cfg(test)]
+mod loop_tests;
+pub mod net;
+pub mod production;
+mod service;
+pub mod telemetry;

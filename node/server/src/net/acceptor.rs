@@ -1,0 +1,121 @@
+//! The port that members call: one handshake for all, and then gRPC or an agent's line.
+//!
+//! What grows with the number of hosts has a thread of its own: the door, the handshakes and the lines. Only gRPC, and with it
+//! consensus, comes over to the controller's runtime, once its handshake is done.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use quorumfence_node_core::environment::Environment;
+use tokio::net::TcpListener;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+use tonic::transport::Server;
+use tonic::transport::server::Connected;
+use tower::service_fn;
+
+use super::connection_limiter::{Door, Visit};
+use super::isolated_runtime::Apart;
+use super::tls::stream::Secured;
+use super::tls::{Handshakes, WAITING_MAX};
+use crate::agent_protocol::server;
+use crate::api::Node;
+use crate::api::grpc::Faces;
+use crate::daemon::controller::Error;
+
+/// A connection that is silent for this long is asked whether it lives.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A connection that does not answer in this time is cut.
+const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Requests over one connection at once; the caller keeps what is more until one is answered.
+const STREAMS_MAX: u32 = 256;
+
+/// How often the thread of the lines shows that it has its turn.
+const PULSE: Duration = Duration::from_millis(100);
+
+/// Serves until `closed` says so. Lines and streams of appends end then, and requests that are under way may still be answered.
+pub(crate) async fn serve<E: Environment>(
+    node: &Arc<Node<E>>,
+    listener: TcpListener,
+    mut closed: watch::Receiver<bool>,
+) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
+    let door = Door::new(Arc::clone(&node.register));
+    let apart = Apart::start("lines").await.map_err(Error::Thread)?;
+    let incoming = {
+        let _inside = apart.runtime().enter();
+        let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
+        Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?
+    };
+    let (for_grpc, calls) = mpsc::channel(WAITING_MAX);
+    let mut tasks = JoinSet::new();
+    tasks.spawn_on(sort(Arc::clone(node), door.clone(), incoming, for_grpc), apart.runtime());
+    let controller = node.controller.clone();
+    controller.note_listening();
+    let pulse = async move {
+        loop {
+            sleep(PULSE).await;
+            controller.note_listening();
+        }
+    };
+    tasks.spawn_on(pulse, apart.runtime());
+    // The thread ends when the server takes no more calls.
+    let calls = stream::unfold((calls, tasks, apart), |(mut calls, tasks, apart)| async move {
+        let connection = calls.recv().await?;
+        if let Err(error) = connection.below().socket().move_here() {
+            tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
+        }
+        Some((Ok::<_, Infallible>(connection), (calls, tasks, apart)))
+    });
+    let behind = Arc::new((door, Faces::of(node, closed.clone())));
+    let answer = service_fn(move |request| {
+        let behind = Arc::clone(&behind);
+        async move {
+            let (door, faces) = &*behind;
+            Ok::<_, Infallible>(door.admit(faces, request).await)
+        }
+    });
+    let grpc = Server::builder()
+        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
+        .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
+        .max_concurrent_streams(STREAMS_MAX);
+    let mut server = JoinSet::new();
+    server.spawn(grpc.serve_with_incoming_shutdown(answer, calls, async move {
+        if closed.wait_for(|closed| *closed).await.is_err() {
+            tracing::debug!("the controller was dropped");
+        }
+    }));
+    Ok(server)
+}
+
+/// Serves the lines among the connections, and hands the others on.
+///
+/// It runs where the lines do: tokio prefers its own thread's tasks to those from another, so a line that was started from there would
+/// wait while more and more hands are shaken.
+async fn sort<E: Environment>(
+    node: Arc<Node<E>>,
+    door: Door,
+    mut incoming: Handshakes<Visit>,
+    for_grpc: mpsc::Sender<Secured<Visit>>,
+) {
+    let mut lines = JoinSet::new();
+    while let Some(Ok(connection)) = incoming.next().await {
+        while let Some(ended) = lines.try_join_next() {
+            if let Err(error) = ended {
+                tracing::error!(%error, "an agent's line failed by a mistake of this program");
+            }
+        }
+        if connection.is_line() {
+            let presented = connection.connect_info();
+            door.note_line(&presented);
+            let backlog = connection.below().socket().backlog();
+            lines.spawn(server::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
+        } else if for_grpc.send(connection).await.is_err() {
+            return;
+        }
+    }
+}

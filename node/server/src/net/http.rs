@@ -1,0 +1,302 @@
+//! Ports over HTTP: the one that monitoring reads, and that of Masakari's clients, which may have a certificate.
+//!
+//! A connection lives briefly, and there are few at once, shared between addresses: whoever holds
+//! connections open keeps nobody else from an answer, and a probe that finds none could end this process.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::pin::pin;
+use std::time::Duration;
+
+use axum::Router;
+use axum::extract::Request;
+use axum::http::HeaderValue;
+use axum::http::header::CONNECTION;
+use axum::middleware::map_request;
+use futures_util::{FutureExt, TryFutureExt};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto::Builder;
+use hyper_util::service::TowerToHyperService;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{Instant, sleep, timeout};
+use tower::{ServiceExt, service_fn};
+
+use super::https::{Certificate, Shown};
+use super::slots::{Crowd, Number};
+use crate::api::masakari::certificates::ClientCertificate;
+
+/// Many times what a few scrapers and probes open at once.
+const PROBES_MAX: usize = 64;
+
+/// When a host dies, the monitors of all others report it at once, and behind a proxy from one address.
+const CLIENTS_MAX: usize = 256;
+
+/// What is held of a request's head, which anybody may send. Hyper's own limit is four times as much.
+const HEAD_BYTES_MAX: usize = 100 << 10;
+
+/// How long a connection may live that asks how this node is: the answer and a slow network fit in many times over.
+const PROBE_LIFE: Duration = Duration::from_secs(10);
+
+/// How long a request may take that changes something: two reads and a change may each wait for an election.
+const CHANGE_LIFE: Duration = Duration::from_secs(35);
+
+/// A connection takes further requests until it is this old; the answer after that says that it ends, so no request crosses its end.
+const REUSE: Duration = Duration::from_secs(2);
+
+/// A connection is closed when the head of its next request does not come in this time.
+const HEAD_PATIENCE: Duration = Duration::from_secs(10);
+
+/// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
+const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+
+/// A port that cannot be taken.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
+pub struct NotTaken {
+    address: String,
+    #[source]
+    source: std::io::Error,
+}
+
+/// Takes a port.
+pub(crate) async fn listen(address: &str) -> Result<TcpListener, NotTaken> {
+    TcpListener::bind(address).await.map_err(|source| NotTaken { address: address.into(), source })
+}
+
+/// Who calls at a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Callers {
+    /// Monitoring, which asks one thing now and then.
+    Probes,
+    /// Clients of an API, which may ask one thing after the other over one connection.
+    Clients,
+}
+
+impl Callers {
+    /// Returns how many connections there are at most.
+    fn places(self) -> usize {
+        match self {
+            Self::Probes => PROBES_MAX,
+            Self::Clients => CLIENTS_MAX,
+        }
+    }
+
+    /// Returns how long a connection lives at most.
+    fn life(self) -> Duration {
+        match self {
+            Self::Probes => PROBE_LIFE,
+            Self::Clients => REUSE + HEAD_PATIENCE + CHANGE_LIFE,
+        }
+    }
+}
+
+/// What a port answers with.
+#[derive(Debug)]
+pub(crate) struct Site {
+    routes: Router,
+    callers: Callers,
+    tls: Option<Shown>,
+    _renewal: JoinSet<()>,
+}
+
+impl Site {
+    /// Answers over plain HTTP.
+    pub(crate) fn plain(routes: Router, callers: Callers) -> Self {
+        Self { routes, callers, tls: None, _renewal: JoinSet::new() }
+    }
+
+    /// Answers over TLS.
+    pub(crate) fn secured(routes: Router, callers: Callers, certificate: Certificate) -> Self {
+        let (tls, mut renewal) = (Some(certificate.shown()), JoinSet::new());
+        renewal.spawn(certificate.follow());
+        Self { routes: routes.layer(map_request(said_to_be_secured)), callers, tls, _renewal: renewal }
+    }
+}
+
+/// A port that answers until it is dropped.
+#[derive(Debug)]
+pub(crate) struct Port {
+    address: String,
+    site: watch::Sender<Site>,
+    _server: JoinSet<()>,
+}
+
+impl Port {
+    /// Takes a port for a configuration, unless `present` is that one. Nothing changes until the claim is served.
+    pub(crate) async fn claim(present: Option<&Self>, address: Option<&str>) -> Result<Option<Claim>, NotTaken> {
+        let Some(address) = address else { return Ok(None) };
+        if present.is_some_and(|port| port.address == address) {
+            return Ok(Some(Claim::Held));
+        }
+        Ok(Some(Claim::Taken { address: address.into(), listener: listen(address).await? }))
+    }
+}
+
+/// The right to answer at a port.
+#[derive(Debug)]
+pub(crate) enum Claim {
+    /// This node answers there already.
+    Held,
+    /// Nobody answers there yet.
+    Taken { address: String, listener: TcpListener },
+}
+
+impl Claim {
+    /// Answers with `site`, in the place of `present`. Where the port stays, requests under way end as they began.
+    pub(crate) fn serve(self, present: Option<Port>, site: Site) -> Port {
+        match self {
+            Self::Held => {
+                let port = present.expect("it was claimed because it is there");
+                port.site.send_replace(site);
+                port
+            }
+            Self::Taken { address, listener } => {
+                let (site, mut server) = (watch::Sender::new(site), JoinSet::new());
+                server.spawn(accept(listener, site.subscribe()));
+                Port { address, site, _server: server }
+            }
+        }
+    }
+}
+
+/// Links in answers begin as what was asked does; a proxy in front of a plain port says so in the same way.
+async fn said_to_be_secured(mut request: Request) -> Request {
+    request.headers_mut().insert("x-forwarded-proto", HeaderValue::from_static("https"));
+    request
+}
+
+async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
+    let mut connections = JoinSet::new();
+    let mut crowd = Crowd::new(site.borrow().callers.places());
+    let mut inside: BTreeMap<Number, (IpAddr, AbortHandle)> = BTreeMap::new();
+    loop {
+        tokio::select! {
+            Some(ended) = connections.join_next(), if !connections.is_empty() => {
+                inside.retain(|number, (from, connection)| {
+                    let stays = !connection.is_finished();
+                    if !stays {
+                        crowd.leave(*from, *number);
+                    }
+                    stays
+                });
+                if let Err(error) = ended {
+                    tracing::debug!(%error, "a connection over HTTP was cut off");
+                }
+            }
+            accepted = listener.accept() => match accepted {
+                Ok((stream, from)) => {
+                    let (number, goes) = crowd.enter(from.ip());
+                    if let Some((_, connection)) = goes.and_then(|number| inside.remove(&number)) {
+                        connection.abort();
+                    }
+                    let answer = answer(stream, site.clone(), inside.len());
+                    inside.insert(number, (from.ip(), connections.spawn(answer)));
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "somebody could not connect over HTTP");
+                    sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+}
+
+async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usize) {
+    let (routes, callers, tls) = {
+        let site = site.borrow_and_update();
+        (site.routes.clone(), site.callers, site.tls.clone())
+    };
+    if let Err(error) = stream.set_nodelay(true) {
+        tracing::debug!(%error, "short answers over HTTP may wait");
+    }
+    // Connections that wait for a further request must not be why one with a request under way is pushed out.
+    let is_kept = callers == Callers::Clients && others <= CLIENTS_MAX / 2;
+    let answered = async {
+        let Some(tls) = tls else { return exchange(stream, routes, is_kept, None, site).await };
+        let Some(acceptor) = tls.acceptor() else { return };
+        match acceptor.accept(stream).await {
+            Ok(stream) => {
+                let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+                let shown = shown.map(|certificate| ClientCertificate(certificate.to_vec().into()));
+                exchange(stream, routes, is_kept, shown, site).await;
+            }
+            Err(error) => tracing::debug!(%error, "a client of HTTPS did not finish its handshake"),
+        }
+    };
+    if timeout(callers.life(), answered).await.is_err() {
+        tracing::debug!("a request over HTTP was cut off; it took too long");
+    }
+}
+
+/// Answers with `routes`, which know the tokens of when the connection was opened. So a change of the site ends it: at once, or after
+/// its first request or the one that is under way.
+async fn exchange(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    routes: Router,
+    is_kept: bool,
+    shown: Option<ClientCertificate>,
+    mut site: watch::Receiver<Site>,
+) {
+    let (opened, (asks, mut asked)) = (Instant::now(), watch::channel(()));
+    let routes = service_fn(move |mut request: Request<_>| {
+        asks.send_replace(());
+        if let Some(shown) = &shown {
+            request.extensions_mut().insert(shown.clone());
+        }
+        routes.clone().oneshot(request).map_ok(move |mut answer| {
+            if opened.elapsed() > REUSE {
+                answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            answer
+        })
+    });
+    let mut server = Builder::new(TokioExecutor::new()).http1_only();
+    server.http1().keep_alive(is_kept).max_buf_size(HEAD_BYTES_MAX);
+    server.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_PATIENCE);
+    let mut connection = pin!(server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
+    let ended = tokio::select! {
+        biased;
+        _ = asked.changed().then(|_| site.changed()) => {
+            connection.as_mut().graceful_shutdown();
+            connection.await
+        }
+        ended = connection.as_mut() => ended,
+    };
+    if let Err(error) = ended {
+        tracing::debug!(%error, "a request over HTTP was not answered");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::sync::Barrier;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn two_hundred_monitors_behind_one_proxy_all_get_their_answer() {
+        const MONITORS: usize = 200;
+        let all = Arc::new(Barrier::new(MONITORS));
+        let routes = Router::new().fallback(move || async move { all.wait().map(drop).await });
+        let listener = listen("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let port = Claim::Taken { address, listener }.serve(None, Site::plain(routes, Callers::Clients));
+        let mut monitors = Vec::new();
+        for _ in 0..MONITORS {
+            let mut monitor = TcpStream::connect(&port.address).await.unwrap();
+            monitor.write_all(b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await.unwrap();
+            monitors.push(monitor);
+        }
+        for (number, mut monitor) in monitors.into_iter().enumerate() {
+            let mut answer = String::new();
+            monitor.read_to_string(&mut answer).await.unwrap();
+            assert!(answer.starts_with("HTTP/1.1 200"), "monitor {number}: {answer:?}");
+        }
+    }
+}

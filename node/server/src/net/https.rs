@@ -1,0 +1,222 @@
+//! The certificate of a port whose clients do not know the cluster's authority. Somebody else renews its files, so they are
+//! read again while the port is open: a bad pair changes nothing.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorumfence_node_pki::file;
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::danger::ClientCertVerifier;
+use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::{RootCertStore, ServerConfig};
+use sha2::{Digest, Sha256};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+use tokio_rustls::TlsAcceptor;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer;
+
+/// Between two looks at the files.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// Why a certificate cannot be shown.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    /// A file cannot be read, or others can read the key.
+    #[error("the certificate of HTTPS cannot be read")]
+    File(#[from] file::Error),
+    /// The first file holds something else.
+    #[error("{} holds no certificate in PEM form; write the server's certificate there, and those that signed it behind it", path.display())]
+    NoCertificate { path: PathBuf },
+    /// The second file holds something else.
+    #[error("{} holds no private key in PEM form; write the key of the certificate there", path.display())]
+    NoKey { path: PathBuf },
+    /// Nobody knows whose certificates let clients in.
+    #[error("the authorities that sign certificates of clients cannot be read")]
+    Authorities(#[source] file::Error),
+    /// The third file holds something else.
+    #[error("{} has something else than certificates of authorities (CA:TRUE) in PEM form, or nothing", path.display())]
+    NoAuthority { path: PathBuf },
+    /// Each is what it should be, and they do not belong together.
+    #[error("the key in {} does not fit the certificate in {}", key.display(), certificate.display())]
+    NoPair {
+        key: PathBuf,
+        certificate: PathBuf,
+        #[source]
+        source: rustls::Error,
+    },
+}
+
+/// A certificate and its key, as two files have them.
+#[derive(Debug)]
+pub(crate) struct Certificate {
+    files: Files,
+    /// What the files held at the last look. Who is writing them has not ended while it changes.
+    held: Option<Hash>,
+    /// What was shown or refused last.
+    judged: Option<Hash>,
+    /// What was said last about what is wrong: it is not said again and again.
+    complaint: String,
+    shown: watch::Sender<Option<Arc<ServerConfig>>>,
+}
+
+/// What shows the newest good certificate to whoever connects.
+#[derive(Debug, Clone)]
+pub(crate) struct Shown(watch::Receiver<Option<Arc<ServerConfig>>>);
+
+/// Where a port's certificate is, and who signs those of its clients, if they show any.
+#[derive(Debug, Clone)]
+pub(crate) struct Files {
+    pub(crate) certificate: PathBuf,
+    pub(crate) key: PathBuf,
+    pub(crate) client_ca: Option<PathBuf>,
+}
+
+/// What the files held.
+struct Held {
+    certificate: String,
+    key: String,
+    client_ca: Option<String>,
+}
+
+type Hash = [u8; 32];
+
+impl Certificate {
+    /// Reads the files. Where they are no use, nobody is answered until they are: a controller votes without them.
+    pub(crate) fn open(files: Files) -> Self {
+        let (held, judged, complaint) = (None, None, String::new());
+        let mut opened = Self { files, held, judged, complaint, shown: watch::Sender::new(None) };
+        let read = opened.files.read();
+        opened.held = read.as_ref().ok().map(Held::hash);
+        opened.judge(read);
+        opened
+    }
+
+    /// Returns what a port shows, also once the files have changed.
+    pub(crate) fn shown(&self) -> Shown {
+        Shown(self.shown.subscribe())
+    }
+
+    /// Looks at the files again and again.
+    pub(crate) async fn follow(mut self) {
+        loop {
+            sleep(LOOK).await;
+            let files = self.files.clone();
+            if let Ok(read) = spawn_blocking(move || files.read()).await {
+                self.judge(read);
+            }
+        }
+    }
+
+    fn judge(&mut self, read: Result<Held, Error>) {
+        let made = read.and_then(|held| {
+            let hash = held.hash();
+            let is_whole = self.held.replace(hash) == Some(hash);
+            if !is_whole || self.judged.replace(hash) == Some(hash) {
+                return Ok(None);
+            }
+            self.files.tls(&held).map(Some)
+        });
+        match made {
+            // It is worth a word again once it could be read between.
+            Ok(None) => self.complaint.clear(),
+            Ok(Some(tls)) => {
+                self.complaint.clear();
+                self.shown.send_replace(Some(tls));
+                tracing::info!(certificate = %self.files.certificate.display(), "HTTPS shows this certificate from now on");
+            }
+            Err(error) => {
+                if matches!(error, Error::Authorities(_) | Error::NoAuthority { .. }) {
+                    // Who took them away wants nobody to be let in by them.
+                    self.shown.send_replace(None);
+                    self.judged = None;
+                }
+                let why = with_causes(&error);
+                if self.complaint != why {
+                    let is_shown = self.shown.borrow().is_some();
+                    let until = if is_shown { "the last good one is shown" } else { "nobody is answered over HTTPS" };
+                    tracing::error!(why, "a certificate cannot be used; until it can, {until}");
+                    self.complaint = why;
+                }
+            }
+        }
+    }
+}
+
+/// Returns an error's words and those of everything behind it.
+pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
+    let causes = std::iter::successors(Some(error), |error| error.source());
+    causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+}
+
+impl Shown {
+    /// Returns nothing while there is no certificate.
+    pub(crate) fn acceptor(&self) -> Option<TlsAcceptor> {
+        self.0.borrow().clone().map(TlsAcceptor::from)
+    }
+}
+
+impl Held {
+    fn hash(&self) -> Hash {
+        let Self { certificate, key, client_ca } = self;
+        let hash = Sha256::new().chain_update(certificate).chain_update([0]).chain_update(key);
+        hash.chain_update([0]).chain_update(client_ca.as_deref().unwrap_or_default()).finalize().into()
+    }
+}
+
+impl Files {
+    /// Says why they are no use as they are.
+    pub(crate) fn check(&self) -> Result<(), String> {
+        self.read().and_then(|held| self.tls(&held)).map(drop).map_err(|error| with_causes(&error))
+    }
+
+    fn read(&self) -> Result<Held, Error> {
+        let client_ca = self.client_ca.as_deref().map(file::read).transpose().map_err(Error::Authorities)?;
+        Ok(Held { certificate: file::read(&self.certificate)?, key: file::read_private(&self.key)?, client_ca })
+    }
+
+    fn tls(&self, held: &Held) -> Result<Arc<ServerConfig>, Error> {
+        let no_certificate = || Error::NoCertificate { path: self.certificate.clone() };
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(held.certificate.as_bytes()).collect();
+        let chain = chain.ok().filter(|chain| !chain.is_empty()).ok_or_else(no_certificate)?;
+        let key = PrivateKeyDer::from_pem_slice(held.key.as_bytes());
+        let key = key.map_err(|_| Error::NoKey { path: self.key.clone() })?;
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_safe_default_protocol_versions()
+            .expect("the provider has cipher suites for both versions of TLS");
+        let config = match self.client_ca.as_deref().zip(held.client_ca.as_deref()) {
+            Some((path, text)) => config.with_client_cert_verifier(verifier(provider, path, text)?),
+            None => config.with_no_client_auth(),
+        };
+        let mut config = config.with_single_cert(chain, key).map_err(|source| {
+            let Self { certificate, key, .. } = self.clone();
+            Error::NoPair { key, certificate, source }
+        })?;
+        config.alpn_protocols = vec![b"http/1.1".to_vec()];
+        // A session that goes on does not ask again whether its certificate still counts.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        Ok(Arc::new(config))
+    }
+}
+
+/// Returns what looks at the certificates of clients. Who shows none may have a token.
+fn verifier(provider: Arc<CryptoProvider>, path: &Path, text: &str) -> Result<Arc<dyn ClientCertVerifier>, Error> {
+    let no_authority = || Error::NoAuthority { path: path.into() };
+    let mut roots = RootCertStore::empty();
+    for authority in CertificateDer::pem_slice_iter(text.as_bytes()) {
+        let authority = authority.ok().filter(may_sign).ok_or_else(no_authority)?;
+        roots.add(authority).map_err(|_| no_authority())?;
+    }
+    let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
+    verifier.allow_unauthenticated().build().map_err(|_| no_authority())
+}
+
+/// Returns whether a certificate is an authority's: a client's own would let its holder sign others.
+fn may_sign(certificate: &CertificateDer<'_>) -> bool {
+    X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| parsed.is_ca())
+}

@@ -1,0 +1,106 @@
+//! How often one person or agent is answered by one controller.
+//!
+//! Whoever asks one thing after the other is only slowed down. Whoever asks much at once is refused, because a request that
+//! waits holds one of the turns that everybody of that name shares. Each costly question has a rate of its own, so a script that
+//! lists hosts without end does not keep its owner from disarming.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorumfence_node_pki::identity::Peer;
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::net::rate_limit;
+
+/// Questions whose work grows with the cluster or its history.
+const COSTLY: [&str; 9] = [
+    "AuditList",
+    "Backup",
+    "CertificateList",
+    "EventList",
+    "Examine",
+    "Explain",
+    "Foresee",
+    "HostList",
+    "InstanceList",
+];
+
+/// Until when what each person asked takes their time. It outlives connections, or hanging up would be a way around it.
+#[derive(Debug, Default)]
+pub(crate) struct Rates(BTreeMap<(Peer, Option<&'static str>), Instant>);
+
+impl Rates {
+    /// Returns how long a request has to wait that arrives at `now`, or why it is not looked at.
+    pub(crate) fn wait(&mut self, peer: &Peer, path: &str, now: Instant) -> Result<Duration, Status> {
+        let method = path.strip_prefix("/fencing.v1.Cluster/");
+        let costly = COSTLY.into_iter().find(|costly| method == Some(costly));
+        let per_second = match (peer, costly) {
+            // The cluster decides with their requests.
+            (Peer::Controller(_), _) => return Ok(Duration::ZERO),
+            // Its line has a pace of its own. Here it renews its certificate, which costs a quorum's word and a signature.
+            (Peer::Agent(_), _) => 20,
+            // More than a log commits: `bench commit` measures the cluster, and not this.
+            (Peer::Operator(_), None) => 100_000,
+            (Peer::Operator(_), Some(_)) => 100,
+            (Peer::Reader(_), None) => 1000,
+            (Peer::Reader(_), Some(_)) => 20,
+        };
+        let taken_until = self.0.entry((peer.clone(), costly)).or_insert(now);
+        rate_limit::wait(taken_until, per_second, now).ok_or_else(|| {
+            Status::resource_exhausted(format!(
+                "{peer} sends more than {per_second} such requests a second, so this one was not looked at; ask less often, or \
+                 let each program join under a name of its own"
+            ))
+        })
+    }
+
+    /// Lets go of those who have their whole advance again.
+    pub(crate) fn forget(&mut self, now: Instant) {
+        self.0.retain(|_, taken_until| *taken_until > now);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOSTS: &str = "/fencing.v1.Cluster/HostList";
+    const DISARM: &str = "/fencing.v1.Cluster/Disarm";
+
+    /// Returns how many requests of one moment are let in, a quarter of a million at most.
+    fn taken(rates: &mut Rates, peer: &str, path: &str, now: Instant) -> usize {
+        let peer = peer.parse().expect("a member");
+        (0..250_000).take_while(|_| rates.wait(&peer, path, now).is_ok()).count()
+    }
+
+    #[test]
+    fn a_flood_counts_against_its_own_person_and_question_alone() {
+        let (mut rates, now) = (Rates::default(), Instant::now());
+        let floods = [
+            ("ada.operator", HOSTS),
+            ("ada.operator", DISARM),
+            ("bob.operator", HOSTS),
+            ("wall.reader", HOSTS),
+            ("wall.reader", DISARM),
+            ("host1.agent", "/fencing.v1.Renewal/Renew"),
+            ("controller-1", HOSTS),
+        ];
+        assert_eq!(
+            floods.map(|(peer, path)| taken(&mut rates, peer, path, now)),
+            [216, 200_016, 216, 56, 2016, 56, 250_000]
+        );
+        let later = now + Duration::from_secs(1);
+        rates.forget(later);
+        assert_eq!(taken(&mut rates, "ada.operator", HOSTS, later), 100);
+        rates.forget(later + rate_limit::ADVANCE * 2);
+        assert_eq!(rates.0, BTreeMap::new());
+    }
+
+    #[test]
+    fn whoever_waits_for_each_answer_is_slowed_and_never_refused() {
+        let (mut rates, began, peer) = (Rates::default(), Instant::now(), Peer::Reader("wall".into()));
+        let ended = (0..240).fold(began, |now, _| now + rates.wait(&peer, HOSTS, now).expect("it waits"));
+        assert_eq!(ended - began, Duration::from_secs(10));
+    }
+}

@@ -1,0 +1,112 @@
+//! A connection over TLS that ends when the certificate of its other end is revoked, or its authority retired.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, select};
+use quorumfence_node_pki::claims::Bearer;
+use quorumfence_node_pki::identity::{AGENT_PROTOCOL, Identity, Peer, is_vouched_for};
+use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::revocation::Register;
+use rustls::pki_types::CertificateDer;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::sync::watch;
+use tokio_rustls::server::TlsStream;
+use tonic::transport::server::{Connected, TcpConnectInfo};
+
+/// One connection, with its handshake behind it.
+pub(crate) struct Secured<C> {
+    stream: TlsStream<C>,
+    /// Ends when the connection does. Nothing for whoever shows no certificate, or one that is refused anyway.
+    cut: Option<BoxFuture<'static, ()>>,
+    is_cut: bool,
+}
+
+impl<C> Secured<C> {
+    /// `own` MUST have seen no later identity than the one that shook hands.
+    pub(crate) fn new(stream: TlsStream<C>, register: &Register, own: watch::Receiver<Arc<Identity>>) -> Self {
+        let chain = stream.get_ref().1.peer_certificates();
+        let cut = chain.and_then(|chain| {
+            let (revoked, retired) = (register.came(chain.first()?)?, retired(chain.to_vec(), own));
+            Some(select(revoked.boxed(), retired.boxed()).map(drop).boxed())
+        });
+        Self { stream, cut, is_cut: false }
+    }
+
+    /// Returns the connection under the TLS.
+    pub(crate) fn below(&self) -> &C {
+        self.stream.get_ref().0
+    }
+
+    /// Returns whether the other end asked for an agent's line, and not for gRPC.
+    pub(crate) fn is_line(&self) -> bool {
+        self.stream.get_ref().1.alpn_protocol() == Some(AGENT_PROTOCOL)
+    }
+}
+
+/// Ends when this node trusts the signer of a chain no more.
+///
+/// Not for an agent: its line is months older than its certificate, and all hosts would fall silent at once. One that was left
+/// behind is revoked, which cuts it; so a certificate does not stay that names an entry to come, which no revocation reaches.
+async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<Arc<Identity>>) {
+    while own.changed().await.is_ok() {
+        let present = Arc::clone(&own.borrow_and_update());
+        let may_stay = |bearer: Bearer| matches!(bearer.peer, Peer::Agent(_)) && bearer.as_of <= present.as_of();
+        let stays = chain.first().is_some_and(|leaf| Bearer::of_der(leaf).is_ok_and(may_stay));
+        if !stays && !is_vouched_for(&chain, present.authority_pem()) {
+            return;
+        }
+    }
+    std::future::pending::<()>().await;
+}
+
+impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for Secured<C> {
+    type ConnectInfo = Presented;
+
+    fn connect_info(&self) -> Presented {
+        Presented::of(self.stream.connect_info())
+    }
+}
+
+/// Whoever serves a connection reads all the time, so reading is where it ends.
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<C> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        if this.cut.as_mut().is_some_and(|cut| cut.poll_unpin(cx).is_ready()) {
+            (this.cut, this.is_cut) = (None, true);
+        }
+        if this.is_cut {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()));
+        }
+        Pin::new(&mut this.stream).poll_read(cx, buf)
+    }
+}
+
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Secured<C> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.get_mut().stream).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.get_mut().stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.get_mut().stream).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,61 @@
+//! What production runs on: the only place that names the system's clock, network, database and devices together.
+
+mod devices;
+pub(crate) mod failpoints;
+mod hypervisor;
+pub(crate) mod probes;
+
+use quorumfence_drivers::hypervisor::nova::Nova;
+use quorumfence_node_core::environment::{AgentEnvironment, Environment};
+use quorumfence_raft::{Folder, Grpc, Point, Rocks, SystemClock, TokioRuntime};
+
+pub use self::devices::SealedDevices;
+pub use self::hypervisor::HostHypervisor;
+pub use self::probes::NetworkProbes;
+use crate::agent_protocol::client::TlsLink;
+
+/// The real world.
+#[derive(Debug)]
+pub struct Production;
+
+impl quorumfence_raft::Environment for Production {
+    type Runtime = TokioRuntime;
+    type Kv = Rocks;
+    type Files = Folder;
+    type Transport = Grpc;
+    type Clock = SystemClock;
+
+    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+        failpoints::pass(point)
+    }
+}
+
+impl Environment for Production {
+    type Devices = SealedDevices;
+    type Probes = NetworkProbes;
+    type Evacuator = Nova;
+
+    fn random() -> u64 {
+        chance()
+    }
+}
+
+impl AgentEnvironment for Production {
+    type Runtime = TokioRuntime;
+    type Clock = SystemClock;
+    type Hypervisor = HostHypervisor;
+    type Link = TlsLink;
+
+    fn random() -> u64 {
+        chance()
+    }
+
+    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+        failpoints::pass(point)
+    }
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is the environment that others get their chance from")]
+fn chance() -> u64 {
+    rand::random()
+}

@@ -1,0 +1,105 @@
+//! Linearizable reads that share a question to the quorum (Ongaro, "Consensus: Bridging Theory and Practice", §6.4).
+//!
+//! Whoever comes while one question is under way waits for the next. Nobody takes the answer to one that was asked before it came: a
+//! change may have been acknowledged since (S7).
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, WeakShared};
+use quorumfence_machine::LogIndex;
+use quorumfence_raft::ReadError;
+use tokio::time::timeout;
+
+/// A question waits for the one before it no longer than this: that one may hang on a leader that is gone.
+const TURN_WITHIN: Duration = Duration::from_millis(20);
+
+type Confirmed = Result<LogIndex, ReadError>;
+type Round = WeakShared<BoxFuture<'static, Confirmed>>;
+
+/// The questions of one controller.
+#[derive(Debug, Default)]
+pub struct Rounds {
+    /// The one that is not asked yet. It lives for as long as somebody waits for it.
+    next: Arc<Mutex<Option<Round>>>,
+    turn: Arc<tokio::sync::Mutex<()>>,
+}
+
+impl Rounds {
+    /// Returns the answer to a question that is asked after this call: the one that `question` makes, or somebody else's.
+    ///
+    /// What it makes MUST ask nothing before it is polled.
+    pub(crate) fn join(
+        &self,
+        question: impl FnOnce() -> BoxFuture<'static, Confirmed>,
+    ) -> impl Future<Output = Confirmed> {
+        let mut open = lock(&self.next);
+        if let Some(round) = open.as_ref().and_then(WeakShared::upgrade) {
+            return round;
+        }
+        let (next, turn, question) = (Arc::clone(&self.next), Arc::clone(&self.turn), question());
+        let round = async move {
+            let _turn = timeout(TURN_WITHIN, turn.lock()).await;
+            // Requests that have arrived with this one come along.
+            tokio::task::yield_now().await;
+            *lock(&next) = None;
+            question.await
+        };
+        let round = round.boxed().shared();
+        *open = round.downgrade();
+        round
+    }
+}
+
+fn lock(next: &Mutex<Option<Round>>) -> MutexGuard<'_, Option<Round>> {
+    next.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use futures_util::future::join_all;
+    use tokio::time::{Instant, sleep};
+
+    use super::*;
+
+    /// Readers come and give up at these milliseconds, and a quorum takes so many. Returns for each the number of the question that
+    /// answered it, and when.
+    async fn answers(takes: u64, readers: &[(u64, u64)]) -> Vec<Option<(u64, u128)>> {
+        let (rounds, asked, began) = (Rounds::default(), Arc::new(AtomicU64::new(0)), Instant::now());
+        let question = || {
+            let asked = Arc::clone(&asked);
+            let answer = async move {
+                let number = asked.fetch_add(1, Ordering::SeqCst) + 1;
+                sleep(Duration::from_millis(takes)).await;
+                Ok(LogIndex(number))
+            };
+            answer.boxed()
+        };
+        let read = async |(comes, goes): (u64, u64)| {
+            sleep(Duration::from_millis(comes)).await;
+            let answer = timeout(Duration::from_millis(goes - comes), rounds.join(question)).await.ok()?;
+            Some((answer.expect("the quorum answers").0, began.elapsed().as_millis()))
+        };
+        join_all(readers.iter().copied().map(read)).await
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_comes_while_a_question_is_under_way_shares_the_next_one() {
+        let readers = [0, 1, 9, 11, 50].map(|comes| (comes, 1000));
+        assert_eq!(answers(10, &readers).await, [(1, 10), (2, 20), (2, 20), (3, 30), (4, 60)].map(Some));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_question_that_hangs_holds_the_next_one_up_for_a_moment_only() {
+        assert_eq!(answers(500, &[(0, 1000), (5, 1000)]).await, [(1, 500), (2, 525)].map(Some));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn who_gives_up_takes_nobodys_answer_along() {
+        assert_eq!(answers(10, &[(0, 99), (1, 15), (2, 99)]).await, [Some((1, 10)), None, Some((2, 20))]);
+        assert_eq!(answers(10, &[(0, 5), (1, 2), (3, 99)]).await, [None, None, Some((2, 15))]);
+    }
+}

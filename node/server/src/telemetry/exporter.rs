@@ -1,0 +1,131 @@
+//! Sends traces to a collector, as OTLP over plain HTTP. The collector is on this machine or in a network that is trusted: it hears the
+//! names of hosts, and no secret.
+
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::{Method, Request, StatusCode, Uri, header};
+use hyper_util::client::legacy::Client;
+use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::rt::TokioExecutor;
+use prost::Message;
+use quorumfence_machine::{ClusterId, ControllerId};
+use quorumfence_node_core::controller::Controller;
+use quorumfence_node_core::environment::Environment;
+use tokio::time::{sleep, timeout};
+
+use super::trace::Tracer;
+use super::trace::otlp::{ExportRequest, KeyValue, Resource, ResourceSpans, ScopeSpans, Span};
+
+/// What waits for a collector that does not answer; the oldest go first. A fence with its recovery makes about ten.
+const SPANS_MAX: usize = 4096;
+
+/// What ends soon after another goes with it.
+const GATHER: Duration = Duration::from_secs(1);
+
+/// Time for a collector to take what it is sent.
+const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+
+/// Pause after a collector did not answer.
+const AGAIN: Duration = Duration::from_secs(10);
+
+/// Where traces go, and who sends them.
+#[derive(Debug)]
+pub(crate) struct Collector {
+    client: Client<HttpConnector, Body>,
+    endpoint: Uri,
+    resource: Resource,
+}
+
+/// Why a collector did not take spans.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error("it does not answer")]
+    Unreachable(#[source] hyper_util::client::legacy::Error),
+    #[error("it does not answer in time")]
+    TimedOut,
+    #[error("it cannot take them now: {0}")]
+    Busy(StatusCode),
+    #[error("it refuses them: {0}")]
+    Refused(StatusCode),
+}
+
+impl Collector {
+    /// `endpoint` MUST have passed the check of the configuration.
+    pub(crate) fn new(endpoint: &str, cluster_name: &str, controller: ControllerId) -> Self {
+        let endpoint = format!("{}/v1/traces", endpoint.trim_end_matches('/'));
+        let attributes = vec![
+            KeyValue::text("service.name", "quorumfence"),
+            KeyValue::text("service.namespace", cluster_name),
+            KeyValue::text("service.instance.id", controller),
+            KeyValue::text("service.version", env!("CARGO_PKG_VERSION")),
+        ];
+        Self {
+            client: Client::builder(TokioExecutor::new()).build_http(),
+            endpoint: endpoint.parse().expect("the configuration was checked"),
+            resource: Resource { attributes },
+        }
+    }
+
+    /// Sends a controller's part of every fence from its moment number `first` on, until dropped.
+    ///
+    /// The leader tells of the whole fence. Where it changes just then, a trace may lack its root or have two.
+    pub(crate) async fn follow<E: Environment>(self, controller: Controller<E>, cluster: ClusterId, first: u64) {
+        let mut tracer = Tracer::new(cluster, controller.replica().id());
+        let leadership = controller.replica().leadership();
+        let mut newest = controller.moments();
+        let (mut next, mut spans, mut is_away) = (first, Vec::new(), false);
+        loop {
+            for moment in controller.moments_from(next) {
+                next = moment.sequence + 1;
+                let leads = leadership.borrow().lead_term.is_some();
+                spans.extend(tracer.take(&moment, leads));
+            }
+            spans.drain(..spans.len().saturating_sub(SPANS_MAX));
+            match self.send(&spans).await {
+                Ok(()) => (spans, is_away) = (Vec::new(), false),
+                Err(error @ Error::Refused(_)) => {
+                    tracing::warn!(collector = %self.endpoint, %error, spans = spans.len(), "traces are lost");
+                    spans.clear();
+                }
+                Err(error) => {
+                    if !is_away {
+                        tracing::warn!(collector = %self.endpoint, %error, "traces wait for their collector");
+                    }
+                    is_away = true;
+                    sleep(AGAIN).await;
+                    continue;
+                }
+            }
+            if newest.wait_for(|newest| *newest >= next).await.is_err() {
+                return;
+            }
+            sleep(GATHER).await;
+        }
+    }
+
+    async fn send(&self, spans: &[Span]) -> Result<(), Error> {
+        if spans.is_empty() {
+            return Ok(());
+        }
+        let scope_spans = vec![ScopeSpans { spans: spans.to_vec() }];
+        let resource_spans = vec![ResourceSpans { resource: Some(self.resource.clone()), scope_spans }];
+        let request = Request::builder()
+            .method(Method::POST)
+            .uri(&self.endpoint)
+            .header(header::CONTENT_TYPE, "application/x-protobuf")
+            .body(Body::from(ExportRequest { resource_spans }.encode_to_vec()))
+            .expect("every part of it is well formed");
+        let answer = timeout(ANSWER_LIMIT, self.client.request(request)).await.map_err(|_| Error::TimedOut)?;
+        let status = answer.map_err(Error::Unreachable)?.status();
+        match status {
+            _ if status.is_success() => Ok(()),
+            // What the protocol says is to be sent again.
+            StatusCode::TOO_MANY_REQUESTS
+            | StatusCode::BAD_GATEWAY
+            | StatusCode::SERVICE_UNAVAILABLE
+            | StatusCode::GATEWAY_TIMEOUT => Err(Error::Busy(status)),
+            _ => Err(Error::Refused(status)),
+        }
+    }
+}

@@ -1,0 +1,266 @@
+//! What one controller tells of a fence to those who draw it on a line of time.
+//!
+//! ```text
+//! fence          decided ─ permit ──────────────────── proven                           whoever leads then
+//!   attempt                permit ──────────────────── result                           whoever had the permit
+//!     switch off             order ─ accepted ─ off ─ off                               the same, for each device
+//!   recovery                                           proven ─ planned ── finished     whoever leads then
+//!   start                                                         order ─ answer        whoever ordered it
+//! ```
+//!
+//! Several controllers act in one fence, and each tells its own part. The names of the trace and of its root follow from the
+//! decision's token, so the parts fit together without a word between them.
+//!
+//! For people: nothing is decided by it, and what a controller did not tell before it died is missing.
+
+pub(crate) mod otlp;
+
+use std::collections::BTreeMap;
+
+use quorumfence_machine::{
+    ClusterId, ControllerId, Event, HostId, InstanceId, InstanceState, Outcome, Token, WallMillis,
+};
+use quorumfence_node_core::controller::{Kind, Moment};
+use sha2::{Digest, Sha256};
+
+use self::otlp::{KeyValue, Span, SpanEvent, SpanKind, Status};
+
+/// What one span says at most: a fence that waits for a person for days is tried thousands of times.
+const SAID_MAX: usize = 128;
+
+/// The newest fence of each host, as far as this controller has not told its part.
+#[derive(Debug)]
+pub(crate) struct Tracer {
+    cluster: ClusterId,
+    me: ControllerId,
+    fences: BTreeMap<HostId, Fence>,
+}
+
+#[derive(Debug)]
+struct Fence {
+    token: Token,
+    me: ControllerId,
+    trace: Vec<u8>,
+    /// What the log said about it and was not told.
+    said: Vec<SpanEvent>,
+    proven: Option<WallMillis>,
+    /// What this controller does under its permit.
+    attempt: Option<Attempt>,
+    /// When this controller ordered starts, by their assignments.
+    starts: BTreeMap<(InstanceId, Token), WallMillis>,
+}
+
+#[derive(Debug)]
+struct Attempt {
+    since: WallMillis,
+    level: u8,
+    number: u32,
+    /// What was done at each device, by its address.
+    devices: BTreeMap<String, Vec<SpanEvent>>,
+}
+
+impl Tracer {
+    pub(crate) fn new(cluster: ClusterId, me: ControllerId) -> Self {
+        Self { cluster, me, fences: BTreeMap::new() }
+    }
+
+    /// Takes the next moment of this controller, which leads or not. Returns what is over with it.
+    pub(crate) fn take(&mut self, moment: &Moment, leads: bool) -> Vec<Span> {
+        match &moment.kind {
+            Kind::Committed { event, .. } => self.committed(moment, event, leads),
+            Kind::OffSent { device, .. } => self.done(moment, device, "off ordered"),
+            Kind::OffAccepted { device } => self.done(moment, device, "order accepted"),
+            Kind::OffRead { device } => self.done(moment, device, "off read"),
+            Kind::OffConfirmed { device } => self.done(moment, device, "off read in a second session"),
+            Kind::StartOrdered { instance, .. } => {
+                if let (Some(fence), Some(token)) = (self.fences.get_mut(&moment.host), moment.token) {
+                    fence.starts.insert((*instance, token), moment.wall);
+                }
+                Vec::new()
+            }
+            Kind::StartAnswered { instance, to, outcome } => {
+                self.started(moment, *instance, to, outcome).into_iter().collect()
+            }
+            Kind::LastHeartbeat | Kind::BmcAsked | Kind::BmcRead(_) | Kind::Voted(_) => Vec::new(),
+        }
+    }
+
+    fn committed(&mut self, moment: &Moment, event: &Event, leads: bool) -> Vec<Span> {
+        if let Event::RecoveryPlanned { from, .. } = event {
+            // Its token is the assignment's.
+            self.fences.get_mut(from).into_iter().for_each(|fence| fence.say(moment, event));
+            return Vec::new();
+        }
+        let (Event::FenceDecided { host, token }
+        | Event::PermitGranted { host, token, .. }
+        | Event::FenceAttemptFailed { host, token, .. }
+        | Event::FenceNeedsHuman { host, token }
+        | Event::HostFenced { host, token, .. }
+        | Event::RecoveryFinished { host, token, .. }) = event
+        else {
+            return Vec::new();
+        };
+        let (cluster, me) = (self.cluster, self.me);
+        let known = self.fences.entry(host.clone()).or_insert_with(|| Fence::new(cluster, me, *token));
+        if known.token < *token {
+            *known = Fence::new(cluster, me, *token);
+        } else if known.token > *token {
+            return Vec::new();
+        }
+        known.say(moment, event);
+        if let Event::PermitGranted { executor, level, attempt, .. } = event {
+            let unanswered = known.attempted(moment, Some("another permit was granted before there was a result"));
+            let attempt = Attempt { since: moment.wall, level: *level, number: *attempt, devices: BTreeMap::new() };
+            known.attempt = (*executor == me).then_some(attempt);
+            return unanswered;
+        }
+        if let Event::FenceAttemptFailed { .. } = event {
+            return known.attempted(moment, Some(&event.to_string()));
+        }
+        if let Event::HostFenced { .. } = event {
+            known.proven = Some(moment.wall);
+            let mut spans = known.attempted(moment, None);
+            spans.extend(known.told(moment, Chapter::Fence).filter(|_| leads));
+            return spans;
+        }
+        if let Event::RecoveryFinished { .. } = event {
+            return known.told(moment, Chapter::Recovery).filter(|_| leads).into_iter().collect();
+        }
+        Vec::new()
+    }
+
+    /// Notes what was done at a device of the host that is being switched off.
+    fn done(&mut self, moment: &Moment, device: &str, what: &str) -> Vec<Span> {
+        if let Some(attempt) = self.fences.get_mut(&moment.host).and_then(|fence| fence.attempt.as_mut()) {
+            let event = SpanEvent { time_unix_nano: nanos(moment.wall), name: what.into() };
+            attempt.devices.entry(device.into()).or_default().push(event);
+        }
+        Vec::new()
+    }
+
+    fn started(&mut self, moment: &Moment, id: InstanceId, to: &HostId, seen: &Outcome<InstanceState>) -> Option<Span> {
+        let key = (id, moment.token?);
+        let fence = self.fences.values_mut().find(|fence| fence.starts.contains_key(&key))?;
+        let since = fence.starts.remove(&key)?;
+        let failed = match seen {
+            Outcome::Observed(_) => None,
+            Outcome::Refused(refusal) => Some(refusal.to_string()),
+            Outcome::Unknown(doubt) => Some(doubt.to_string()),
+        };
+        let attributes = vec![KeyValue::text("quorumfence.instance", id), KeyValue::text("quorumfence.target", to)];
+        let span = fence.part(moment, "start", since);
+        Some(Span { kind: SpanKind::Client.into(), attributes, status: failed.map(Status::error), ..span })
+    }
+}
+
+/// What the leader tells of a fence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Chapter {
+    /// From the decision to the proof.
+    Fence,
+    /// From the proof until every instance runs or is parked.
+    Recovery,
+}
+
+impl Fence {
+    fn new(cluster: ClusterId, me: ControllerId, token: Token) -> Self {
+        let trace = name(&[&cluster.0, &token.0.0.to_be_bytes()], 16);
+        Self { token, me, trace, said: Vec::new(), proven: None, attempt: None, starts: BTreeMap::new() }
+    }
+
+    fn say(&mut self, moment: &Moment, event: &Event) {
+        if self.said.len() < SAID_MAX {
+            self.said.push(SpanEvent { time_unix_nano: nanos(moment.wall), name: event.to_string() });
+        }
+    }
+
+    /// Returns a part of the trace that ends at this moment, below the root.
+    fn part(&self, moment: &Moment, what: &str, since: WallMillis) -> Span {
+        // A controller counts its moments anew when it starts.
+        let which = [self.me.0, moment.sequence, moment.at.0].map(u64::to_be_bytes).concat();
+        Span {
+            trace_id: self.trace.clone(),
+            span_id: name(&[&self.trace, what.as_bytes(), &which], 8),
+            parent_span_id: self.root(),
+            name: what.into(),
+            kind: SpanKind::Internal.into(),
+            start_time_unix_nano: nanos(since),
+            // A clock that was set back meanwhile makes no span of a negative length.
+            end_time_unix_nano: nanos(since.max(moment.wall)),
+            ..Span::default()
+        }
+    }
+
+    fn root(&self) -> Vec<u8> {
+        name(&[&self.trace], 8)
+    }
+
+    /// Ends this controller's own attempt, if there is one.
+    fn attempted(&mut self, moment: &Moment, failed: Option<&str>) -> Vec<Span> {
+        let Some(Attempt { since, level, number, devices }) = self.attempt.take() else { return Vec::new() };
+        let attributes = vec![
+            KeyValue::number("quorumfence.attempt", number.into()),
+            KeyValue::number("quorumfence.level", u64::from(level) + 1),
+        ];
+        let status = failed.map(Status::error);
+        let attempt = Span { attributes, status, ..self.part(moment, "attempt", since) };
+        let mut spans = vec![attempt];
+        for (device, events) in devices {
+            let attributes = vec![KeyValue::text("server.address", &device)];
+            let begun = events.first().map_or(nanos(since), |event| event.time_unix_nano);
+            let ended = events.last().map_or(begun, |event| event.time_unix_nano);
+            spans.push(Span {
+                span_id: name(&[&spans[0].span_id, device.as_bytes()], 8),
+                parent_span_id: spans[0].span_id.clone(),
+                kind: SpanKind::Client.into(),
+                start_time_unix_nano: begun,
+                end_time_unix_nano: ended.max(begun),
+                attributes,
+                events,
+                ..self.part(moment, "switch off", since)
+            });
+        }
+        spans
+    }
+
+    /// Ends a chapter with what the log said in it.
+    fn told(&mut self, moment: &Moment, chapter: Chapter) -> Option<Span> {
+        let events = std::mem::take(&mut self.said);
+        let first = events.first()?.time_unix_nano;
+        let attributes = vec![
+            KeyValue::text("quorumfence.host", &moment.host),
+            KeyValue::number("quorumfence.token", self.token.0.0),
+        ];
+        let span = match chapter {
+            Chapter::Fence => Span {
+                span_id: self.root(),
+                parent_span_id: Vec::new(),
+                start_time_unix_nano: first.min(nanos(moment.wall)),
+                ..self.part(moment, "fence", moment.wall)
+            },
+            // What was parked and starts later is another recovery, which begins with its plan.
+            Chapter::Recovery => {
+                let since = self.proven.take().map_or(first, nanos);
+                Span {
+                    start_time_unix_nano: since.min(nanos(moment.wall)),
+                    ..self.part(moment, "recovery", moment.wall)
+                }
+            }
+        };
+        Some(Span { attributes, events, ..span })
+    }
+}
+
+/// Names something in a trace by what it is about, so that every controller comes to the same name.
+fn name(about: &[&[u8]], length: usize) -> Vec<u8> {
+    let mut hash = Sha256::new();
+    about.iter().for_each(|part| hash.update(part));
+    hash.finalize()[..length].to_vec()
+}
+
+fn nanos(wall: WallMillis) -> u64 {
+    wall.0.saturating_mul(1_000_000)
+}
+
+#[cfg(test)]
+mod tests;

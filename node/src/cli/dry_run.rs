@@ -1,0 +1,87 @@
+//! `--dry-run`: what a change would do, as the state machine and the leader say themselves.
+
+use quorumfence_machine::{Change, Event, Version};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_proto::pb::foresee_request::Wish;
+use quorumfence_proto::pb::member_wish;
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+
+use super::Globals;
+
+/// What every verb understands that changes the log or a store.
+#[derive(Debug, clap::Args)]
+pub(super) struct DryRun {
+    /// Show what it would do, and change nothing.
+    #[arg(long = "dry-run")]
+    pub is_wanted: bool,
+}
+
+/// What a change would do.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Foreseen {
+    /// What it would change.
+    pub(super) events: Vec<String>,
+    /// What would change next, by what the leader decides because of it.
+    pub(super) next: Vec<String>,
+}
+
+impl Printed for Foreseen {
+    const KIND: &'static str = "DryRun";
+}
+
+/// Prints what a change would do if it were made at this moment, or fails as it would.
+pub(super) async fn foresee(client: &mut Client, globals: &Globals, change: Change) -> Result<(), Failure> {
+    foreseen(client, Wish::Change(change.into())).await?.print(globals)
+}
+
+/// Prints what a change of the members would do if it were made at this moment, or fails as it would.
+pub(super) async fn foresee_member(globals: &Globals, wish: member_wish::Wish) -> Result<(), Failure> {
+    foreseen_member(globals, wish).await?.print(globals)
+}
+
+/// Returns what a change of the members would do if it were made at this moment, or fails as it would.
+pub(super) async fn foreseen_member(globals: &Globals, wish: member_wish::Wish) -> Result<Foreseen, Failure> {
+    let wish = Wish::Member(pb::MemberWish { wish: Some(wish) });
+    foreseen(&mut globals.client()?, wish).await
+}
+
+/// Returns what a wish would do if it were granted at this moment, or fails as it would.
+pub(super) async fn foreseen(client: &mut Client, wish: Wish) -> Result<Foreseen, Failure> {
+    Ok(foreseen_with_effects(client, wish).await?.0)
+}
+
+/// As [`foreseen`], with what arming would set off.
+pub(super) async fn foreseen_with_effects(
+    client: &mut Client,
+    wish: Wish,
+) -> Result<(Foreseen, Vec<pb::ArmEffect>), Failure> {
+    let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
+    let reply = client.read(request, |mut client, request| async move { client.foresee(request).await }).await?;
+    let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let events: Vec<Event> = convert::list(reply.events, "events").map_err(odd)?;
+    let next: Vec<Event> = convert::list(reply.next, "next").map_err(odd)?;
+    let words = |events: Vec<Event>| events.into_iter().map(|event| event.to_string());
+    let events = reply.steps.into_iter().chain(words(events)).collect();
+    Ok((Foreseen { events, next: words(next).collect() }, reply.arm_effects))
+}
+
+impl Foreseen {
+    /// Prints it.
+    pub(super) fn print(self, globals: &Globals) -> Result<(), Failure> {
+        output::print(globals.output, &[self], |foreseen| foreseen.iter().map(text).collect())
+    }
+}
+
+pub(super) fn text(foreseen: &Foreseen) -> String {
+    let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
+    let Foreseen { events, next } = foreseen;
+    if events.is_empty() {
+        return "Nothing was changed, and nothing would be: it is so already.\n".into();
+    }
+    let next = if next.is_empty() { String::new() } else { format!("Then the leader would go on:\n{}", lines(next)) };
+    format!("Nothing was changed. It would do this:\n{}{next}", lines(events))
+}

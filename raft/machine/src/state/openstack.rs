@@ -1,0 +1,6 @@
+//! OpenStack state: the records and transitions that concern only Nova and Masakari.
+
+pub(super) mod evacuation;
+pub(super) mod notification;
+pub(super) mod restart;
+pub(super) mod service;

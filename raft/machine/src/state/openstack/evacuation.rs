@@ -1,0 +1,498 @@
+//! Evacuations: what Nova has on a fenced host, and how it is moved.
+//!
+//! ```text
+//! proof ─▶ intent: take the host for down ─▶ EvacuationPlan ─▶ for each instance: intent ─▶ one call ─▶ EvacuationResult
+//!                                                                            └─ a crash ─▶ read back, no call ─┘
+//! ```
+//!
+//! Nova carries out every call, also two for one instance, and then both fail. So a call needs an intent, an instance has one at a
+//! time, and the next one waits until no call of the last can arrive any more (promise S9). What may run on another host already is
+//! left to a person.
+
+mod force_down;
+mod route;
+mod schedule;
+mod tags;
+
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+
+use serde::{Deserialize, Serialize};
+
+pub use self::force_down::Teller;
+pub use self::route::Route;
+use self::route::Ways;
+pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
+use self::schedule::next;
+pub(crate) use self::schedule::work;
+pub(in crate::state) use self::tags::tags_read;
+use crate::state::apply::Effect;
+use crate::state::{Host, HostState, Settings, State, recovery, vote};
+use crate::{
+    ClusterTime, Ending, Event, HostId, InstanceId, LogIndex, Millis, NovaInstance, NovaState, Outcome, Platform,
+    Reason, RecoveryMethod, Rejected, Reply, Stay, Token,
+};
+
+/// A pause is doubled so often at most.
+const DOUBLINGS_MAX: u32 = 4;
+
+/// A call may lie with Nova for so long before it acts: for longer than balancers, its database and its message bus wait.
+pub(in crate::state) const LATE_CALL: Millis = Millis(300_000);
+
+/// A balancer may have sent a call twice, as nginx does whose first server breaks off. This long after one was answered the other one
+/// has been carried out too, or is given up.
+const TWIN_CALL: Millis = Millis(60_000);
+
+/// What is under way for longer hangs, and is not counted among those in flight: eight of them would stop all others.
+const SLOW_AFTER: Millis = Millis(120_000);
+
+/// The evacuation of one fenced host whose instances are Nova's. It is there until the host is admitted again.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Evacuation {
+    /// The fence that it rests on.
+    pub fence: Token,
+    /// The host.
+    pub host: HostId,
+    /// The entry that brought the plan; `None` until Nova has said what is there.
+    pub planned_at: Option<LogIndex>,
+    /// How often Nova did not say.
+    pub failures: u32,
+    /// Why it did not the last time.
+    pub trouble: Option<Outcome<()>>,
+    /// It is not asked again before this. Once it has said, and where instances may wait for a reserve or for tags: when it did.
+    pub not_before: ClusterTime,
+    /// Nova may still be told until then that the host is down.
+    pub quiet_from: ClusterTime,
+    /// Whose call may tell it, where it is one alone.
+    pub teller: Teller,
+    /// What is to be moved, or stays.
+    pub evacuees: BTreeMap<InstanceId, Evacuee>,
+}
+
+/// One instance of a fenced host.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Evacuee {
+    /// What Nova said of it before anything was done.
+    pub instance: NovaInstance,
+    /// How far it is.
+    pub stage: EvacuationStage,
+    /// Evacuations that ended without a new home.
+    pub failures: u32,
+    /// The next intent waits for this.
+    pub not_before: ClusterTime,
+    /// A call that was let go may still reach Nova until then.
+    pub quiet_from: ClusterTime,
+    /// Why it stays, as the history says. What is tried in vain again and again is told once.
+    pub told: Option<Stay>,
+    /// Where it is sent, and where it was sent in vain.
+    #[serde(default)]
+    pub route: Route,
+    /// Whether its tags were read after the plan, and ask to move it.
+    #[serde(default)]
+    pub is_wanted: bool,
+}
+
+/// What needed no second reading leaves no trace: a release that knows none comes to the same digest.
+impl Hash for Evacuee {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = self;
+        (instance, stage, failures, not_before, quiet_from, told, route).hash(state);
+        if *is_wanted {
+            is_wanted.hash(state);
+        }
+    }
+}
+
+/// How far an instance's evacuation is.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum EvacuationStage {
+    /// Nobody has asked Nova, or it is to be asked again.
+    Waiting,
+    /// This intent is committed, and its outcome is not.
+    Begun(LogIndex),
+    /// It stays where it is.
+    Stays(Stay),
+    /// It is on this host.
+    Evacuated(HostId),
+}
+
+impl Evacuee {
+    /// Returns what would become of an instance if its host were fenced now, in a segment whose instances are of that platform.
+    pub fn of(instance: &NovaInstance, platform: Platform) -> Self {
+        let is_lost = instance.has_local_disk && platform != Platform::NovaSharedDisks;
+        let stage = match instance.state {
+            NovaState::Other => EvacuationStage::Stays(Stay::State),
+            NovaState::Moving => EvacuationStage::Stays(Stay::Unclear),
+            NovaState::OptedOut => EvacuationStage::Stays(Stay::OptedOut),
+            NovaState::NotOptedIn => EvacuationStage::Stays(Stay::NotOptedIn),
+            NovaState::Broken => EvacuationStage::Stays(Stay::Broken),
+            NovaState::Paused => EvacuationStage::Stays(Stay::Paused),
+            NovaState::Resized => EvacuationStage::Stays(Stay::Resized),
+            NovaState::Shelved => EvacuationStage::Stays(Stay::Shelved),
+            NovaState::Running | NovaState::Stopped if is_lost => EvacuationStage::Stays(Stay::LocalDisk),
+            NovaState::Running | NovaState::Stopped => EvacuationStage::Waiting,
+        };
+        let (not_before, quiet_from) = (ClusterTime::default(), ClusterTime::default());
+        let told = match stage {
+            EvacuationStage::Stays(why) => Some(why),
+            EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
+        };
+        let (instance, route) = (instance.clone(), Route::default());
+        Self { instance, stage, failures: 0, not_before, quiet_from, told, route, is_wanted: false }
+    }
+
+    /// Returns the intent whose outcome is not known.
+    pub fn intent(&self) -> Option<LogIndex> {
+        match self.stage {
+            EvacuationStage::Begun(intent) => Some(intent),
+            EvacuationStage::Waiting | EvacuationStage::Stays(_) | EvacuationStage::Evacuated(_) => None,
+        }
+    }
+
+    /// Returns why it stays, while it does.
+    pub fn stays(&self) -> Option<Stay> {
+        match self.stage {
+            EvacuationStage::Stays(why) => Some(why),
+            EvacuationStage::Waiting | EvacuationStage::Begun(_) | EvacuationStage::Evacuated(_) => None,
+        }
+    }
+
+    /// Returns whether its evacuation was begun, and takes longer than one does.
+    fn hangs(&self, clock: ClusterTime) -> bool {
+        self.intent().is_some() && clock.after(LATE_CALL) >= self.quiet_from.after(SLOW_AFTER)
+    }
+
+    /// Returns whether Nova may be asked to move it.
+    fn is_due(&self) -> bool {
+        self.stage == EvacuationStage::Waiting || self.stays().is_some_and(Stay::may_change)
+    }
+
+    /// Takes that it has no new home. What a person has to look at is parked, and so is what Nova has no room for and what failed too
+    /// often, to be tried again slowly. Returns whether that is news.
+    fn failed(&mut self, why: Stay, settings: &Settings, clock: ClusterTime) -> bool {
+        self.failures += 1;
+        let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::TagsUnread);
+        let is_parked = !may_pass || self.failures >= settings.max_restart_attempts;
+        let pause = if is_parked { settings.human_retry_pause } else { settings.retry_pause };
+        self.not_before = clock.after(doubled(pause, self.failures - 1));
+        self.stage = if is_parked { EvacuationStage::Stays(why) } else { EvacuationStage::Waiting };
+        is_parked && self.told.replace(why) != Some(why)
+    }
+}
+
+impl Evacuation {
+    /// Returns from when on no call for it can arrive.
+    fn quiet_from(&self) -> ClusterTime {
+        self.evacuees.values().map(|row| row.quiet_from).max().unwrap_or_default().max(self.quiet_from)
+    }
+}
+
+fn doubled(pause: Millis, times: u32) -> Millis {
+    pause.times(1 << times.min(DOUBLINGS_MAX))
+}
+
+impl State {
+    /// Returns the evacuations of fenced hosts, oldest first.
+    pub fn evacuations(&self) -> impl Iterator<Item = &Evacuation> {
+        self.evacuations.values()
+    }
+
+    /// Returns an instance that Nova is to move.
+    pub fn evacuee(&self, token: &Token, instance: &InstanceId) -> Option<&Evacuee> {
+        self.evacuations.get(token)?.evacuees.get(instance)
+    }
+
+    /// Returns who starts and stops the instances of a host.
+    pub fn platform(&self, host: &HostId) -> Platform {
+        self.segment_of(host).map_or(Platform::Libvirt, |segment| segment.platform)
+    }
+}
+
+/// Opens the evacuation of a host that is proven dead. An earlier one of it ends: Nova is asked anew what is there.
+pub(in crate::state) fn open(state: &mut State, host: &HostId, fence: Token) {
+    if !state.platform(host).is_nova() {
+        return;
+    }
+    let quiet_from = state.evacuations.values().filter(|row| row.host == *host).map(Evacuation::quiet_from).max();
+    forget(state, host);
+    let evacuation = Evacuation {
+        fence,
+        host: host.clone(),
+        planned_at: None,
+        failures: 0,
+        trouble: None,
+        not_before: quiet_from.unwrap_or_default(),
+        quiet_from: quiet_from.unwrap_or_default(),
+        teller: Teller::default(),
+        evacuees: BTreeMap::new(),
+    };
+    state.evacuations.insert(fence, evacuation);
+}
+
+fn forget(state: &mut State, host: &HostId) {
+    let of_host: Vec<Token> = state.evacuations.values().filter(|row| row.host == *host).map(|row| row.fence).collect();
+    for fence in of_host {
+        state.evacuations.remove(&fence);
+    }
+}
+
+/// Ends the evacuation of a host that is admitted again, or leaves its segment. What was not moved is for people to start.
+pub(in crate::state) fn close(state: &mut State, host: &HostId, why: Stay) -> Vec<Event> {
+    let mut events = Vec::new();
+    for row in state.evacuations.values().filter(|row| row.host == *host) {
+        if row.planned_at.is_none() && row.failures > 0 {
+            events.push(Event::EvacuationUnknown { host: host.clone(), token: row.fence });
+        }
+        let left = row.evacuees.values().filter(|evacuee| evacuee.is_due());
+        events.extend(left.map(|evacuee| stays(row, evacuee, why)));
+    }
+    forget(state, host);
+    events
+}
+
+fn stays(row: &Evacuation, evacuee: &Evacuee, why: Stay) -> Event {
+    Event::InstanceStays { instance: evacuee.instance.id, host: row.host.clone(), token: row.fence, why }
+}
+
+/// Returns whether something is still to be done for a host's instances.
+pub(in crate::state) fn is_under_way(state: &State, host: &HostId) -> bool {
+    state.evacuations.values().any(|row| row.host == *host && is_moving(state, row))
+}
+
+/// Returns how many instances of a fence stay, once nothing is on its way any more. What nobody asked to move is not missed.
+pub(in crate::state) fn parked(state: &State, fence: &Token) -> Option<u32> {
+    let Some(row) = state.evacuations.get(fence) else { return Some(0) };
+    let is_home = |row: &&Evacuee| !matches!(row.stage, EvacuationStage::Evacuated(_));
+    let parked = row.evacuees.values().filter(is_home).filter(|row| row.stays() != Some(Stay::NotOptedIn)).count();
+    (!is_moving(state, row)).then(|| u32::try_from(parked).unwrap_or(u32::MAX))
+}
+
+/// Returns for how long something that Nova was asked for may still be carried out, whatever became of the host since.
+pub(in crate::state) fn may_be_called_for(state: &State, host: &HostId) -> Option<Millis> {
+    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    let quiet_from = state.evacuations.values().filter(|row| row.host == *host).map(Evacuation::quiet_from).max()?;
+    (clock < quiet_from).then(|| quiet_from.since(clock))
+}
+
+fn is_moving(state: &State, row: &Evacuation) -> bool {
+    let is_begun = row.evacuees.values().any(|evacuee| evacuee.intent().is_some());
+    let waits = || row.evacuees.values().any(|evacuee| evacuee.stage == EvacuationStage::Waiting);
+    is_begun || (may_begin(state, row) && (row.planned_at.is_none() || waits()))
+}
+
+/// Returns what an evacuation lets the admission of its host wait for: Nova may be moving instances, or be about to. What it had on a
+/// host that boots again by itself is asked for once, so that somebody can say what is off.
+pub(in crate::state) fn awaited(state: &State, host: &HostId, clock: ClusterTime) -> Option<Reason> {
+    let row = state.evacuations.values().find(|row| row.host == *host)?;
+    let begun = row.evacuees.values().filter(|evacuee| evacuee.intent().is_some()).count();
+    if begun > 0 {
+        return Some(Reason::WaitsForInstances { left: u32::try_from(begun).unwrap_or(u32::MAX) });
+    }
+    if clock < row.quiet_from() {
+        return Some(Reason::WaitsForPermits);
+    }
+    let is_asked = row.planned_at.is_none() && row.failures == 0 && may_look(state, row);
+    is_asked.then_some(Reason::WaitsForNova { why: Outcome::Observed(()) })
+}
+
+pub(in crate::state) fn plan(
+    state: &mut State,
+    at: LogIndex,
+    token: Token,
+    instances: &Outcome<Vec<NovaInstance>>,
+    settled: Option<LogIndex>,
+) -> Effect {
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    let settings = state.settings();
+    let row =
+        state.evacuations.get(&token).filter(|row| row.planned_at.is_none()).ok_or(Rejected::NoParent(token.0))?;
+    let platform = state.platform(&row.host);
+    let has_reserve = has_reserve(state, row);
+    let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
+    let (trouble, pause) = match instances {
+        Outcome::Observed(instances) => {
+            row.evacuees = instances.iter().map(|instance| (instance.id, Evacuee::of(instance, platform))).collect();
+            (row.planned_at, row.trouble) = (Some(at), None);
+            if has_reserve || instances.iter().any(|instance| instance.tags_unread) {
+                row.not_before = clock;
+            }
+            if std::mem::take(&mut row.teller).is(settled) {
+                row.quiet_from = clock.after(TWIN_CALL);
+            }
+            let instances = u32::try_from(row.evacuees.len()).unwrap_or(u32::MAX);
+            let mut events = vec![Event::EvacuationPlanned { host: row.host.clone(), token, instances }];
+            events.extend(row.evacuees.values().filter_map(|evacuee| Some(stays(row, evacuee, evacuee.stays()?))));
+            events.extend(recovery::finished(state, token));
+            return Ok((Reply::Done, events));
+        }
+        // What is refused wants a person, and a login that is tried often may be locked.
+        Outcome::Refused(refusal) => (Outcome::Refused(*refusal), settings.human_retry_pause),
+        Outcome::Unknown(doubt) => (Outcome::Unknown(*doubt), settings.retry_pause),
+    };
+    row.not_before = clock.after(doubled(pause, row.failures));
+    row.failures += 1;
+    row.trouble = Some(trouble);
+    Ok((Reply::Done, Vec::new()))
+}
+
+/// Lets one call go: to take the host for down, or for an instance that is among the next and for which no earlier call can arrive any
+/// more.
+pub(in crate::state) fn intend(
+    state: &mut State,
+    at: LogIndex,
+    token: Token,
+    id: Option<InstanceId>,
+    life: Millis,
+) -> Effect {
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    check_life(state, life)?;
+    let Some(id) = id else {
+        let row = state.evacuations.get(&token).filter(|row| row.planned_at.is_none() && may_begin(state, row));
+        row.ok_or(Rejected::NoParent(token.0))?;
+        let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
+        row.teller = Teller((clock >= row.quiet_from).then_some(at));
+        row.quiet_from = clock.after(life).after(LATE_CALL);
+        return Ok((Reply::Permit(at), Vec::new()));
+    };
+    let next = next(state).find(|(row, evacuee)| row.fence == token && evacuee.instance.id == id);
+    let (row, evacuee) = next.filter(|(_, evacuee)| evacuee.intent().is_none()).ok_or(Rejected::NoAssignment(id))?;
+    if clock < evacuee.quiet_from {
+        return Err(Rejected::Held(Reason::WaitsForPermits));
+    }
+    let to = Ways::of(state, &row.host).target(evacuee).map(|host| host.id.clone());
+    let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
+    let evacuee = row.evacuees.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
+    evacuee.route.to = to;
+    evacuee.stage = EvacuationStage::Begun(at);
+    evacuee.quiet_from = clock.after(life).after(LATE_CALL);
+    // Another try is not told again.
+    let is_first = evacuee.not_before == ClusterTime::default();
+    let begun = Event::EvacuationBegun { instance: id, host: row.host.clone(), token };
+    Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
+}
+
+pub(in crate::state) fn check_life(state: &State, life: Millis) -> Result<(), Rejected> {
+    if life > state.settings().permit_life {
+        return Err(Rejected::Invalid("the intent asks for a longer life than the settings allow a permit".into()));
+    }
+    Ok(())
+}
+
+/// What became of one intent, and who says so.
+pub(in crate::state) struct Told<'a> {
+    pub(in crate::state) instance: InstanceId,
+    pub(in crate::state) intent: LogIndex,
+    pub(in crate::state) outcome: &'a Outcome<Ending>,
+    pub(in crate::state) is_settled: bool,
+}
+
+pub(in crate::state) fn result(state: &mut State, token: Token, told: Told<'_>) -> Effect {
+    let Told { instance: id, intent, outcome, is_settled } = told;
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    let settings = state.settings();
+    let host = state.evacuations.get(&token).ok_or(Rejected::NoParent(token.0))?.host.clone();
+    let ways = Ways::of(state, &host).names();
+    let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
+    let evacuee = row.evacuees.get_mut(&id).filter(|row| row.intent() == Some(intent));
+    let evacuee = evacuee.ok_or(Rejected::NoAssignment(id))?;
+    if is_settled {
+        evacuee.quiet_from = ClusterTime::default();
+    }
+    let why = match outcome {
+        // Nobody knows, so the intent stays open and is read back.
+        Outcome::Unknown(_) => return Ok((Reply::Done, Vec::new())),
+        Outcome::Observed(Ending::NeverBegan) if clock < evacuee.quiet_from => {
+            return Err(Rejected::Held(Reason::WaitsForPermits));
+        }
+        // Nobody could ask Nova. That says nothing of the instance, and what was parked stays so.
+        Outcome::Observed(Ending::NeverBegan) if is_settled => {
+            evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
+            evacuee.not_before = clock.after(doubled(settings.retry_pause, DOUBLINGS_MAX));
+            return Ok((Reply::Done, Vec::new()));
+        }
+        Outcome::Observed(Ending::On(to)) => {
+            evacuee.stage = EvacuationStage::Evacuated(to.clone());
+            evacuee.quiet_from = ClusterTime::default();
+            if let Some(fence) = state.fences.get_mut(&token) {
+                fence.started += 1;
+            }
+            let moved = Event::InstanceEvacuated { instance: id, from: host, to: to.clone(), token };
+            return Ok((Reply::Done, and_finished(state, token, moved)));
+        }
+        Outcome::Observed(Ending::Deleted) => {
+            row.evacuees.remove(&id);
+            let deleted = Event::InstanceStays { instance: id, host, token, why: Stay::Deleted };
+            return Ok((Reply::Done, and_finished(state, token, deleted)));
+        }
+        Outcome::Observed(Ending::NoHost(migration)) => {
+            evacuee.instance.last_migration = *migration;
+            if evacuee.instance.state == NovaState::Stopped { Stay::WouldStart } else { Stay::NoHost }
+        }
+        Outcome::Observed(Ending::Failed(migration)) => {
+            (evacuee.instance.last_migration, evacuee.instance.harmless_to) = (*migration, *migration);
+            Stay::Failed
+        }
+        Outcome::Observed(Ending::NeverBegan) => Stay::NoAnswer,
+        Outcome::Observed(Ending::Unclear) => Stay::Unclear,
+        Outcome::Observed(Ending::HostIsUp) => Stay::HostSpeaks,
+        Outcome::Refused(refusal) => Stay::Refused(*refusal),
+    };
+    if evacuee.route.goes_on(why, &ways) {
+        evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
+        evacuee.not_before = clock.after(settings.retry_pause);
+        return Ok((Reply::Done, Vec::new()));
+    }
+    let is_news = evacuee.failed(why, &settings, clock);
+    let stays = Event::InstanceStays { instance: id, host, token, why };
+    Ok((Reply::Done, if is_news { and_finished(state, token, stays) } else { Vec::new() }))
+}
+
+fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {
+    [event].into_iter().chain(recovery::finished(state, token)).collect()
+}
+
+impl State {
+    /// Returns whether a fenced host may run instances again.
+    pub fn lives_again(&self, host: &HostId) -> bool {
+        vote::is_back(self, host)
+    }
+
+    /// Returns how many instances of a fenced host wait for Nova, or are being moved.
+    pub(crate) fn moving(&self, row: &Evacuation) -> u32 {
+        let waits = may_begin(self, row);
+        let moves = |row: &&Evacuee| row.intent().is_some() || (waits && row.stage == EvacuationStage::Waiting);
+        u32::try_from(row.evacuees.values().filter(moves).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Returns how many instances stay on a fenced host, by reason. On one that lives again nobody moves what waits.
+    pub(crate) fn staying(&self, row: &Evacuation) -> BTreeMap<Stay, u32> {
+        let is_back = may_look(self, row) && vote::is_back(self, &row.host);
+        let why = |evacuee: &Evacuee| match evacuee.stays() {
+            _ if is_back && evacuee.is_due() => Some(Stay::HostIsBack),
+            why => why,
+        };
+        let mut staying = BTreeMap::new();
+        for why in row.evacuees.values().filter_map(why) {
+            *staying.entry(why).or_default() += 1;
+        }
+        staying
+    }
+}
+
+/// Returns whether Nova may be asked to move what a host has. Once the host boots again, its instances may run there.
+fn may_begin(state: &State, row: &Evacuation) -> bool {
+    may_look(state, row) && !vote::is_back(state, &row.host)
+}
+
+/// Returns whether instances of a host may have to wait for a reserved one.
+fn has_reserve(state: &State, row: &Evacuation) -> bool {
+    state.segment_of(&row.host).is_some_and(|segment| segment.method != RecoveryMethod::Auto)
+}
+
+/// Returns whether Nova may be asked what a host has.
+fn may_look(state: &State, row: &Evacuation) -> bool {
+    let host = state.hosts.get(&row.host);
+    let is_fenced = host.is_some_and(|host| host.state == HostState::Fenced { token: row.fence });
+    let segment = host.and_then(Host::segment).and_then(|segment| state.segments.get(segment));
+    is_fenced && segment.is_some_and(|segment| segment.evacuation_enabled)
+}

@@ -1,0 +1,256 @@
+//! Notifications: a monitor's report, and what the quorum finds by itself.
+//!
+//! No report fences or evacuates anything. Whatever a leader needs to settle it stands in the state, so every leader
+//! settles what an earlier one took in.
+
+use std::hash::{Hash, Hasher};
+
+use serde::{Deserialize, Serialize};
+
+use super::{restart, service};
+use crate::policy::{silence_min, silence_that_condemns};
+use crate::state::apply::Effect;
+use crate::state::indexed::Grouped;
+use crate::state::{Digest, Fence, Host, HostState, State, digest, recovery};
+use crate::{
+    ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
+    Token, Verdict, WallMillis,
+};
+
+/// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those about hosts, those
+/// with a restart and the others are counted apart: monitors send many of the last.
+const SETTLED_MAX: usize = 1000;
+
+/// Reports that differ by less than this and say the same are one: each monitor of a cluster sends its own.
+const REPEATED_WITHIN: u64 = 180_000;
+
+/// A notification that nothing came of is given up after so long. Until then a person may open a brake, say.
+const LIFE_MAX: Millis = Millis(86_400_000);
+
+/// A monitor's report, and what came of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notification {
+    /// The entry that took it in: its name.
+    pub at: LogIndex,
+    /// What was reported.
+    pub notice: Notice,
+    /// When it was taken in, by the leader's wall clock.
+    pub wall: WallMillis,
+    /// The same on the cluster's clock.
+    pub clock: ClusterTime,
+    /// What came of it; `None` while that is open.
+    pub settled: Option<Settled>,
+    /// The restart that it asked for.
+    pub restart: Option<Restart>,
+}
+
+/// That there is no restart leaves no trace: a release that knows none comes to the same digest.
+impl Hash for Notification {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        let Self { at, notice, wall, clock, settled, restart } = self;
+        (at, notice, wall, clock, settled).hash(state);
+        restart.iter().for_each(|restart| restart.hash(state));
+    }
+}
+
+/// What came of a notification.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Settled {
+    /// What was found.
+    pub finding: Finding,
+    /// The fence of the host that it was about, if there was one.
+    pub fence: Option<Token>,
+    /// When it was written down, by the leader's wall clock.
+    pub wall: WallMillis,
+}
+
+/// By what notifications are looked up. When a rack fails, thousands arrive, and none may cost a look at all that are settled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(in crate::state) enum Group {
+    Open,
+    /// Each of these is held to [`SETTLED_MAX`].
+    Settled {
+        is_about_a_host: bool,
+        has_restart: bool,
+    },
+    /// Those that say the same of the same host, at whatever time, and any that share their fingerprint.
+    Saying(Digest),
+    Restarting(InstanceId),
+}
+
+impl Group {
+    fn saying(Notice { host, kind, generated: _, details }: &Notice) -> Self {
+        Self::Saying(digest::of(&(host, kind, details)))
+    }
+}
+
+impl Grouped<Group> for Notification {
+    fn groups(&self) -> impl Iterator<Item = Group> {
+        let (is_about_a_host, has_restart) = (self.notice.kind.is_about_a_host(), self.restart.is_some());
+        let stage = self.settled.as_ref().map_or(Group::Open, |_| Group::Settled { is_about_a_host, has_restart });
+        let restarting = self.restart.as_ref().map(|restart| Group::Restarting(restart.instance));
+        [stage, Group::saying(&self.notice)].into_iter().chain(restarting)
+    }
+}
+
+pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis, notice: &Notice) -> Effect {
+    let host = &notice.host;
+    if !state.hosts.contains(host) {
+        return Err(Rejected::UnknownHost(host.clone()));
+    }
+    let crashed = restart::crashed(notice);
+    let alike = state.notifications.group(&Group::saying(notice));
+    if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed)) {
+        return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
+    }
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    let restart = restart::begin(state, at, clock, notice);
+    let row = Notification { at, notice: notice.clone(), wall, clock, settled: None, restart };
+    let excess = restart::excess(state, &row);
+    state.notifications.insert(at, row);
+    let is_acted_on = service::reported(state, at, notice);
+    let mut events = vec![Event::HostReported { host: host.clone(), kind: notice.kind }];
+    events.extend(match excess {
+        Some(finding) => close(state, at, wall, finding),
+        None => write_down(state, at, wall),
+    });
+    forget_oldest(state, clock);
+    // What nobody acts on would push fences out of the history.
+    events.retain(|event| is_acted_on || restart::is_news(event) || notice.kind.is_about_a_host());
+    Ok((Reply::Done, events))
+}
+
+/// Of what is open one report about a host or a crash is enough, however many monitors there are. A crash after a reboot is another one.
+fn repeats(row: &Notification, notice: &Notice, crashed: Option<InstanceId>) -> bool {
+    let (earlier, later) = (row.notice.generated, notice.generated);
+    let restart = row.restart.as_ref().filter(|restart| Some(restart.instance) == crashed);
+    if restart.and_then(|_| restart::over_at(row)).is_some_and(|over| later > over.max(earlier)) {
+        return false;
+    }
+    let is_open = row.settled.is_none() && (notice.kind == NoticeKind::HostStopped || restart.is_some());
+    let is_near = earlier.0.abs_diff(later.0) < REPEATED_WITHIN;
+    let is_alike = (is_open || is_near) && row.notice.kind == notice.kind && row.notice.host == notice.host;
+    is_alike && (is_open || row.notice.details == notice.details)
+}
+
+pub(in crate::state) fn settle(state: &mut State, wall: WallMillis, id: LogIndex) -> Effect {
+    let row = state.notifications.get(&id).ok_or(Rejected::NoParent(id))?;
+    if row.settled.is_some() {
+        return Ok((Reply::Done, Vec::new()));
+    }
+    match write_down(state, id, wall) {
+        Some(event) => Ok((Reply::Done, vec![event])),
+        None => Err(Rejected::Conflict(format!("what came of notification {id} is not known yet"))),
+    }
+}
+
+fn write_down(state: &mut State, id: LogIndex, wall: WallMillis) -> Option<Event> {
+    let clock = state.cluster()?.clock;
+    let finding = state.finding(state.notifications.get(&id)?, clock)?;
+    close(state, id, wall, finding)
+}
+
+pub(in crate::state) fn close(state: &mut State, id: LogIndex, wall: WallMillis, finding: Finding) -> Option<Event> {
+    let fence = state.fence_behind(state.notifications.get(&id)?).map(|fence| fence.token);
+    let row = state.notifications.get_mut(&id)?;
+    row.settled = Some(Settled { finding, fence, wall });
+    Some(Event::NotificationSettled { host: row.notice.host.clone(), notification: id, finding })
+}
+
+fn forget_oldest(state: &mut State, clock: ClusterTime) {
+    for (is_about_a_host, has_restart) in [(false, false), (false, true), (true, false), (true, true)] {
+        let settled = Group::Settled { is_about_a_host, has_restart };
+        let excess = state.notifications.count(&settled).saturating_sub(SETTLED_MAX);
+        let oldest = state.notifications.group(&settled).take(excess);
+        let over = oldest.filter(|row| restart::counts_against(row, clock).is_none());
+        for id in over.map(|row| row.at).collect::<Vec<_>>() {
+            state.notifications.remove(&id);
+        }
+    }
+}
+
+impl State {
+    /// Returns the notifications that are kept, oldest first.
+    pub fn notifications(&self) -> impl DoubleEndedIterator<Item = &Notification> {
+        self.notifications.values()
+    }
+
+    /// Returns the notifications that are not settled, oldest first.
+    pub(crate) fn open_notifications(&self) -> impl Iterator<Item = &Notification> {
+        self.notifications.group(&Group::Open)
+    }
+
+    /// Returns a notification.
+    pub fn notification(&self, id: &LogIndex) -> Option<&Notification> {
+        self.notifications.get(id)
+    }
+
+    /// Returns the fence of the host that a notification is about: the one that it was in, or the last one since.
+    pub fn fence_behind(&self, row: &Notification) -> Option<&Fence> {
+        if let Some(settled) = &row.settled {
+            return settled.fence.and_then(|token| self.fence(&token));
+        }
+        let host = self.host(&row.notice.host).filter(|_| row.notice.kind == NoticeKind::HostStopped)?;
+        let of_host = self.fences().filter(|fence| fence.host == host.id);
+        of_host.filter(|fence| fence.token.0 > row.at || Some(fence.token) == host.fence()).last()
+    }
+
+    /// Returns the hosts of which an open notification says that they stopped.
+    pub(crate) fn reported_dead(&self) -> impl Iterator<Item = &HostId> {
+        self.open_notifications().filter(|row| row.notice.kind == NoticeKind::HostStopped).map(|row| &row.notice.host)
+    }
+
+    /// Returns what came of an open notification; `None` while that is not certain.
+    ///
+    /// The report itself proves nothing. A host lives if it is still heard after twice the time that silence takes to show in the votes.
+    pub(crate) fn finding(&self, row: &Notification, clock: ClusterTime) -> Option<Finding> {
+        let age = clock.since(row.clock);
+        let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
+        match row.notice.kind {
+            NoticeKind::HostStarted => return Some(Finding::HostStarted),
+            NoticeKind::Process if service::acts_on(self, &row.notice) => {
+                let is_told = self.host(&row.notice.host)?.service.errand.is_none();
+                return is_told.then_some(Finding::NovaKnows).or(expired);
+            }
+            NoticeKind::Instance if row.restart.is_some() => return restart::finding(self, row, clock),
+            NoticeKind::Process | NoticeKind::Instance => return Some(Finding::NotActedOn),
+            NoticeKind::HostStopped => {}
+        }
+        let host = self.host(&row.notice.host);
+        let Some((host, segment)) = host.and_then(|host| Some((host, self.segment(host.segment()?)?))) else {
+            return Some(Finding::NotWatched);
+        };
+        if !segment.evacuation_enabled || !segment.policy.enabled {
+            return Some(Finding::EvacuationDisabled);
+        }
+        if let Some(fence) = self.fence_behind(row) {
+            let moved = recovery::moved_by(self, fence);
+            return moved.map(|moved| moved.finding()).or(expired);
+        }
+        match host.state {
+            HostState::New => Some(Finding::NotWatched),
+            HostState::Lost { .. } | HostState::Up { .. } if host.maintenance.is_some() => Some(Finding::Maintenance),
+            HostState::Up { .. } if age >= self.time_to_notice(host).times(2) && self.is_heard(host) => {
+                Some(Finding::HostLives)
+            }
+            HostState::Up { .. } | HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => {
+                expired
+            }
+        }
+    }
+
+    /// From cluster version 4 on, votes show silence long before the segment's threshold.
+    fn time_to_notice(&self, host: &Host) -> Millis {
+        if self.protects_hosts() { silence_min(&self.settings()) } else { silence_that_condemns(self, host) }
+    }
+
+    /// Returns whether a majority hears a host in the boot in which it is up.
+    fn is_heard(&self, host: &Host) -> bool {
+        let alive = host.up_boot().map(|boot| Verdict::Alive { boot });
+        self.cluster().is_some_and(|cluster| {
+            let heard =
+                host.votes.iter().filter(|(voter, vote)| cluster.voters.contains(voter) && Some(vote.verdict) == alive);
+            heard.count() >= cluster.majority()
+        })
+    }
+}

@@ -1,0 +1,212 @@
+//! Compute services of hosts that are up: Nova is told when one is reserved, stands in, returns, or its process stops.
+//!
+//! ```text
+//! errand ─▶ intent ─▶ read, change what differs ─▶ result ─ not yet ─▶ pause ─▶ intent ...
+//! ```
+//!
+//! Such a call may be repeated, so a new leader just asks for another intent. But a late one would undo the next errand, which
+//! therefore waits until none can arrive. Nothing here takes a host for down, and no fence waits for any of it.
+
+use super::evacuation::{self, LATE_CALL};
+use crate::state::apply::Effect;
+use crate::state::{Host, State, reserve};
+use crate::{
+    ClusterTime, Duty, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome, Reason, Rejected, Reply,
+    Reserve, Segment, ServiceNews, ServiceState, ServiceStep, ServiceWork, Stay, Work,
+};
+
+/// A host that is admitted again stays up for so long before Nova is told: what killed it often does so again at once.
+const PROBATION: Millis = Millis(60_000);
+
+/// A pause is doubled so often at most: a person who starts `nova-compute` waits for about a minute.
+const DOUBLINGS_MAX: u32 = 6;
+
+impl State {
+    /// Returns the segment of a host.
+    pub fn segment_of(&self, host: &HostId) -> Option<&Segment> {
+        self.segments.get(self.hosts.get(host)?.segment()?)
+    }
+}
+
+impl Host {
+    /// Returns whether it is up, and nobody works on it.
+    pub(in crate::state) fn is_at_hand(&self) -> bool {
+        self.up_boot().is_some() && self.maintenance.is_none()
+    }
+}
+
+pub(in crate::state) fn step(state: &mut State, at: LogIndex, name: &HostId, step: &ServiceStep) -> Effect {
+    match step {
+        ServiceStep::Reserve => reserve::set(state, at, name, Reserve::Reserved),
+        ServiceStep::Unreserve => reserve::set(state, at, name, Reserve::No),
+        ServiceStep::Replace => Ok((Reply::Done, evacuation::replace(state, at, name))),
+        ServiceStep::Intent { errand, life } => intend(state, at, name, *errand, *life),
+        ServiceStep::Result { intent, outcome } => result(state, name, *intent, outcome),
+    }
+}
+
+/// Has Nova told what a host's compute service is to be, in place of whatever it was to be told. A probation goes on.
+pub(in crate::state) fn send(state: &mut State, at: LogIndex, name: &HostId) {
+    if !state.platform(name).is_nova() {
+        return;
+    }
+    let Some(Host { service, .. }) = state.hosts.get_mut(name) else { return };
+    let probation = service.errand.as_ref().filter(|_| service.returns).map(|errand| errand.not_before);
+    service.errand = Some(Errand { since: at, not_before: probation.unwrap_or_default(), ..Errand::default() });
+}
+
+/// Begins the return of a host that is admitted, while its evacuation is still known. Admission has waited for every call of that.
+pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
+    let mut events = reserve::give_back(state, at, name);
+    // What a monitor said was of another boot.
+    started(state, at, name);
+    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    let is_wanted = state.segment_of(name).is_some_and(|segment| segment.rules.return_hosts);
+    let Some(row) = state.evacuations.values().find(|row| row.host == *name) else { return events };
+    let Some(Host { service, .. }) = state.hosts.get_mut(name) else { return events };
+    let is_down = std::mem::take(&mut service.returns) || row.quiet_from != ClusterTime::default();
+    if !(is_wanted && is_down) {
+        return events;
+    }
+    let news =
+        if row.planned_at.is_none() || row.evacuees.values().any(|evacuee| evacuee.stays() == Some(Stay::Unclear)) {
+            service.errand = None;
+            ServiceNews::StaysDown
+        } else {
+            service.returns = true;
+            service.errand = Some(Errand { since: at, not_before: clock.after(PROBATION), ..Errand::default() });
+            ServiceNews::Returns
+        };
+    events.push(Event::ServiceChanged { host: name.clone(), news });
+    events
+}
+
+/// Returns whether a report is about a `nova-compute` that Nova is to be told of.
+pub(in crate::state) fn acts_on(state: &State, notice: &Notice) -> bool {
+    is_of_compute(notice)
+        && state.is_armed_for(&notice.host)
+        && state.host(&notice.host).is_some_and(Host::is_at_hand)
+        && state.segment_of(&notice.host).is_some_and(|segment| segment.rules.disable_stopped_compute)
+}
+
+/// Takes a monitor's report, and returns whether Nova is told because of it. Only what a report disabled does one enable.
+pub(in crate::state) fn reported(state: &mut State, at: LogIndex, notice: &Notice) -> bool {
+    let is_stopped = notice.details.get("event").is_some_and(|event| event.eq_ignore_ascii_case("stopped"));
+    if !is_stopped {
+        let is_hastened =
+            (is_of_compute(notice) || notice.kind == NoticeKind::HostStarted) && hasten(state, &notice.host);
+        return (is_of_compute(notice) && started(state, at, &notice.host)) || is_hastened;
+    }
+    if !acts_on(state, notice) {
+        return false;
+    }
+    state.hosts.get_mut(&notice.host).into_iter().for_each(|host| host.service.is_stopped = true);
+    send(state, at, &notice.host);
+    true
+}
+
+/// Ends the pause of a return that waits for `nova-compute`, and returns whether there was one. Nova is asked as it would have been
+/// later, so a false report costs one question, and no probation ends sooner.
+fn hasten(state: &mut State, name: &HostId) -> bool {
+    let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
+    let waits = |errand: &Errand| {
+        let is_missed =
+            matches!(errand.trouble, Some(Outcome::Observed(ServiceState::NotRestarted | ServiceState::Silent)));
+        is_missed && errand.not_before > clock
+    };
+    if !state
+        .hosts
+        .get(name)
+        .is_some_and(|host| host.service.returns && host.service.errand.as_ref().is_some_and(waits))
+    {
+        return false;
+    }
+    let errand = state.hosts.get_mut(name).and_then(|host| host.service.errand.as_mut());
+    if let Some(errand) = errand {
+        // It may be a moment yet until Nova hears it, so the next pauses are short. As a reserve it stays passed over.
+        (errand.not_before, errand.failures) = (clock, errand.failures.min(evacuation::ENABLE_FAILURES_MAX));
+    }
+    true
+}
+
+fn is_of_compute(notice: &Notice) -> bool {
+    let program = notice.details.get("process_name").and_then(|path| path.rsplit('/').next());
+    (notice.kind, program) == (NoticeKind::Process, Some("nova-compute"))
+}
+
+/// Ends that a host's process is taken for stopped, whatever brake holds by now. Returns whether it was.
+fn started(state: &mut State, at: LogIndex, name: &HostId) -> bool {
+    let was_stopped = state.hosts.get_mut(name).is_some_and(|host| std::mem::take(&mut host.service.is_stopped));
+    if was_stopped {
+        send(state, at, name);
+    }
+    was_stopped
+}
+
+fn intend(state: &mut State, at: LogIndex, name: &HostId, errand: LogIndex, life: Millis) -> Effect {
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    evacuation::check_life(state, life)?;
+    let due = state.hosts.get(name).and_then(|host| work_of(state, host)).filter(|work| work.errand == errand);
+    if clock < due.ok_or(Rejected::NoParent(errand))?.not_before {
+        return Err(Rejected::Held(Reason::WaitsForPermits));
+    }
+    let Host { service, .. } = state.hosts.get_mut(name).ok_or(Rejected::NoParent(errand))?;
+    service.errand.as_mut().ok_or(Rejected::NoParent(errand))?.intent = Some(at);
+    service.caller = (clock >= service.quiet_from).then_some(at);
+    service.quiet_from = service.quiet_from.max(clock.after(life).after(LATE_CALL));
+    Ok((Reply::Permit(at), Vec::new()))
+}
+
+fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<ServiceState>) -> Effect {
+    let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
+    let pause = state.settings().retry_pause;
+    let Host { service, .. } = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
+    if service.caller == Some(intent) && !matches!(outcome, Outcome::Unknown(_)) {
+        (service.caller, service.quiet_from) = (None, ClusterTime::default());
+    }
+    let Some(errand) = service.errand.as_mut().filter(|errand| errand.intent == Some(intent)) else {
+        return Ok((Reply::Done, Vec::new()));
+    };
+    let ends = |seen: ServiceState| match seen {
+        ServiceState::Enabled | ServiceState::Disabled => true,
+        // Instances are sent to a host that stands in as soon as its errand has ended.
+        ServiceState::DisabledByOthers => !matches!(service.reserve, Reserve::StandsIn(_)),
+        ServiceState::NotRestarted | ServiceState::Silent | ServiceState::ForcedDown => false,
+    };
+    if let Outcome::Observed(seen) = *outcome
+        && ends(seen)
+    {
+        (service.errand, service.returns) = (None, false);
+        return Ok((Reply::Done, vec![Event::ServiceChanged { host: name.clone(), news: ServiceNews::Told(seen) }]));
+    }
+    errand.not_before = clock.after(pause.times(1 << errand.failures.min(DOUBLINGS_MAX)));
+    errand.failures = errand.failures.saturating_add(1);
+    errand.trouble = Some(outcome.clone());
+    Ok((Reply::Done, Vec::new()))
+}
+
+/// Returns what Nova is to be told.
+pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
+    state.hosts_with_errands().filter_map(|host| work_of(state, host)).map(Work::Service)
+}
+
+fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
+    let service = &host.service;
+    let errand = service.errand.as_ref().filter(|_| host.is_at_hand())?;
+    if service.returns && host.life.quarantined_until.is_some() {
+        return None;
+    }
+    let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
+    let duty = match &service.reserve {
+        _ if service.is_stopped => Duty::Stopped,
+        Reserve::No => Duty::Works,
+        Reserve::Reserved => Duty::Reserved,
+        Reserve::StandsIn(dead) => {
+            Duty::StandsIn { aggregates_of: rules.add_reserved_host_to_aggregate.then(|| dead.clone()) }
+        }
+    };
+    let not_before =
+        if errand.intent.is_some() { errand.not_before } else { errand.not_before.max(service.quiet_from) };
+    let returns = service.returns && rules.return_hosts && state.is_armed_for(&host.id);
+    Some(ServiceWork { host: host.id.clone(), errand: errand.since, returns, duty, not_before })
+}
