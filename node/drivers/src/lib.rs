@@ -3,6 +3,7 @@
 pub mod calendar;
 pub mod fencing;
 pub mod hypervisor;
+pub mod input;
 pub mod lab;
 pub mod order;
 pub mod secret;
