@@ -71,7 +71,11 @@ fn every_story_is_told_as_it_is_written_and_together_they_show_every_event_and_r
     let missing = |all: &[&'static str], shown: &BTreeSet<&'static str>| -> Vec<&'static str> {
         all.iter().copied().filter(|kind| !shown.contains(kind)).collect()
     };
-    assert_eq!(missing(EVENTS, &shown.events), Vec::<&str>::new(), "events without a story");
+    assert_eq!(
+        missing(&Vec::from_iter(EVENTS.split(' ')), &shown.events),
+        Vec::<&str>::new(),
+        "events without a story"
+    );
     assert_eq!(missing(REASONS, &shown.reasons), Vec::<&str>::new(), "reasons without a story");
     assert_eq!(missing(PARKINGS, &shown.parkings), Vec::<&str>::new(), "parkings without a story");
 }

@@ -23,17 +23,20 @@ macro_rules! kinds {
     };
 }
 
-kinds! {
-    /// Every kind of event.
-    EVENTS, event, Event:
-    ReasonGiven
-    ClusterCreated SettingsChanged Armed Disarmed RearmPlanned Rearmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
-    AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
-    HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced
-    StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
-    RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
-    NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged HostChanged PolicyChanged
+/// The kinds of events that scenarios must show. Add one that bears on fencing or recovery; the machine's journals cover all.
+pub const EVENTS: &str = "\
+    ReasonGiven ClusterCreated SettingsChanged Armed Disarmed RearmPlanned Rearmed JoinTokenCreated JoinTokenRevoked \
+    ControllerJoined VotersChanged AuthorityChanged AgentJoined PersonJoined CertificatesEnded SegmentCreated \
+    HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast HostLost HostRegained \
+    HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced StormBrakeClosed \
+    InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted RecoveryFinished \
+    ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported NotificationSettled \
+    EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown RecoveryChanged \
+    ServiceChanged InstanceChanged PlacementChanged HostChanged PolicyChanged";
+
+fn event(of: &Event) -> Option<&'static str> {
+    let name: String = format!("{of:?}").chars().take_while(char::is_ascii_alphanumeric).collect();
+    EVENTS.split(' ').find(|kind| *kind == name)
 }
 
 kinds! {
@@ -66,7 +69,7 @@ impl Shown {
         let is_told = |at| founding || at >= told.began;
         for seen in told.history.iter().filter(|seen| is_told(seen.at)) {
             if let Seen::Applied { events, .. } = &seen.seen {
-                self.events.extend(events.iter().map(event));
+                self.events.extend(events.iter().filter_map(event));
             }
         }
         for (_, aside) in &told.asides {

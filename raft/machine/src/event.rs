@@ -168,6 +168,68 @@ impl EventRecord {
 }
 
 impl Event {
+    /// Returns the host and the fencing token that the event is about, if it is about a host.
+    pub fn subject(&self) -> Option<(&HostId, Option<Token>)> {
+        match self {
+            Self::AgentJoined { host }
+            | Self::HostEnrolled { host, .. }
+            | Self::ServiceChanged { host, .. }
+            | Self::HostChanged { host, .. }
+            | Self::HostReleased { host }
+            | Self::HostReported { host, .. }
+            | Self::NotificationSettled { host, .. }
+            | Self::MaintenanceStarted { host, .. }
+            | Self::MaintenanceEnded { host }
+            | Self::HostBooted { host, .. }
+            | Self::HostAdmitted { host, .. }
+            | Self::VoteCast { host, .. }
+            | Self::HostLost { host, .. }
+            | Self::HostRegained { host }
+            | Self::HostRebooted { host, .. }
+            | Self::StormBrakeClosed { host }
+            | Self::InstanceRegistered { host, .. }
+            | Self::InstanceStray { host, .. }
+            | Self::InstanceMoved { to: host, .. } => Some((host, None)),
+            Self::FenceDecided { host, token }
+            | Self::PermitGranted { host, token, .. }
+            | Self::FenceAttemptFailed { host, token, .. }
+            | Self::FenceNeedsHuman { host, token }
+            | Self::HostFenced { host, token, .. }
+            | Self::StartRefused { host, token, .. }
+            | Self::InstanceStarted { host, token, .. }
+            | Self::RecoveryPlanned { from: host, token, .. }
+            | Self::RecoveryFinished { host, token, .. }
+            | Self::EvacuationPlanned { host, token, .. }
+            | Self::EvacuationBegun { host, token, .. }
+            | Self::InstanceEvacuated { from: host, token, .. }
+            | Self::InstanceStays { host, token, .. }
+            | Self::EvacuationUnknown { host, token } => Some((host, Some(*token))),
+            Self::ClusterCreated { .. }
+            | Self::SettingsChanged { .. }
+            | Self::Armed { .. }
+            | Self::Disarmed { .. }
+            | Self::RearmPlanned { .. }
+            | Self::PlacementChanged { .. }
+            | Self::InstanceChanged { .. }
+            | Self::PolicyChanged(_)
+            | Self::Rearmed
+            | Self::JoinTokenCreated { .. }
+            | Self::ReasonGiven { .. }
+            | Self::JoinTokenRevoked { .. }
+            | Self::PersonJoined { .. }
+            | Self::CertificatesEnded { .. }
+            | Self::AuthorityChanged { .. }
+            | Self::ControllerJoined { .. }
+            | Self::ControllerRetired { .. }
+            | Self::ClusterUpgraded { .. }
+            | Self::VotersChanged { .. }
+            | Self::SegmentCreated { .. }
+            | Self::SegmentChanged { .. }
+            | Self::RecoveryChanged { .. }
+            | Self::SegmentDeleted { .. } => None,
+        }
+    }
+
     /// Returns the libvirt guest that the event is about, unless the event has the guest's name itself.
     pub(crate) fn unnamed_guest(&self) -> Option<InstanceId> {
         let (Self::InstanceMoved { instance, .. }

@@ -1,92 +1,67 @@
 //! Every kind of change, event, reason and rejection: none may be without an entry in a journal.
 
 use std::collections::BTreeSet;
+use std::fmt::Debug;
 
 use quorumfence_machine::{Applied, Change, Event, Reason, Rejected, Report};
+use serde::de::DeserializeOwned;
 
-/// Makes the list of an enum's variants and the function that names them. A new variant does not compile until it is
-/// listed.
-macro_rules! kinds {
-    ($list:ident, $function:ident, $type:ident: $($variant:ident)*) => {
-        const $list: &[&str] = &[$(stringify!($variant)),*];
-
-        pub(crate) fn $function(of: &$type) -> &'static str {
-            match of {
-                $($type::$variant { .. } => stringify!($variant),)*
-            }
-        }
-    };
+/// Returns the name of a value's enum variant.
+pub(crate) fn variant(value: &impl Debug) -> String {
+    format!("{value:?}").chars().take_while(char::is_ascii_alphanumeric).collect()
 }
 
-kinds! {
-    CHANGES, change, Change:
-    ReasonGive SegmentSwitch DisarmFor Rearm
-ClusterCreate SettingsSet Arm Disarm JoinTokenCreate JoinTokenRevoke Join SegmentCreate HostEnrol HostMaintenance HostConfirmDead AgentReport Votes HostAdmit FenceDecide PermitGrant FenceResult FenceNewBoot RecoveryPlan RecoveryResult ClusterUpgrade ControllerRetire DeviceCredentials CertificatesEnd Authority
-    SegmentSet SegmentDelete HostPlace HostRelease NotificationCreate NotificationSettle EvacuationPlan EvacuationIntent
-    EvacuationResult EvacuationTags SegmentRecovery HostService InstanceRestart InstanceRequest InstanceForget SegmentPlacement Host Policy
+/// Returns the names of all variants of an enum, which serde lists when it meets an unknown one.
+fn variants<T: DeserializeOwned + Debug>() -> Vec<String> {
+    let error = serde_json::from_str::<T>("\"?\"").expect_err("no variant has this name").to_string();
+    let (_, names) = error.split_once("expected one of").expect("serde lists the variants");
+    names.split('`').skip(1).step_by(2).map(String::from).collect()
 }
 
-kinds! {
-    EVENTS, event, Event:
-    ReasonGiven RearmPlanned Rearmed
-    ClusterCreated SettingsChanged Armed Disarmed JoinTokenCreated JoinTokenRevoked ControllerJoined VotersChanged AuthorityChanged
-    AgentJoined PersonJoined CertificatesEnded SegmentCreated HostEnrolled MaintenanceStarted MaintenanceEnded HostBooted HostAdmitted VoteCast
-    HostLost HostRegained HostRebooted FenceDecided PermitGranted FenceAttemptFailed FenceNeedsHuman HostFenced
-    StormBrakeClosed InstanceRegistered InstanceMoved InstanceStray RecoveryPlanned StartRefused InstanceStarted
-    RecoveryFinished ClusterUpgraded ControllerRetired SegmentChanged SegmentDeleted HostReleased HostReported
-    NotificationSettled EvacuationPlanned EvacuationBegun InstanceEvacuated InstanceStays EvacuationUnknown
-    RecoveryChanged ServiceChanged InstanceChanged PlacementChanged HostChanged PolicyChanged
-}
-
-kinds! {
-    REASONS, reason, Reason:
-    Disarmed Maintenance NotEnrolled NoFencingLevel FencesInFlight StormBrake MinimumHealthy WaitsForNewBoot
-    WaitsForPermits WaitsForInstances WaitsForHeartbeats WaitsForCopies NobodyCanTell NeedsHuman ProofNotEnough
-    BreaksQuorum Parked WaitsForNova InstancesStay InstancesMove WaitsForService Host
-}
-
-kinds! {
-    REJECTIONS, rejection, Rejected:
-    ClusterExists NoCluster UnknownHost UnknownSegment SegmentExists Invalid JoinToken JoinTokenExists UnknownJoinToken
-    HostTaken DeviceTaken WrongMachine HostLives NotAVoter NoParent Held WrongBoot NoAssignment NeedsVersion Conflict
+#[test]
+fn every_kind_is_missing_until_a_journal_shows_it() {
+    let missing = Shown::default().missing();
+    for kind in ["ClusterCreate", "PolicyChanged", "MinimumHealthy", "NeedsVersion"] {
+        assert!(missing.iter().any(|name| name == kind), "{kind}: {missing:?}");
+    }
 }
 
 /// The kinds that journals show.
 #[derive(Debug, Default)]
 pub(crate) struct Shown {
-    changes: BTreeSet<&'static str>,
-    events: BTreeSet<&'static str>,
-    reasons: BTreeSet<&'static str>,
-    rejections: BTreeSet<&'static str>,
+    changes: BTreeSet<String>,
+    events: BTreeSet<String>,
+    reasons: BTreeSet<String>,
+    rejections: BTreeSet<String>,
 }
 
 impl Shown {
     pub(crate) fn take(&mut self, asked: &Change, applied: &Applied, report: &Report) {
-        self.changes.insert(change(asked));
+        self.changes.insert(variant(asked));
         self.take_events(&applied.events);
-        self.reasons.extend(report.hosts.values().flatten().map(reason));
+        self.reasons.extend(report.hosts.values().flatten().map(variant));
         if let Err(rejected) = &applied.reply {
-            self.rejections.insert(rejection(rejected));
+            self.rejections.insert(variant(rejected));
         }
         if let Err(Rejected::Held(why)) = &applied.reply {
-            self.reasons.insert(reason(why));
+            self.reasons.insert(variant(why));
         }
     }
 
     pub(crate) fn take_events(&mut self, events: &[Event]) {
-        self.events.extend(events.iter().map(event));
+        self.events.extend(events.iter().map(variant));
     }
 
     /// Returns every kind that no entry shows. Which controllers answer a leader is in no log, so none can show what it
     /// holds back for want of them; the policy's own tests do.
-    pub(crate) fn missing(&self) -> Vec<&'static str> {
+    pub(crate) fn missing(&self) -> Vec<String> {
         let lists = [
-            (CHANGES, &self.changes),
-            (EVENTS, &self.events),
-            (REASONS, &self.reasons),
-            (REJECTIONS, &self.rejections),
+            (variants::<Change>(), &self.changes),
+            (variants::<Event>(), &self.events),
+            (variants::<Reason>(), &self.reasons),
+            (variants::<Rejected>(), &self.rejections),
         ];
-        let missing = lists.into_iter().flat_map(|(all, shown)| all.iter().filter(|kind| !shown.contains(**kind)));
-        missing.copied().filter(|kind| *kind != "BreaksQuorum").collect()
+        let missing = lists.into_iter().flat_map(|(all, shown)| all.into_iter().filter(|kind| !shown.contains(kind)));
+        missing.filter(|kind| *kind != "BreaksQuorum").collect()
     }
 }

@@ -130,10 +130,10 @@ fn moment(state: &State, at: LogIndex) -> String {
 }
 
 fn headline(moment: &str, command: &Command, applied: &Applied) -> String {
-    let what = format!("{moment} {} of {}", kinds::change(&command.change), command.by);
+    let what = format!("{moment} {} of {}", kinds::variant(&command.change), command.by);
     match &applied.reply {
         Ok(reply) => format!("{what}: {reply:?}\n"),
-        Err(rejected) => format!("{what}: {}, {rejected}\n", kinds::rejection(rejected)),
+        Err(rejected) => format!("{what}: {}, {rejected}\n", kinds::variant(rejected)),
     }
 }
 
