@@ -1,4 +1,4 @@
-//! Commands: wishes to change the replicated state. Nothing else enters the log.
+//! Commands: requests to change the replicated state. Nothing else enters the log.
 
 mod authority;
 mod join;
@@ -23,7 +23,7 @@ use crate::{
     WallMillis,
 };
 
-/// A wish to change the replicated state, with who asked and when.
+/// A request to change the replicated state, with who asked and when.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command {
     /// Who asked.
@@ -47,7 +47,7 @@ pub enum Actor {
     Agent(HostId),
     /// A person, by the name in the certificate.
     Operator(String),
-    /// A person who may only look, and so never asks for a change.
+    /// A person who has read-only access.
     Reader(String),
 }
 
@@ -70,10 +70,10 @@ pub enum Change {
     },
     /// Raises the cluster version. Idempotent; it never falls.
     ClusterUpgrade {
-        /// What every controller speaks.
+        /// A version that every controller supports.
         to: Version,
     },
-    /// Lets go of a controller that left for good. Its address is free, and its id is never used again. Idempotent.
+    /// Retires a controller that left for good. Its address is free, and its id is never used again. Idempotent.
     ControllerRetire {
         /// The controller.
         controller: ControllerId,
@@ -83,7 +83,7 @@ pub enum Change {
         /// The new settings.
         settings: Settings,
     },
-    /// Lets the cluster fence, and opens a storm brake that closed.
+    /// Lets the cluster fence, and resets a storm limit that tripped.
     Arm {
         /// Why, in the operator's words.
         reason: String,
@@ -100,9 +100,9 @@ pub enum Change {
         /// For how long, by the cluster's clock.
         lasts: Millis,
     },
-    /// Lets the cluster fence again once the time of [`Self::DisarmFor`] is over. A storm brake stays closed. Idempotent.
+    /// Lets the cluster fence again once the time of [`Self::DisarmFor`] is over. A tripped storm limit stays tripped. Idempotent.
     Rearm,
-    /// Puts into the history what a person is about to ask for, and why. Nothing else changes.
+    /// Records an operator's next request and its reason in the history. Nothing else changes.
     ReasonGive { wish: String, reason: String },
     /// Creates a join token; only the hash of its secret enters the log.
     JoinTokenCreate {
@@ -122,7 +122,7 @@ pub enum Change {
         /// Its public half.
         id: JoinTokenId,
     },
-    /// Ends what a member's certificates are good for, as far as they were signed before.
+    /// Revokes the certificates that a member has so far, or asks for their renewal.
     CertificatesEnd {
         /// Whose.
         of: Actor,
@@ -145,15 +145,15 @@ pub enum Change {
         /// The segment.
         segment: Segment,
     },
-    /// Changes whether a segment's instances are moved after a fence. What is written on it stays, whoever writes meanwhile.
+    /// Changes whether a segment's instances are moved after a fence. Its label stays as it is.
     SegmentSwitch { segment: SegmentId, evacuation_enabled: bool },
-    /// Changes whether a segment's instances are moved after a fence, and what is written on it.
+    /// Changes whether a segment's instances are moved after a fence, and its label.
     SegmentSet {
         /// The segment.
         segment: SegmentId,
         /// Whether they are moved; `None` leaves it as it is.
         evacuation_enabled: Option<bool>,
-        /// What is written on it.
+        /// Its label.
         label: Label,
     },
     /// Changes how a segment's instances are recovered; `None` leaves that as it is.
@@ -167,13 +167,13 @@ pub enum Change {
         /// The segment.
         segment: SegmentId,
     },
-    /// Puts a host that is in no segment into one, without a fencing level, or writes something else on one that is there.
+    /// Puts a host that is in no segment into one, without a fencing level, or changes the label of one that is there.
     HostPlace {
         /// The host.
         host: HostId,
         /// Its segment.
         segment: SegmentId,
-        /// What is written on it.
+        /// Its label.
         label: Label,
         /// Whether it has to be there: one that left meanwhile does not come back.
         #[serde(default)]
@@ -184,12 +184,12 @@ pub enum Change {
         /// The host.
         host: HostId,
     },
-    /// Takes in what a monitor reports about a host. The entry's index is the notification's name.
+    /// Records a monitor's report about a host. The entry's index is the notification's name.
     NotificationCreate {
         /// The report.
         notice: Notice,
     },
-    /// Writes down what came of a notification, once that is certain.
+    /// Records the outcome of a notification, once that is certain.
     NotificationSettle {
         /// The notification.
         notification: LogIndex,
@@ -221,13 +221,13 @@ pub enum Change {
         /// The reason; `None` ends the maintenance.
         reason: Option<String>,
     },
-    /// A person vouches that a lost host is dead: a proof of class `Human`.
+    /// An operator confirms that a lost host is dead: a proof of class `Human`.
     HostConfirmDead {
         /// The host.
         host: HostId,
         /// Why the person is sure.
         reason: String,
-        /// The boot that the host had reported last when the person looked; `None` where nobody says.
+        /// The boot that the host had reported last when the operator checked it, if known.
         #[serde(default)]
         boot: Option<BootId>,
     },
@@ -259,7 +259,7 @@ pub enum Change {
         /// The entry that made it lost.
         lost_at: LogIndex,
     },
-    /// Gives an executor leave to act on a fence for a bounded time.
+    /// Permits an executor to act on a fence for a bounded time.
     PermitGrant {
         /// The fence.
         token: Token,
@@ -293,7 +293,7 @@ pub enum Change {
         /// One per instance.
         moves: Vec<Move>,
     },
-    /// What became of one start order.
+    /// The result of one start order.
     RecoveryResult {
         /// The instance.
         instance: InstanceId,
@@ -305,25 +305,25 @@ pub enum Change {
         #[serde(default, skip_serializing_if = "Added::is_unset")]
         reason: Added<String>,
     },
-    /// What Nova has on a fenced host, once it takes the host for down: the plan of its evacuation.
+    /// What Nova has on a fenced host, once its compute service is forced down: the plan of its evacuation.
     EvacuationPlan {
         /// The fence that it rests on.
         token: Token,
-        /// Every instance, or why Nova did not tell.
+        /// Every instance, or why Nova did not list them.
         instances: Outcome<Vec<NovaInstance>>,
-        /// The intent to have the host taken for down whose call Nova answered: it does not arrive any more.
+        /// The force-down intent whose call Nova answered, so that it cannot arrive late.
         settled: Option<LogIndex>,
     },
     /// Lets the proposer ask Nova once for a change: the intent, committed before the call.
     EvacuationIntent {
         /// The fence that it rests on.
         token: Token,
-        /// The instance that is to be evacuated; `None` to have Nova take the host for down.
+        /// The instance that is to be evacuated; `None` to force the compute service down.
         instance: Option<InstanceId>,
         /// How long the call may be sent, on the proposer's own monotonic clock, from before it asked.
         life: Millis,
     },
-    /// What became of an intent. Without this one nobody calls again.
+    /// The result of an intent. The call is not repeated before it is committed.
     EvacuationResult {
         /// The fence that it rests on.
         token: Token,
@@ -357,7 +357,7 @@ pub enum Change {
     Policy(PolicyChange),
 }
 
-/// Where a host belongs, how to look at it and how to fence it.
+/// Where a host belongs, how to probe it and how to fence it.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Enrolment {
     /// Its segment.
@@ -406,7 +406,7 @@ pub enum Driver {
     Laboratory,
 }
 
-/// One instance's way to its new host.
+/// One instance's move to its new host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Move {
     /// The instance.

@@ -31,12 +31,12 @@ pub struct EventRecord {
     pub instance_name: Added<String>,
 }
 
-/// What changed. A new kind stands at the end: the places are in the digests by which releases compare their states.
+/// What changed. Add a new variant at the end: the state digest, which releases compare, includes its position.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Event {
     /// The cluster exists.
     ClusterCreated { name: String },
-    /// The settings were replaced: by these, where the version that committed it said so.
+    /// The settings were replaced: by these, if the committing release recorded them.
     SettingsChanged { settings: Option<Box<Settings>> },
     /// The cluster may fence.
     Armed { reason: String },
@@ -44,7 +44,7 @@ pub enum Event {
     Disarmed { reason: String },
     /// A join token was created.
     JoinTokenCreated { id: JoinTokenId },
-    /// A join token admits nobody any more.
+    /// A join token was revoked.
     JoinTokenRevoked { id: JoinTokenId },
     /// A controller joined and has its id.
     ControllerJoined { controller: ControllerId },
@@ -82,13 +82,13 @@ pub enum Event {
     FenceNeedsHuman { host: HostId, token: Token },
     /// The host is proven unable to run.
     HostFenced { host: HostId, token: Token, proof: Proof },
-    /// The storm brake closed: too many fences in the window. `arm` opens it.
+    /// The storm limit tripped: too many fences in the window. `arm` resets it.
     StormBrakeClosed { host: HostId },
     /// An instance was registered.
     InstanceRegistered { instance: InstanceId, name: String, host: HostId },
-    /// An instance moved between living hosts by other hands (a live migration).
+    /// An instance moved between running hosts, as in a live migration.
     InstanceMoved { instance: InstanceId, from: HostId, to: HostId },
-    /// An instance stands on a host that does not own it.
+    /// An instance runs on a host that does not own it.
     InstanceStray { instance: InstanceId, host: HostId, owner: HostId },
     /// An instance's recovery was planned. The token is the assignment's.
     RecoveryPlanned { instance: InstanceId, from: HostId, to: Destination, token: Token },
@@ -108,7 +108,7 @@ pub enum Event {
     RecoveryFinished { host: HostId, token: Token, started: u32, parked: u32 },
     /// A person joined.
     PersonJoined { person: Actor },
-    /// What was signed for a member so far is good no longer.
+    /// A member's certificates were revoked, or must be renewed.
     CertificatesEnded { of: Actor, end: CertificatesEnd },
     /// The cluster version was raised.
     ClusterUpgraded { version: Version },
@@ -122,9 +122,9 @@ pub enum Event {
     HostReleased { host: HostId },
     /// A monitor reported something about a host.
     HostReported { host: HostId, kind: NoticeKind },
-    /// It is known what came of a monitor's report.
+    /// The outcome of a monitor's report is known.
     NotificationSettled { host: HostId, notification: LogIndex, finding: Finding },
-    /// It is known what Nova has on a fenced host.
+    /// Nova has listed the instances of a fenced host.
     EvacuationPlanned { host: HostId, token: Token, instances: u32 },
     /// Nova is asked to move an instance.
     EvacuationBegun { instance: InstanceId, host: HostId, token: Token },
@@ -134,17 +134,17 @@ pub enum Event {
     InstanceStays { instance: InstanceId, host: HostId, token: Token, why: Stay },
     /// A host came back before Nova said what it had there.
     EvacuationUnknown { host: HostId, token: Token },
-    /// A person said why they ask for something. What came of it is another event.
+    /// An operator gave a reason for a request. Its outcome is another event.
     ReasonGiven { wish: String, reason: String },
     /// Another certificate authority signs, or the one before it was retired.
     AuthorityChanged { fingerprint: String, stage: AuthorityStage },
-    /// A segment's instances are recovered so from here on.
+    /// A segment's recovery method or rules changed.
     RecoveryChanged { segment: SegmentId, method: RecoveryMethod, rules: Rules },
     /// Something changed about whether a host takes instances.
     ServiceChanged { host: HostId, news: ServiceNews },
     /// The cluster arms itself again after so long.
     RearmPlanned { after: Millis },
-    /// That time is over.
+    /// A timed disarm ended.
     Rearmed,
     /// Something happened to a libvirt guest on a host.
     InstanceChanged { instance: InstanceId, host: HostId, what: GuestEvent },

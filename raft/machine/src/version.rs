@@ -1,15 +1,15 @@
-//! Cluster versions: what a log may say, so that every controller that reads it understands it.
+//! Cluster versions: which entries a log may hold, so that every controller can apply them.
 //!
-//! A release speaks every version up to [`Version::NEWEST`]. The log says which one is in force, and only an operator raises
-//! it, once every controller speaks the next one. What applying a command does may depend on the version in force, and on
+//! A release supports every version up to [`Version::NEWEST`]. The log says which one is in force, and only an operator raises
+//! it, once every controller supports the next one. What applying a command does may depend on the version in force, and on
 //! nothing else that differs between releases.
 //!
 //! | version | what it brings |
 //! | --- | --- |
 //! | 1 | everything that is not named below |
 //! | 2 | a controller that left is retired: its address is free for another one, its id is not |
-//! | 2 | people join, to operate or to look; certificates are revoked, and renewed on demand |
-//! | 2 | people say why they take something away |
+//! | 2 | operators and read-only users join; certificates are revoked, and renewed on demand |
+//! | 2 | reasons for removals are recorded |
 //! | 2 | the cluster is disarmed for a while, and arms itself again |
 //! | 2 | the certificate authority is replaced |
 //! | 2 | controllers that run on a host say so in their votes |
@@ -37,9 +37,9 @@ use crate::{
 pub struct Version(pub u32);
 
 impl Version {
-    /// That of a log which does not say any.
+    /// The version of a log that names none.
     pub const FIRST: Self = Self(1);
-    /// The newest one that this release speaks.
+    /// The newest one that this release supports.
     pub const NEWEST: Self = Self(4);
     /// From this one on definitions of instances are sealed in the log.
     pub const SEALS_DEFINITIONS: Self = Self(2);
@@ -176,7 +176,7 @@ impl Change {
         }
     }
 
-    /// Returns the version that is in force behind this change, where `before` was.
+    /// Returns the version that is in force after this change.
     pub fn version_after(&self, before: Version) -> Version {
         if let Self::ClusterCreate { version, .. } | Self::ClusterUpgrade { to: version } = self {
             before.max(*version)

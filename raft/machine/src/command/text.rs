@@ -1,4 +1,4 @@
-//! What a change asks for and what it says, in operators' words. Nothing that is sealed, hashed or defined elsewhere is told.
+//! Display texts of commands. They leave out sealed values, hashes and guest definitions.
 
 use std::fmt;
 
@@ -63,7 +63,7 @@ impl fmt::Display for Change {
                 ServiceStep::Replace => write!(f, "find a reserved host for {host}"),
                 ServiceStep::Intent { .. } => write!(f, "tell Nova of the compute service of {host}"),
                 ServiceStep::Result { outcome, .. } => {
-                    write!(f, "result of telling Nova of {host}: {}", seen(outcome, "answered"))
+                    write!(f, "result of telling Nova of {host}: {}", outcome_text(outcome, "answered"))
                 }
             },
             Self::InstanceRestart { notification, .. } => write!(f, "a step of the restart for {notification}"),
@@ -85,26 +85,26 @@ impl fmt::Display for Change {
             Self::AgentReport { host, report } => {
                 write!(f, "report {} instance(s) on {host}, boot {}", report.instances.len(), report.boot)
             }
-            Self::Votes { controller, votes } => write!(f, "votes of {controller}: {}", told(votes)),
+            Self::Votes { controller, votes } => write!(f, "votes of {controller}: {}", vote_list(votes)),
             Self::HostAdmit { host, boot } => write!(f, "admit host {host}, boot {boot}"),
             Self::FenceDecide { host, lost_at } => write!(f, "fence {host}, lost by {lost_at}"),
             Self::PermitGrant { token, executor, level, .. } => {
                 write!(f, "let {executor} fence, token {token}, level {}", u16::from(*level) + 1)
             }
             Self::FenceResult { token, outcomes, .. } => {
-                let outcomes: Vec<String> = outcomes.iter().map(|outcome| seen(outcome, "off")).collect();
+                let outcomes: Vec<String> = outcomes.iter().map(|outcome| outcome_text(outcome, "off")).collect();
                 write!(f, "result of a fence, token {token}: {}", outcomes.join("; "))
             }
             Self::FenceNewBoot { token, boot } => write!(f, "end a fence, token {token}: the host reports boot {boot}"),
             Self::RecoveryPlan { token, moves } => write!(f, "place {} instance(s), token {token}", moves.len()),
             Self::RecoveryResult { instance, token, outcome, .. } => {
-                write!(f, "result of starting {instance}, token {token}: {}", seen(outcome, "answered"))
+                write!(f, "result of starting {instance}, token {token}: {}", outcome_text(outcome, "answered"))
             }
             Self::EvacuationPlan { token, instances: Outcome::Observed(instances), .. } => {
                 write!(f, "plan the evacuation of {} instance(s), token {token}", instances.len())
             }
             Self::EvacuationPlan { token, instances, .. } => {
-                write!(f, "no plan of an evacuation, token {token}: {}", seen(instances, "listed"))
+                write!(f, "no plan of an evacuation, token {token}: {}", outcome_text(instances, "listed"))
             }
             Self::EvacuationIntent { token, instance: None, .. } => {
                 write!(f, "have Nova take the host for down, token {token}")
@@ -113,10 +113,10 @@ impl fmt::Display for Change {
                 write!(f, "evacuate {instance}, token {token}")
             }
             Self::EvacuationTags { token, instance, takes_part } => {
-                write!(f, "tags of {instance}, token {token}: {}", seen(takes_part, "read"))
+                write!(f, "tags of {instance}, token {token}: {}", outcome_text(takes_part, "read"))
             }
             Self::EvacuationResult { token, instance, outcome, .. } => {
-                write!(f, "result of evacuating {instance}, token {token}: {}", seen(outcome, "ended"))
+                write!(f, "result of evacuating {instance}, token {token}: {}", outcome_text(outcome, "ended"))
             }
         }
     }
@@ -163,12 +163,12 @@ impl fmt::Display for Parking {
     }
 }
 
-fn told(votes: &[Vote]) -> String {
+fn vote_list(votes: &[Vote]) -> String {
     let votes: Vec<String> = votes.iter().map(|vote| format!("{} {}", vote.host, vote.verdict)).collect();
     votes.join(", ")
 }
 
-fn seen<T>(outcome: &Outcome<T>, observed: &str) -> String {
+fn outcome_text<T>(outcome: &Outcome<T>, observed: &str) -> String {
     match outcome {
         Outcome::Observed(_) => observed.into(),
         Outcome::Refused(refusal) => format!("refused, {refusal}"),
