@@ -8,5 +8,5 @@ pub mod daemon;
 mod loop_tests;
 pub mod net;
 pub mod production;
-mod service;
+pub mod service;
 pub mod telemetry;

@@ -1,4 +1,44 @@
 //! Service layer: the operations of a controller, independent of the transport.
+//!
+//! An operation is one function of the [`Node`], the [`Caller`] and a request. It authorizes the caller, validates the
+//! request, and then proposes a change or reads the state with the consistency that it needs. An API only authenticates,
+//! decodes, calls the operation and maps the [`Error`].
+//!
+//! Most requests and results are protobuf messages, used as plain data. [`view`] turns results into the CLI's JSON.
 
+pub mod arming;
+pub mod audit;
+pub mod authority;
+pub mod backup;
+mod caller;
+pub mod certificates;
+pub mod diagnostics;
+pub mod dry_run;
+pub mod enrolment;
+mod error;
+pub mod events;
+pub mod explain;
+pub mod fences;
+pub mod hosts;
+mod idempotency;
+pub mod instances;
+pub mod join;
+pub mod lifecycle;
+pub mod members;
+mod mutation;
+mod node;
 pub(crate) mod problems;
 pub(crate) mod read_batcher;
+pub mod renewal;
+pub mod segments;
+pub mod settings;
+pub mod status;
+pub mod timing;
+pub mod tokens;
+pub mod upgrade;
+
+pub use quorumfence_node_client::view;
+
+pub use self::caller::Caller;
+pub use self::error::Error;
+pub use self::node::{AgentNode, Node};

@@ -1,42 +1,23 @@
-//! The gRPC faces, all on one port.
+//! gRPC API: adapters from the services on the cluster port to [`crate::service`].
 //!
-//! A peer without a certificate gets through the TLS handshake, because somebody who joins has none. So every method
-//! here begins by asking [`caller`] who calls; what is not said there to be allowed is refused. Before all of them stands
-//! the door of `wiring`: a certificate that was revoked is good for nothing.
+//! A peer without a certificate passes the TLS handshake, because a joiner has none. So every method except those of
+//! `Join` first authenticates its caller. The connection limiter has already refused revoked certificates.
 
-mod audit;
-mod authority;
-mod backup;
-mod caller;
-mod certificates;
+mod auth;
 mod cluster;
-mod diagnostics;
-mod dry_run;
-pub mod enrolment;
-mod events;
-mod explain;
-mod fences;
+mod error;
 mod health;
-mod hosts;
-mod idempotency;
-mod instances;
 mod join;
-mod lifecycle;
-mod members;
-pub(crate) mod refusal;
 mod renewal;
-mod settings;
-mod status;
 pub mod timing;
-mod tokens;
-mod upgrade;
 
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::Arc;
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, StreamExt};
 use quorumfence_node_client::renewal::RENEW_HEADER;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::presented::Presented;
@@ -52,12 +33,17 @@ use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
 use tonic::service::interceptor::InterceptedService;
-use tonic::{Request, Status};
+use tonic::{Request, Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::{Service, ServiceExt};
 
-use super::Node;
+pub use crate::service::enrolment;
+use crate::service::join::JoinLimiter;
+pub(crate) use crate::service::members as refusal;
+use crate::service::{Error, Node};
 
+type Reply<T> = Result<Response<T>, Status>;
+type ReplyStream<T> = BoxStream<'static, Result<T, Status>>;
 type Face = Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
 
 /// All services of a controller, by name.
@@ -72,10 +58,11 @@ impl Faces {
     /// Returns the services of this controller. `closed` says when it stops.
     pub fn of<E: Environment>(node: &Arc<Node<E>>, closed: watch::Receiver<bool>) -> Self {
         let raft = raft_service(node.controller.replica().clone(), closed);
-        let cluster = ClusterServer::new(cluster::Face::new(Arc::clone(node)))
+        let cluster = ClusterServer::new(cluster::ClusterService { node: Arc::clone(node) })
             .max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(CLUSTER_REPLY_BYTES_MAX);
-        let join = JoinServer::new(join::Face::new(Arc::clone(node))).max_decoding_message_size(JOIN_MESSAGE_BYTES_MAX);
+        let join = JoinServer::new(join::JoinService { node: Arc::clone(node), limiter: JoinLimiter::default() })
+            .max_decoding_message_size(JOIN_MESSAGE_BYTES_MAX);
         let reflection = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(quorumfence_proto::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
@@ -85,9 +72,9 @@ impl Faces {
             face(InterceptedService::new(raft, with_certificates)),
             face(cluster),
             face(join),
-            face(RenewalServer::new(renewal::Face::new(Arc::clone(node)))),
-            face(TimingServer::new(timing::Clockwork::new(Arc::clone(node)))),
-            face(HealthServer::new(health::Face::new(Arc::clone(node)))),
+            face(RenewalServer::new(renewal::RenewalService { node: Arc::clone(node) })),
+            face(TimingServer::new(timing::TimingService { node: Arc::clone(node) })),
+            face(HealthServer::new(health::HealthService { node: Arc::clone(node) })),
             face(InterceptedService::new(reflection, members_only)),
         ];
         Self { faces, register: Arc::clone(&node.register) }
@@ -123,6 +110,14 @@ where
     (S::NAME, Box::new(answer))
 }
 
+fn respond<T>(result: Result<T, Error>) -> Reply<T> {
+    Ok(Response::new(result?))
+}
+
+fn respond_stream<T: 'static>(result: Result<BoxStream<'static, T>, Error>) -> Reply<ReplyStream<T>> {
+    Ok(Response::new(result?.map(Ok).boxed()))
+}
+
 /// The service of consensus reads the certificate itself, where tonic's own TLS would have put it.
 fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
     let tls = request.extensions().get::<Presented>().map(|presented| presented.tls().clone());
@@ -132,5 +127,5 @@ fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
 
 /// Guards what is served by somebody else's code, which asks nobody who calls.
 fn members_only(request: Request<()>) -> Result<Request<()>, Status> {
-    caller::member(&request).map(|_| request)
+    auth::caller(&request).map(|_| request)
 }

@@ -15,7 +15,7 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
 
-use crate::api::Node;
+use super::Node;
 
 /// Hosts that a group names. `host list` has all.
 const HOSTS_NAMED: usize = 5;

@@ -12,27 +12,21 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::super::Node;
 use super::super::health::Watched;
-use super::caller;
+use super::auth;
+use crate::service::Node;
 
 /// Between two looks for somebody who wants to hear of changes.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Answers members who ask whether this controller serves.
 #[derive(Debug)]
-pub(super) struct Face<E: Environment> {
-    node: Arc<Node<E>>,
-}
-
-impl<E: Environment> Face<E> {
-    pub(super) fn new(node: Arc<Node<E>>) -> Self {
-        Self { node }
-    }
+pub(super) struct HealthService<E: Environment> {
+    pub(super) node: Arc<Node<E>>,
 }
 
 #[tonic::async_trait]
-impl<E: Environment> Health for Face<E> {
+impl<E: Environment> Health for HealthService<E> {
     type WatchStream = Pin<Box<dyn Stream<Item = Result<HealthCheckResponse, Status>> + Send>>;
 
     async fn check(&self, request: Request<HealthCheckRequest>) -> Result<Response<HealthCheckResponse>, Status> {
@@ -51,7 +45,7 @@ impl<E: Environment> Health for Face<E> {
 }
 
 fn admit(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
-    caller::member(request)?;
+    auth::caller(request)?;
     if request.get_ref().service.is_empty() {
         return Ok(());
     }

@@ -10,27 +10,25 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::authority;
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::external_ca::checked_certificate;
-use quorumfence_proto::{pb, status};
-use tonic::Status;
+use quorumfence_proto::pb;
 
-use super::super::Node;
-use super::cluster::{propose, request_id};
-use super::refusal;
+use super::mutation::{propose, request_id};
+use super::{Caller, Error, Node};
 
 /// Members in one entry: with the longest names that is far less than an entry may have.
 const SHOWN_MAX: usize = 1024;
 
 impl<E: Environment> Node<E> {
     /// Returns the authority that signs, as far as this controller has applied the log.
-    pub(crate) fn authority(&self) -> Result<Arc<Authority>, Status> {
+    pub(crate) fn authority(&self) -> Result<Arc<Authority>, Error> {
         let authority = self.controller.replica().read(|state| self.signer.authority(state, &self.cluster_key));
-        authority.map_err(|error| Status::unavailable(error.to_string()))
+        authority.map_err(|error| Error::Unavailable(error.to_string()))
     }
 
     /// Tells the log who showed a certificate of the next authority here.
     ///
     /// That one was signed says nothing: the answer may have been lost, or the member's disk full.
-    pub(crate) async fn tell_who_renewed(&self) -> Result<(), Status> {
+    pub(crate) async fn tell_who_renewed(&self) -> Result<(), Error> {
         let replica = self.controller.replica();
         let (begun, mut members) = replica.read(|state| (state.authority().map(|row| row.changed), state.unrenewed()));
         let Some(begun) = begun.filter(|_| !members.is_empty()) else { return Ok(()) };
@@ -43,13 +41,20 @@ impl<E: Environment> Node<E> {
         });
         for members in members.chunks(SHOWN_MAX) {
             let change = Change::Authority(AuthorityStep::Shown { begun, members: members.into() });
-            replica.propose(Actor::Controller(replica.id()), None, change).await.map_err(refusal::of_proposal)?;
+            replica.propose(Actor::Controller(replica.id()), None, change).await?;
         }
         Ok(())
     }
 }
 
-pub(super) fn show<E: Environment>(node: &Node<E>) -> Result<pb::AuthorityShowReply, Status> {
+/// Returns the CA's fingerprints and the members that have yet to renew.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::AuthorityShowReply, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
     let authority = node.authority()?;
     Ok(pb::AuthorityShowReply {
         fingerprint: authority.fingerprint().to_string(),
@@ -59,36 +64,41 @@ pub(super) fn show<E: Environment>(node: &Node<E>) -> Result<pb::AuthorityShowRe
 }
 
 /// Begins a rotation. A request that is repeated gets its first answer, although its authority is no next one any more.
-pub(super) async fn rotate<E: Environment>(
+pub async fn rotate<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     request: pb::AuthorityRotateRequest,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    node.leader_read_barrier(false).await?;
     let name = request_id(request.mutation.as_ref())?;
     if let Some(first) = node.controller.replica().read(|state| state.answered(&name).cloned()) {
-        let reply = first.reply.map_err(|rejected| status::rejected(&rejected))?;
+        let reply = first.reply?;
         return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
     }
     step(node, by, request.mutation.as_ref(), beginning(node, request.brought)?).await
 }
 
-pub(super) async fn retire<E: Environment>(
+/// Ends a rotation by retiring the old CA.
+pub async fn retire<E: Environment>(
     node: &Node<E>,
-    by: Actor,
-    mutation: &pb::Mutation,
-) -> Result<pb::MutationReply, Status> {
+    caller: &Caller,
+    request: pb::Mutation,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    node.leader_read_barrier(false).await?;
     node.tell_who_renewed().await?;
-    step(node, by, Some(mutation), Change::Authority(AuthorityStep::Retire)).await
+    step(node, by, Some(&request), Change::Authority(AuthorityStep::Retire)).await
 }
 
 /// Returns the change that lets the next authority sign.
-pub(super) fn beginning<E: Environment>(node: &Node<E>, brought: Option<pb::ClearAuthority>) -> Result<Change, Status> {
-    let unusable = |error: authority::Error| Status::invalid_argument(error.to_string());
+pub(super) fn beginning<E: Environment>(node: &Node<E>, brought: Option<pb::ClearAuthority>) -> Result<Change, Error> {
+    let unusable = |error: authority::Error| Error::InvalidArgument(error.to_string());
     let now = SystemTime::now();
     let next = match brought {
         Some(brought) => {
             let pem = checked_certificate(Path::new("field 'ca_pem'"), &brought.ca_pem, now);
-            let pem = pem.map_err(|error| Status::invalid_argument(error.to_string()))?;
+            let pem = pem.map_err(|error| Error::InvalidArgument(error.to_string()))?;
             Authority::from_pem(&pem, &Secret::new(brought.ca_key_pem))
         }
         None => Authority::create(&node.description.cluster, now),
@@ -108,7 +118,7 @@ async fn step<E: Environment>(
     by: Actor,
     mutation: Option<&pb::Mutation>,
     change: Change,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
     let reply = propose(node, by, mutation, change).await?;
     node.controller.replica().read(|state| node.register.read(state));
     Ok(reply)

@@ -8,27 +8,32 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::contact::Kind;
 use quorumfence_raft::{Clock, Peer};
 
-use super::super::Node;
-use super::hosts;
+use super::{Caller, Error, Node, hosts};
 
 /// A member that does not answer in this time counts as silent.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-pub(super) async fn reply<E: Environment>(node: &Node<E>) -> pb::ExamineReply {
+/// Returns this controller's clock, its contact with the other members and its view of the hosts.
+pub async fn collect<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    _: pb::ExamineRequest,
+) -> Result<pb::ExamineReply, Error> {
+    caller.authorize_read()?;
     let received = node.clock.wall();
     let raft = node.controller.replica().status();
     let mut others: Vec<Peer> =
         raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
     others.sort();
     let members = join_all(others.iter().map(|peer| contact(node, peer))).await;
-    pb::ExamineReply {
+    Ok(pb::ExamineReply {
         controller: raft.id.0,
         received_ms: received.0,
         members,
         knows_boot: Some(node.controller.knows_boot()),
-        hosts: hosts::list(node),
+        hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
-    }
+    })
 }
 
 async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {

@@ -3,31 +3,75 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use futures_util::stream;
+use futures_util::stream::BoxStream;
 use quorumfence_drivers::hypervisor::definition;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
-    DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle, pinned,
-    plan_drain,
+    Change, DrainStep, HostId, Instance, InstanceId, InstanceState, Parking, Presence, Rejected, State, obstacle,
+    pinned, plan_drain,
 };
 use quorumfence_node_core::environment::Environment;
-use quorumfence_proto::{convert, pb, status};
-use tonic::Status;
+use quorumfence_proto::{convert, pb};
 
-use super::super::Node;
+use super::mutation::propose_with_reason;
+use super::{Caller, Error, Node};
 
 /// Targets and obstacles that are listed for each guest when all guests are asked for.
 const HOSTS_LISTED: usize = 3;
 
 /// Returns all instances. Their definitions are opened one by one, as they are sent.
-pub(super) fn list<E: Environment>(node: &Node<E>) -> impl Iterator<Item = pb::Instance> + Send + use<E> {
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<BoxStream<'static, pb::Instance>, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
     let down = node.controller.hypervisors_down();
     let rows = |state: &State| state.instances().map(|row| (row.clone(), presence(state, &down, row))).collect();
     let rows: Vec<_> = node.controller.replica().read(rows);
     let key = node.cluster_key.clone();
-    rows.into_iter().map(move |(row, presence)| shown(&key, row, presence))
+    Ok(Box::pin(stream::iter(rows.into_iter().map(move |(row, presence)| shown(&key, row, presence)))))
 }
 
-pub(super) fn show<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Status> {
+/// Returns an instance, by UUID or name.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::InstanceRequest,
+) -> Result<pb::Instance, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
+    report(node, &request)
+}
+
+/// Requests an action on an instance.
+pub async fn act<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::InstanceActRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let pb::InstanceActRequest { mutation, instance, action } = request;
+    let instance = InstanceId(convert::uuid(instance, "instance")?);
+    let change = Change::InstanceRequest { instance, action: convert::required(action, "action")? };
+    propose_with_reason(node, by, mutation.as_ref(), change).await
+}
+
+/// Removes an instance from the cluster's records.
+pub async fn forget<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::InstanceForgetRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let pb::InstanceForgetRequest { mutation, instance } = request;
+    let instance = InstanceId(convert::uuid(instance, "instance")?);
+    propose_with_reason(node, by, mutation.as_ref(), Change::InstanceForget { instance }).await
+}
+
+pub(super) fn report<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Error> {
     let down = node.controller.hypervisors_down();
     let found = |state: &State| find(state, request).map(|row| (row.clone(), presence(state, &down, row)));
     let (row, presence) = node.controller.replica().read(found)?;
@@ -35,20 +79,28 @@ pub(super) fn show<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest
 }
 
 /// Returns an instance with its whole definition.
-pub(super) fn export<E: Environment>(node: &Node<E>, request: &pb::InstanceRequest) -> Result<pb::Instance, Status> {
-    let row = node.controller.replica().read(|state| find(state, request).cloned())?;
+pub async fn export<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::InstanceRequest,
+) -> Result<pb::Instance, Error> {
+    let by = caller.authorize_change()?;
+    node.read_barrier(request.local).await?;
+    let row = node.controller.replica().read(|state| find(state, &request).cloned())?;
     let Instance { name, owner, .. } = &row;
     if row.tracking.definition_outdated {
         let why = format!("the cluster lacks the present definition of {name}; use 'virsh dumpxml' on {owner}");
-        return Err(Status::failed_precondition(why));
+        return Err(Error::FailedPrecondition(why));
     }
     let definition = node.cluster_key.open_definition(row.id, &row.definition).map_err(|error| {
-        Status::internal(format!("the cluster.key of this controller does not open the definition of {name}: {error}"))
+        Error::Internal(format!("the cluster.key of this controller does not open the definition of {name}: {error}"))
     })?;
-    Ok(pb::Instance { definition, ..row.into() })
+    let guest = pb::Instance { definition, ..row.into() };
+    tracing::info!(%by, guest.name, "exported a definition");
+    Ok(guest)
 }
 
-fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Instance, Status> {
+fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Instance, Error> {
     let name = &request.name;
     if name.is_empty() || !request.instance.is_empty() {
         let id = InstanceId(convert::uuid(request.instance.clone(), "instance")?);
@@ -62,7 +114,7 @@ fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Insta
     match named[..] {
         [] => Err(unknown(name)),
         [row] => Ok(row),
-        [first, second, ..] => Err(Status::already_exists(format!(
+        [first, second, ..] => Err(Error::AlreadyExists(format!(
             "{} guests are named {name}, such as {} on {} and {} on {}; give the UUID",
             named.len(),
             first.id,
@@ -73,8 +125,8 @@ fn find<'a>(state: &'a State, request: &pb::InstanceRequest) -> Result<&'a Insta
     }
 }
 
-fn unknown(guest: &str) -> Status {
-    Status::not_found(format!("instance {guest} is not known; 'quorumfence instance list' shows the known ones"))
+fn unknown(guest: &str) -> Error {
+    Error::NotFound(format!("instance {guest} is not known; 'quorumfence instance list' shows the known ones"))
 }
 
 /// Returns how far the last report about a guest still holds. `down` are the hosts whose hypervisor does not answer.
@@ -99,18 +151,25 @@ fn shown(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
 }
 
 /// Returns where one guest, or each protected one, could be recovered. The state is locked for one guest at a time.
-pub(super) fn targets<E: Environment>(
-    node: Arc<Node<E>>,
-    one: Option<InstanceId>,
-) -> impl Iterator<Item = pb::InstanceTargetsReply> + Send {
+pub async fn targets<E: Environment>(
+    node: &Arc<Node<E>>,
+    caller: &Caller,
+    request: pb::InstanceTargetsRequest,
+) -> Result<BoxStream<'static, pb::InstanceTargetsReply>, Error> {
+    caller.authorize_read()?;
+    let pb::InstanceTargetsRequest { instance, local } = request;
+    let one = instance.map(|id| convert::uuid(id, "instance").map(InstanceId)).transpose()?;
+    node.read_barrier(local).await?;
     let down = node.controller.hypervisors_down();
     let is_protected = |row: &&Instance| row.ha_enabled && !row.tracking.undefined;
     let all = |state: &State| state.instances().filter(is_protected).map(|row| row.id).collect();
     let (ids, most) =
         one.map_or_else(|| (node.controller.replica().read(all), HOSTS_LISTED), |id| (vec![id], usize::MAX));
-    ids.into_iter().filter_map(move |id| {
+    let node = Arc::clone(node);
+    let replies = ids.into_iter().filter_map(move |id| {
         node.controller.replica().read(|state| Some(targets_of(state, &down, state.instance(&id)?, most)))
-    })
+    });
+    Ok(Box::pin(stream::iter(replies)))
 }
 
 fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: usize) -> pb::InstanceTargetsReply {
@@ -144,10 +203,13 @@ fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: us
 }
 
 /// Plans the drain of a host, among the targets that this controller hears.
-pub(super) fn drain_plan<E: Environment>(
+pub async fn drain_plan<E: Environment>(
     node: &Node<E>,
+    caller: &Caller,
     request: pb::HostDrainPlanRequest,
-) -> Result<pb::HostDrainPlanReply, Status> {
+) -> Result<pb::HostDrainPlanReply, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(false).await?;
     let host: HostId = convert::name(request.host, "host")?;
     let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
     let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
@@ -169,7 +231,7 @@ pub(super) fn drain_plan<E: Environment>(
             None => Ok(plan.into_iter().map(|(guest, step)| planned_guest(guest, step)).collect()),
         }
     });
-    Ok(pb::HostDrainPlanReply { guests: planned.map_err(|why| status::rejected(&why))? })
+    Ok(pb::HostDrainPlanReply { guests: planned? })
 }
 
 fn planned_guest(guest: &Instance, step: DrainStep) -> pb::host_drain_plan_reply::Guest {

@@ -2,9 +2,9 @@
 
 use quorumfence_machine::{Added, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
 use quorumfence_proto::{convert, pb};
-use tonic::Status;
 
 use crate::production::probes::{Probe, ProbeError};
+use crate::service::Error;
 
 const PING: &str = "ping address";
 const HEALTH: &str = "health endpoint";
@@ -30,13 +30,13 @@ struct ProbeEdit {
 
 impl Edit {
     /// Reads all of a request but its levels.
-    pub(super) fn of(request: &pb::HostEnrolRequest) -> Result<Self, Status> {
+    pub(super) fn of(request: &pb::HostEnrolRequest) -> Result<Self, Error> {
         let probes = |kind, first: &Option<String>, edit: &Option<pb::ProbeEdit>| {
             let pb::ProbeEdit { more, remove, clear } = edit.clone().unwrap_or_default();
             let given: Vec<String> = first.iter().cloned().chain(more).collect();
             check_count(kind, &given)?;
             let only_adds = request.add_probes || !remove.is_empty();
-            Ok::<_, Status>(ProbeEdit { kind, given: merged(Vec::new(), &given, String::eq), remove, clear, only_adds })
+            Ok::<_, Error>(ProbeEdit { kind, given: merged(Vec::new(), &given, String::eq), remove, clear, only_adds })
         };
         let segment = Some(request.segment.clone()).filter(|name| !name.is_empty());
         Ok(Self {
@@ -50,10 +50,10 @@ impl Edit {
     }
 
     /// Returns the enrolment that results.
-    pub(super) fn applied_to(&self, known: Option<&Enrolment>) -> Result<Enrolment, Status> {
+    pub(super) fn applied_to(&self, known: Option<&Enrolment>) -> Result<Enrolment, Error> {
         let host = &self.host;
         let segment = self.segment.as_ref().or(known.map(|known| &known.segment)).cloned().ok_or_else(|| {
-            Status::invalid_argument(format!("host {host} is not enrolled yet, so it needs a segment; add --segment"))
+            Error::InvalidArgument(format!("host {host} is not enrolled yet, so it needs a segment; add --segment"))
         })?;
         let kept = known.map(|known| known.levels.clone());
         let kept = kept.filter(|kept| !self.clear_levels && self.levels.len() < kept.len());
@@ -67,14 +67,14 @@ impl Edit {
     }
 
     /// Returns the given probes that the host does not have yet, each with its name for messages. Refuses malformed ones.
-    pub(super) fn new_probes(&self, known: Option<&Enrolment>) -> Result<Vec<(String, Probe)>, Status> {
+    pub(super) fn new_probes(&self, known: Option<&Enrolment>) -> Result<Vec<(String, Probe)>, Error> {
         let known = known.map(parts).unwrap_or_default();
         let pings = self.pings.given.iter().map(|address| (PING, address, Probe::ping(address)));
         let health = self.health.given.iter().map(|address| (HEALTH, address, Probe::health(address)));
         let mut probes = Vec::new();
         for (kind, address, probe) in pings.chain(health) {
             let malformed =
-                |error: ProbeError| Status::invalid_argument(format!("{kind} {address:?} is malformed: {error}"));
+                |error: ProbeError| Error::InvalidArgument(format!("{kind} {address:?} is malformed: {error}"));
             probes.push((format!("{kind} {address}"), probe.map_err(malformed)?));
         }
         probes.retain(|(name, _)| !known.contains(name));
@@ -83,9 +83,9 @@ impl Edit {
 }
 
 impl ProbeEdit {
-    fn applied_to(&self, host: &HostId, mut known: Vec<String>) -> Result<Vec<String>, Status> {
+    fn applied_to(&self, host: &HostId, mut known: Vec<String>) -> Result<Vec<String>, Error> {
         if let Some(missing) = self.remove.iter().find(|address| !known.contains(address)) {
-            return Err(Status::not_found(format!(
+            return Err(Error::NotFound(format!(
                 "host {host} has no {} {missing}; 'quorumfence host show {host}' lists its probes",
                 self.kind
             )));
@@ -97,9 +97,9 @@ impl ProbeEdit {
     }
 }
 
-fn check_count(kind: &str, addresses: &[String]) -> Result<(), Status> {
+fn check_count(kind: &str, addresses: &[String]) -> Result<(), Error> {
     addresses.get(PROBES_MAX).map_or(Ok(()), |extra| {
-        Err(Status::invalid_argument(format!("{kind} {extra} is too many; a host has at most {PROBES_MAX} of a kind")))
+        Err(Error::InvalidArgument(format!("{kind} {extra} is too many; a host has at most {PROBES_MAX} of a kind")))
     })
 }
 

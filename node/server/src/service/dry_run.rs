@@ -4,19 +4,20 @@ use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
 use quorumfence_node_core::controller::{Controller, Foresight};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::foresee_request::Wish;
-use quorumfence_proto::{convert, pb, status};
+use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Runtime;
-use tonic::Status;
 
-use super::super::Node;
-use super::cluster::checked_reason;
-use super::{authority, enrolment, members, upgrade};
+use super::mutation::checked_reason;
+use super::{Caller, Error, Node, authority, enrolment, lifecycle, members, upgrade};
 
-pub(super) async fn reply<E: Environment>(
+/// Returns what a change would do, without making it.
+pub async fn run<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     request: pb::ForeseeRequest,
-) -> Result<pb::ForeseeReply, Status> {
+) -> Result<pb::ForeseeReply, Error> {
+    let by = caller.authorize_change()?;
+    node.leader_read_barrier(false).await?;
     let known = Version(request.known_version);
     let mut reply = of_wish(node, by, request.wish).await?;
     // An older client fails on an event that it cannot read.
@@ -26,7 +27,7 @@ pub(super) async fn reply<E: Environment>(
     Ok(reply)
 }
 
-async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Status> {
+async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Error> {
     let change: Change = match wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
@@ -42,7 +43,7 @@ async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) 
             return members::foresee_transfer(node, wish).await;
         }
         Some(Wish::Member(pb::MemberWish { wish: None }) | Wish::LeaderTransfer(_)) | None => {
-            return Err(Status::invalid_argument("field 'wish': it is missing"));
+            return Err(Error::missing_field("wish"));
         }
     };
     if let Change::Arm { reason }
@@ -54,18 +55,18 @@ async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) 
         checked_reason(reason)?;
     }
     if let Change::Host { step, .. } = &change {
-        super::lifecycle::check_step(step)?;
+        lifecycle::check_step(step)?;
     }
     told(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
 }
 
 /// Refuses a request that was answered before, and says how.
-fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Status> {
+fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Error> {
     let Some(first) = node.controller.replica().read(|state| state.answered(&request).cloned()) else {
         return Ok(pb::ForeseeReply::default());
     };
     let outcome = first.reply.map_or_else(|why| format!("refused ({why})"), |_| "carried out".into());
-    Err(Status::already_exists(format!(
+    Err(Error::AlreadyExists(format!(
         "this request was {outcome} before (log {}), so nothing was done now. Things may have changed since: \
          'quorumfence event list' shows how, and another --request-id asks anew",
         first.at
@@ -77,11 +78,11 @@ pub(super) async fn told<E: Environment>(
     node: &Node<E>,
     steps: Vec<String>,
     look: impl FnOnce(&Controller<E>) -> Result<Foresight, Rejected> + Send + 'static,
-) -> Result<pb::ForeseeReply, Status> {
+) -> Result<pb::ForeseeReply, Error> {
     let controller = node.controller.clone();
     let foreseen = E::Runtime::spawn_blocking(move || look(&controller)).await;
-    let foreseen = foreseen.map_err(|error| Status::internal(error.to_string()))?;
-    let foresight = foreseen.map_err(|rejected| status::rejected(&rejected))?;
+    let foreseen = foreseen.map_err(|error| Error::Internal(error.to_string()))?;
+    let foresight = foreseen?;
     Ok(pb::ForeseeReply {
         events: foresight.events.into_iter().map(Into::into).collect(),
         next: foresight.next.into_iter().map(Into::into).collect(),

@@ -6,15 +6,24 @@ use quorumfence_machine::{Fence, Host, HostState, RecoveryStage, Stage, State};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
-use super::super::Node;
-use super::{members, refusal};
-use crate::service::problems;
-use crate::service::problems::Now;
+use super::problems::{self, Now};
+use super::{Caller, Error, Node, members};
 
-pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
+/// Returns a summary of the cluster.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::StatusReply, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(request.local).await?;
+    Ok(summary(node))
+}
+
+fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let replica = node.controller.replica();
     let raft = replica.status();
-    let members = members::list(node);
+    let members = members::reports(node);
     let lease = Duration::from(replica.options().election_max);
     let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
     // The leader's clock goes on between two entries; elsewhere the last entry's must do.
@@ -28,7 +37,7 @@ pub(super) fn reply<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     replica.read(|state| pb::StatusReply {
         cluster: state.cluster().cloned().map(Into::into),
         controller: raft.id.0,
-        leader: raft.leader.as_ref().map(refusal::peer),
+        leader: raft.leader.as_ref().map(members::peer),
         term: raft.term.0,
         applied: state.cluster().map_or(applied, |cluster| cluster.applied.max(applied)).0,
         members,

@@ -1,32 +1,42 @@
 //! The history, once or as it happens.
 
 use std::collections::VecDeque;
-use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::{Stream, stream};
+use futures_util::stream;
+use futures_util::stream::BoxStream;
 use quorumfence_machine::{EventRecord, State, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use tokio::sync::watch;
-use tonic::Status;
 
-use super::super::Node;
+use super::{Caller, Error, Node};
 
 /// Events that are copied out of the state at once.
 const PORTION: usize = 256;
 
-pub(super) type EventStream = Pin<Box<dyn Stream<Item = Result<pb::EventRecord, Status>> + Send>>;
-
 /// Returns the events from number `from` on; with `follow`, later ones as they happen until the caller goes.
-pub(super) fn list<E: Environment>(node: Arc<Node<E>>, request: pb::EventListRequest) -> EventStream {
+pub async fn list<E: Environment>(
+    node: &Arc<Node<E>>,
+    caller: &Caller,
+    request: pb::EventListRequest,
+) -> Result<BoxStream<'static, pb::EventRecord>, Error> {
+    caller.authorize_read()?;
+    node.read_barrier(false).await?;
     let pb::EventListRequest { from, follow, known_version } = request;
     let newest = node.controller.replica().events();
-    let reader = Reader { node, newest, follow, known: Version(known_version), next: from, portion: VecDeque::new() };
-    Box::pin(stream::unfold(reader, |mut reader| async move {
+    let reader = Reader {
+        node: Arc::clone(node),
+        newest,
+        follow,
+        known: Version(known_version),
+        next: from,
+        portion: VecDeque::new(),
+    };
+    Ok(Box::pin(stream::unfold(reader, |mut reader| async move {
         let record = reader.next().await?;
-        Some((Ok(record.into()), reader))
-    }))
+        Some((record.into(), reader))
+    })))
 }
 
 struct Reader<E: Environment> {

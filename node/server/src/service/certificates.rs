@@ -4,16 +4,23 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use quorumfence_machine::Actor;
+use quorumfence_machine::{Actor, Change};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::revocation::Shown;
-use quorumfence_proto::pb;
+use quorumfence_proto::{convert, pb};
 
-use super::super::Node;
+use super::mutation::propose_with_reason;
+use super::{Caller, Error, Node};
 
 /// Returns every member that the log knows, and every other one that came to this controller.
-pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::CertificateReport> {
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::CertificateListReply, Error> {
+    caller.authorize_read()?;
+    node.leader_read_barrier(request.local).await?;
     let mut members: BTreeMap<Actor, bool> = node.controller.replica().read(|state| {
         node.register.read(state);
         let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
@@ -44,7 +51,19 @@ pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::CertificateReport>
             shown_ms: last.map(|last| since_epoch(last.at)),
         }
     };
-    members.into_iter().map(report).collect()
+    Ok(pb::CertificateListReply { certificates: members.into_iter().map(report).collect() })
+}
+
+/// Invalidates a member's certificates.
+pub async fn end<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::CertificateEndRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let of = convert::required(request.of, "of")?;
+    let end = convert::number::<pb::CertificatesEnd, _>(request.end, "end")?;
+    propose_with_reason(node, by, request.mutation.as_ref(), Change::CertificatesEnd { of, end }).await
 }
 
 fn since_epoch(moment: SystemTime) -> u64 {

@@ -1,38 +1,36 @@
 //! Join tokens: made, listed and revoked.
 
-use quorumfence_machine::{
-    Actor, Change, ClusterTime, JoinToken, JoinTokenId, JoinTokenState, Millis, RequestId, Role,
-};
+use quorumfence_machine::{Change, ClusterTime, JoinToken, JoinTokenId, JoinTokenState, Millis, RequestId, Role};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::token::SecretHash;
 use quorumfence_proto::{convert, pb};
 use sha2::{Digest, Sha256};
-use tonic::Status;
 
-use super::super::Node;
-use super::cluster::request_id;
-use super::refusal;
+use super::mutation::{propose_with_reason, request_id};
+use super::{Caller, Error, Node};
 
 /// Longest life of a token: a year is no token any more but a standing door.
 const LIFE_MAX: Millis = Millis(366 * 24 * 60 * 60 * 1000);
 
-pub(super) async fn create<E: Environment>(
+/// Creates a join token. A retry returns the same token.
+pub async fn create<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     request: pb::TokenCreateRequest,
-) -> Result<pb::TokenCreateReply, Status> {
+) -> Result<pb::TokenCreateReply, Error> {
+    let by = caller.authorize_change()?;
     let name = request_id(request.mutation.as_ref())?;
     let role: Role = convert::number::<pb::Role, _>(request.role, "role")?;
     let life = Millis(request.life_ms);
     if life == Millis::ZERO || life > LIFE_MAX || request.uses == 0 {
-        return Err(Status::invalid_argument("a join token lives from 1 ms to 366 days and has at least one use"));
+        return Err(Error::InvalidArgument("a join token lives from 1 ms to 366 days and has at least one use".into()));
     }
     let (id, secret) = drawn(node, name);
     let secret_hash = SecretHash::of(&secret).0;
     let change = Change::JoinTokenCreate { id: id.clone(), secret_hash, role, life, uses: request.uses };
     let chosen = request.remembered_as.map(|name| convert::uuid(name, "remembered_as")).transpose()?.map(RequestId);
     let proposed = node.controller.replica().propose(by, chosen.or(Some(name)), change).await;
-    let (at, _) = proposed.map_err(refusal::of_proposal)?;
+    let (at, _) = proposed?;
     if chosen.is_some() {
         require_kept(node, secret_hash).await?;
     }
@@ -40,25 +38,43 @@ pub(super) async fn create<E: Environment>(
     Ok(pb::TokenCreateReply { at: at.0, id: id.into(), secret, ca_fingerprint })
 }
 
+/// Revokes a join token.
+pub async fn revoke<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::TokenRevokeRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let id = convert::name(request.id, "id")?;
+    propose_with_reason(node, by, request.mutation.as_ref(), Change::JoinTokenRevoke { id }).await
+}
+
 /// Refuses to hand out a secret that opens nothing: the log's answer may be that to another request under the same chosen name.
-async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Status> {
-    node.linearizable().await.map_err(|error| Status::deadline_exceeded(error.to_string()))?;
+async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Error> {
+    node.linearizable().await.map_err(|error| Error::OutcomeUnknown(error.to_string()))?;
     if node.controller.replica().read(|state| state.join_tokens().any(|token| token.secret_hash == secret_hash)) {
         return Ok(());
     }
-    Err(Status::already_exists(
-        "this request was carried out before, and its token is not shown again; another --request-id makes another one",
+    Err(Error::AlreadyExists(
+        "this request was carried out before, and its token is not shown again; another --request-id makes another one"
+            .into(),
     ))
 }
 
 /// Returns every join token that is kept.
-pub(super) fn list<E: Environment>(node: &Node<E>) -> pb::TokenListReply {
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::TokenListReply, Error> {
+    caller.authorize_read()?;
+    node.leader_read_barrier(request.local).await?;
     let replica = node.controller.replica();
     // The leader's clock goes on between two entries; elsewhere the last entry's must do.
     let now = replica.cluster_time();
     replica.read(|state| {
         let clock = now.or_else(|| state.cluster().map(|cluster| cluster.clock)).unwrap_or_default();
-        pb::TokenListReply { tokens: state.join_tokens().map(|token| report(token, clock)).collect() }
+        Ok(pb::TokenListReply { tokens: state.join_tokens().map(|token| report(token, clock)).collect() })
     })
 }
 

@@ -4,22 +4,27 @@ use quorumfence_machine::{EventRecord, InstanceId, State, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::explain_request::Subject;
 use quorumfence_proto::{convert, pb};
-use tonic::Status;
 
-use super::super::Node;
-use super::{fences, hosts, instances};
+use super::{Caller, Error, Node, fences, hosts, instances};
 
 /// Events that an explanation shows, the newest.
 const EVENTS_MAX: usize = 40;
 
-pub(super) fn reply<E: Environment>(node: &Node<E>, request: pb::ExplainRequest) -> Result<pb::ExplainReply, Status> {
+/// Explains the state of a host or an instance.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ExplainRequest,
+) -> Result<pb::ExplainReply, Error> {
+    caller.authorize_read()?;
+    node.leader_read_barrier(false).await?;
     let (host, instance) = match request.subject {
         Some(Subject::Host(host)) => (convert::name(host, "host")?, None),
         Some(Subject::Instance(instance)) => {
-            let row = instances::show(node, &pb::InstanceRequest { instance, ..Default::default() })?;
+            let row = instances::report(node, &pb::InstanceRequest { instance, ..Default::default() })?;
             (convert::name(row.owner.clone(), "owner")?, Some(row))
         }
-        None => return Err(Status::invalid_argument("field 'subject': it is missing")),
+        None => return Err(Error::missing_field("subject")),
     };
     let found = node.controller.replica().read(|state| hosts::known(state, &host).cloned())?;
     let needle = match &instance {
@@ -31,7 +36,7 @@ pub(super) fn reply<E: Environment>(node: &Node<E>, request: pb::ExplainRequest)
     Ok(pb::ExplainReply {
         host: Some(hosts::report(node, found)),
         instance,
-        fences: fences::status(node, Some(&host))?.into_iter().map(Into::into).collect(),
+        fences: fences::kept(node, Some(&host))?.into_iter().map(Into::into).collect(),
         events: events.into_iter().map(Into::into).collect(),
     })
 }

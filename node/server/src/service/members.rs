@@ -5,26 +5,81 @@ use std::time::Duration;
 
 use quorumfence_machine::{Actor, Change, Controller, ControllerId, LogIndex, Millis};
 use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
 use quorumfence_proto::pb::member_wish;
-use quorumfence_proto::{pb, status};
 use quorumfence_raft::{MembershipError, Peer, Status as RaftStatus, VoteChange};
 use tokio::time::{Instant, sleep};
-use tonic::Status;
 
-use super::super::Node;
-use super::cluster::propose;
 use super::dry_run::told;
 use super::idempotency::Receipt;
-use super::refusal;
+use super::mutation::{propose, record_reason};
+use super::{Caller, Error, Node};
 
 /// How long a new leader waits for the first answers of the voters: time for a connection and a heartbeat.
 const FIRST_ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
 const FIRST_ANSWER_POLL: Duration = Duration::from_millis(10);
 
+/// Lists the controllers and their Raft roles.
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::MemberListReply, Error> {
+    caller.authorize_read()?;
+    node.leader_read_barrier(request.local).await?;
+    Ok(pb::MemberListReply { members: reports(node) })
+}
+
+/// Adds a joined controller as a learner.
+pub async fn add<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::MemberRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let (id, mutation) = (ControllerId(request.controller), request.mutation.as_ref());
+    change_members(node, by, mutation, format!("make {id} a member"), add_learner(node, id)).await
+}
+
+/// Makes a learner a voter.
+pub async fn promote<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::MemberRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let (id, mutation) = (ControllerId(request.controller), request.mutation.as_ref());
+    let change = async { done(node.controller.replica().promote(id).await) };
+    change_members(node, by, mutation, format!("give {id} a vote"), change).await
+}
+
+/// Makes a voter a learner.
+pub async fn demote<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::MemberRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let (id, mutation) = (ControllerId(request.controller), request.mutation.as_ref());
+    change_members(node, by, mutation, format!("take the vote of {id}"), demote_voter(node, id)).await
+}
+
+/// Replaces a voter by a learner.
+pub async fn replace<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::MemberReplaceRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let (old, new) = (ControllerId(request.old), ControllerId(request.new));
+    let change = replace_voter(node, old, new);
+    change_members(node, by, request.mutation.as_ref(), format!("replace {old} by {new}"), change).await
+}
+
 /// Returns every controller that joined, with what it does in Raft.
-pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
+pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     let replica = node.controller.replica();
     let seen = Seen {
         raft: replica.status(),
@@ -87,9 +142,9 @@ fn member(seen: &Seen, controller: Peer) -> pb::Member {
 }
 
 /// Returns a controller that joined and has not left, or why there is none.
-async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Status> {
+async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
     let replica = node.controller.replica();
-    replica.linearizable().await.map_err(refusal::of_read)?;
+    replica.linearizable().await?;
     let (joined, last) = replica.read(|state| {
         let row = state.controllers().find(|row| row.id == id).cloned();
         (row, state.cluster().map(|cluster| cluster.last_controller))
@@ -101,7 +156,7 @@ async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer
 }
 
 /// Returns a controller that joined, if it could follow the log.
-async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Status> {
+async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
     let replica = node.controller.replica();
     let peer = joined(node, id).await?;
     let (leads, in_force) = (replica.status().leads, replica.version());
@@ -110,7 +165,7 @@ async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Pe
         && let Ok(speaks) = replica.ask_version(&peer).await
         && speaks < in_force
     {
-        return Err(Status::failed_precondition(format!(
+        return Err(Error::FailedPrecondition(format!(
             "{id} runs an older release, which speaks cluster version {speaks} at most, and version {in_force} is in force; \
              install the release there that the others run"
         )));
@@ -119,17 +174,17 @@ async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Pe
 }
 
 /// Makes a joined controller a learner; one that is a member already stays what it is.
-pub(super) async fn add<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+async fn add_learner<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Error> {
     let peer = newcomer(node, id).await?;
     done(node.controller.replica().add_learner(peer).await)
 }
 
-fn stranger(id: ControllerId) -> Status {
-    Status::not_found(format!("{id} has not joined; let it in with 'quorumfence token create --role controller'"))
+fn stranger(id: ControllerId) -> Error {
+    Error::NotFound(format!("{id} has not joined; let it in with 'quorumfence token create --role controller'"))
 }
 
-fn retired(id: ControllerId) -> Status {
-    Status::failed_precondition(format!(
+fn retired(id: ControllerId) -> Error {
+    Error::FailedPrecondition(format!(
         "{id} left the cluster for good, and an id is never used again; let its machine join anew in an empty directory, with \
          'quorumfence controller join'"
     ))
@@ -148,13 +203,8 @@ async fn await_first_answers<E: Environment>(node: &Node<E>) {
     }
 }
 
-/// Makes a learner a voter.
-pub(super) async fn promote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
-    done(node.controller.replica().promote(id).await)
-}
-
 /// Takes a voter's vote. A leader first hands over, and its successor is asked instead.
-pub(super) async fn demote<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Status> {
+async fn demote_voter<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Error> {
     await_first_answers(node).await;
     match node.controller.replica().demote(id).await {
         Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
@@ -163,11 +213,11 @@ pub(super) async fn demote<E: Environment>(node: &Node<E>, id: ControllerId) -> 
 }
 
 /// Gives a voter's vote to a learner. A leader first hands over, and its successor is asked instead.
-pub(super) async fn replace<E: Environment>(
+async fn replace_voter<E: Environment>(
     node: &Node<E>,
     old: ControllerId,
     new: ControllerId,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
     await_first_answers(node).await;
     match node.controller.replica().replace(old, new).await {
         Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
@@ -176,21 +226,24 @@ pub(super) async fn replace<E: Environment>(
 }
 
 /// Says who leads, if that is as wished. Otherwise this leader hands over, and its successor is asked instead.
-pub(super) async fn transfer<E: Environment>(
+pub async fn transfer<E: Environment>(
     node: &Node<E>,
-    by: Actor,
-    mutation: Option<&pb::Mutation>,
-    wish: Wish,
-) -> Result<pb::LeaderTransferReply, Status> {
+    caller: &Caller,
+    request: pb::LeaderTransferRequest,
+) -> Result<pb::LeaderTransferReply, Error> {
+    let by = caller.authorize_change()?;
+    let pb::LeaderTransferRequest { mutation, wish } = request;
+    let wish = wish.ok_or_else(|| Error::missing_field("wish"))?;
+    node.leader_read_barrier(false).await?;
     let words = match wish {
         Wish::To(id) => format!("let {} lead", ControllerId(id)),
         Wish::AwayFrom(id) => format!("let another than {} lead", ControllerId(id)),
     };
-    let receipt = Receipt::new(node, by, mutation, words)?;
+    let receipt = Receipt::new(node, by, mutation.as_ref(), words)?;
     let replica = node.controller.replica();
     let leadership = replica.leadership().borrow().clone();
-    let leader = leadership.leader.as_ref().map(refusal::peer);
-    let Some(term) = leadership.lead_term else { return Err(status::not_leader(leader)) };
+    let leader = leadership.leader.as_ref().map(peer);
+    let Some(term) = leadership.lead_term else { return Err(Error::NotLeader(leadership.leader)) };
     let me = replica.id().0;
     let reply = pb::LeaderTransferReply { leader, term: term.0 };
     if receipt.earlier()?.is_some() {
@@ -204,7 +257,7 @@ pub(super) async fn transfer<E: Environment>(
 }
 
 /// Returns to whom this leader would hand over, or why it would not.
-pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Status> {
+pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Error> {
     await_first_answers(node).await;
     let replica = node.controller.replica();
     let me = replica.id();
@@ -213,26 +266,30 @@ pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish)
         Wish::AwayFrom(id) if id == me.0 => replica.best_successor(),
         Wish::To(_) | Wish::AwayFrom(_) => return Ok(pb::ForeseeReply::default()),
     };
-    let next = next.map_err(refusal::of_membership)?;
+    let next = next?;
     Ok(pb::ForeseeReply { steps: vec![format!("{me} hands the leadership over to {next}")], ..Default::default() })
 }
 
 /// Hands over and returns the answer that sends the caller to the successor, or why there is none.
-async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Status {
+async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Error {
     await_first_answers(node).await;
     let replica = node.controller.replica();
     match replica.hand_over(to).await {
-        Ok(()) => status::not_leader(replica.status().leader.as_ref().map(refusal::peer)),
-        Err(error) => refusal::of_membership(error),
+        Ok(()) => Error::NotLeader(replica.status().leader),
+        Err(error) => Error::from(error),
     }
 }
 
 /// Takes a learner out of the cluster, for good: its address is free, and its id is not.
-pub(super) async fn remove<E: Environment>(
+pub async fn remove<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     request: pb::MemberRequest,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    tracing::info!(controller = %ControllerId(request.controller), %by, "asked to take a controller out of the cluster");
+    let wish = || format!("remove {}", ControllerId(request.controller));
+    record_reason(node, &by, request.mutation.as_ref(), wish).await?;
     let (replica, controller) = (node.controller.replica(), ControllerId(request.controller));
     let removed = done(replica.remove(controller).await)?;
     let retire = Change::ControllerRetire { controller };
@@ -247,13 +304,13 @@ pub(super) async fn foresee<E: Environment>(
     node: &Node<E>,
     by: Actor,
     wish: member_wish::Wish,
-) -> Result<pb::ForeseeReply, Status> {
+) -> Result<pb::ForeseeReply, Error> {
     use member_wish::Wish;
     await_first_answers(node).await;
     let replica = node.controller.replica();
     let members = replica.status();
     if members.changing {
-        return Err(refusal::of_membership(MembershipError::InProgress));
+        return Err(Error::from(MembershipError::InProgress));
     }
     let is_among = |peers: &[Peer], id| peers.iter().any(|peer| peer.id == id);
     match wish {
@@ -266,7 +323,7 @@ pub(super) async fn foresee<E: Environment>(
         Wish::Remove(id) => {
             let id = ControllerId(id);
             if is_among(&members.voters, id) {
-                return Err(refusal::of_membership(MembershipError::StillVotes(id)));
+                return Err(Error::from(MembershipError::StillVotes(id)));
             }
             let leaves = is_among(&members.learners, id).then(|| stops(id));
             let leaves = leaves.into_iter().collect();
@@ -289,8 +346,7 @@ pub(super) async fn foresee<E: Environment>(
                     [_] => Some(MembershipError::LastVoter(old)),
                     _ => None,
                 };
-                return refused
-                    .map_or_else(|| Ok(later(old, new, vec![follows(new)])), |why| Err(refusal::of_membership(why)));
+                return refused.map_or_else(|| Ok(later(old, new, vec![follows(new)])), |why| Err(Error::from(why)));
             }
             match replica.voters_after(VoteChange::Pass { old, new }) {
                 Err(MembershipError::NotCaughtUp { .. }) => Ok(later(old, new, Vec::new())),
@@ -304,12 +360,12 @@ async fn foresee_votes<E: Environment>(
     node: &Node<E>,
     by: Actor,
     change: VoteChange,
-) -> Result<pb::ForeseeReply, Status> {
+) -> Result<pb::ForeseeReply, Error> {
     let replica = node.controller.replica();
-    let voters = replica.voters_after(change).map_err(refusal::of_membership)?;
+    let voters = replica.voters_after(change)?;
     let mut steps = Vec::new();
     if voters.is_some() && change.leaver() == Some(replica.id()) {
-        let next = replica.best_successor().map_err(refusal::of_membership)?;
+        let next = replica.best_successor()?;
         steps.push(format!("{} hands the leadership over to {next}", replica.id()));
     }
     let gone = match change {
@@ -342,7 +398,24 @@ fn stops(id: ControllerId) -> String {
     format!("{id} stops receiving the log")
 }
 
-fn done(changed: Result<LogIndex, MembershipError>) -> Result<pb::MutationReply, Status> {
-    let at = changed.map_err(refusal::of_membership)?;
+fn done(changed: Result<LogIndex, MembershipError>) -> Result<pb::MutationReply, Error> {
+    let at = changed?;
     Ok(pb::MutationReply { at: at.0, reply: Some(quorumfence_machine::Reply::Done.into()) })
+}
+
+/// Records the reason, then makes a membership change at most once for its request id.
+async fn change_members<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    wish: String,
+    change: impl Future<Output = Result<pb::MutationReply, Error>>,
+) -> Result<pb::MutationReply, Error> {
+    record_reason(node, &by, mutation, || wish.clone()).await?;
+    Receipt::new(node, by, mutation, wish)?.once(change).await
+}
+
+/// Converts a Raft peer to its message.
+pub(crate) fn peer(peer: &Peer) -> pb::Peer {
+    pb::Peer { id: peer.id.0, address: peer.address.clone() }
 }

@@ -3,15 +3,27 @@
 use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, Reading, read_once};
 use quorumfence_machine::{Device, Fence, HostId, Outcome};
 use quorumfence_node_core::environment::{Devices, Environment};
-use quorumfence_proto::pb;
+use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
-use tonic::Status;
 
-use super::super::Node;
-use super::hosts;
+use super::{Caller, Error, Node, hosts, status};
+
+/// Lists the retained fences of one host or of all hosts.
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::FenceStatusRequest,
+) -> Result<pb::FenceStatusReply, Error> {
+    caller.authorize_read()?;
+    let host: Option<HostId> = request.host.map(|host| convert::name(host, "host")).transpose()?;
+    node.read_barrier(request.local).await?;
+    let fences = kept(node, host.as_ref())?;
+    let paused_fences = status::paused_fences(node, &fences);
+    Ok(pb::FenceStatusReply { fences: fences.into_iter().map(Into::into).collect(), paused_fences })
+}
 
 /// Returns the kept fences, oldest first.
-pub(super) fn status<E: Environment>(node: &Node<E>, host: Option<&HostId>) -> Result<Vec<Fence>, Status> {
+pub(super) fn kept<E: Environment>(node: &Node<E>, host: Option<&HostId>) -> Result<Vec<Fence>, Error> {
     node.controller.replica().read(|state| {
         if let Some(host) = host {
             hosts::known(state, host)?;
@@ -25,9 +37,18 @@ pub(super) fn status<E: Environment>(node: &Node<E>, host: Option<&HostId>) -> R
 ///
 /// Each device has the device deadline of the settings for the whole conversation, as the slow schedule gives it: what is
 /// too slow for the real thing fails here too.
-pub(super) async fn test<E: Environment>(node: &Node<E>, host: &HostId) -> Result<pb::FenceTestReply, Status> {
-    let (row, settings) =
-        node.controller.replica().read(|state| hosts::known(state, host).map(|row| (row.clone(), state.settings())))?;
+pub async fn test<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostRequest,
+) -> Result<pb::FenceTestReply, Error> {
+    caller.authorize_change()?;
+    let host: HostId = convert::name(request.host, "host")?;
+    node.read_barrier(request.local).await?;
+    let (row, settings) = node
+        .controller
+        .replica()
+        .read(|state| hosts::known(state, &host).map(|row| (row.clone(), state.settings())))?;
     let reported = row.agent.and_then(|agent| agent.system_uuid);
     let mut levels = Vec::new();
     for level in row.enrolment.map(|enrolment| enrolment.levels).unwrap_or_default() {
@@ -36,7 +57,7 @@ pub(super) async fn test<E: Environment>(node: &Node<E>, host: &HostId) -> Resul
             let expected = Expected::of(device.identity, reported);
             let deadline = settings.device_deadline.into();
             let order = OffOrder { expected, deadline, answer: deadline };
-            devices.push(read_device(node, host, device, order).await);
+            devices.push(read_device(node, &host, device, order).await);
         }
         levels.push(pb::LevelTest { devices });
     }

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Report, State, silence_that_condemns,
+    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Rejected, Report, State, silence_that_condemns,
 };
 use quorumfence_node_core::controller::Glimpse;
 use quorumfence_node_core::environment::Environment;
-use quorumfence_proto::pb;
-use tonic::Status;
+use quorumfence_proto::{convert, pb};
 
-use super::super::Node;
-use super::{instances, status};
-use crate::service::problems;
-use crate::service::problems::{Now, Problem};
+use super::problems::{self, Now, Problem};
+use super::{Caller, Error, Node, instances, status};
 
 /// Answers of a device that one attempt may wait for.
 const ANSWERS_PER_ATTEMPT: u64 = 4;
@@ -24,7 +21,18 @@ const ATTEMPT_OVERHEAD: Millis = Millis(4000);
 /// Allowance for an election before the first attempt.
 const FENCE_OVERHEAD: Millis = Millis(10_000);
 
-pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
+/// Lists all hosts.
+pub async fn list<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::ReadRequest,
+) -> Result<pb::HostListReply, Error> {
+    caller.authorize_read()?;
+    node.leader_read_barrier(request.local).await?;
+    Ok(pb::HostListReply { hosts: reports(node) })
+}
+
+pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
     let (report, mut sights, now) = (reasons(node), node.controller.sights(), Now::at(node));
     let (hosts, mut found) = node.controller.replica().read(|state| {
         let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host))).collect();
@@ -37,15 +45,23 @@ pub(super) fn list<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
     reports.collect()
 }
 
-pub(super) fn show<E: Environment>(node: &Node<E>, id: &HostId) -> Result<pb::HostShowReply, Status> {
+/// Returns a host with its current fence and its instances.
+pub async fn show<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostRequest,
+) -> Result<pb::HostShowReply, Error> {
+    caller.authorize_read()?;
+    let id: HostId = convert::name(request.host, "host")?;
+    node.leader_read_barrier(request.local).await?;
     let down = node.controller.hypervisors_down();
     let found = node.controller.replica().read(|state| {
-        let host = state.host(id)?.clone();
+        let host = state.host(&id)?.clone();
         let fence = host.fence().and_then(|token| state.fence(&token)).cloned();
-        let instances = state.instances_of(id).map(|row| owned(row, instances::presence(state, &down, row))).collect();
+        let instances = state.instances_of(&id).map(|row| owned(row, instances::presence(state, &down, row))).collect();
         Some((host, fence, instances))
     });
-    let (host, fence, instances) = found.ok_or_else(|| unknown(id))?;
+    let (host, fence, instances) = found.ok_or_else(|| unknown(&id))?;
     Ok(pb::HostShowReply { host: Some(report(node, host)), fence: fence.map(Into::into), instances })
 }
 
@@ -59,12 +75,12 @@ pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostRepo
 }
 
 /// Returns the host, or that it is not known.
-pub(super) fn known<'a>(state: &'a State, id: &HostId) -> Result<&'a Host, Status> {
+pub(super) fn known<'a>(state: &'a State, id: &HostId) -> Result<&'a Host, Error> {
     state.host(id).ok_or_else(|| unknown(id))
 }
 
-fn unknown(id: &HostId) -> Status {
-    quorumfence_proto::status::rejected(&quorumfence_machine::Rejected::UnknownHost(id.clone()))
+fn unknown(id: &HostId) -> Error {
+    Error::Rejected(Rejected::UnknownHost(id.clone()))
 }
 
 fn reasons<E: Environment>(node: &Node<E>) -> Arc<Report> {

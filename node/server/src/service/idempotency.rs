@@ -5,12 +5,10 @@
 
 use quorumfence_machine::{Actor, Change, LogIndex, Reply, RequestId};
 use quorumfence_node_core::environment::Environment;
-use quorumfence_proto::{pb, status};
-use tonic::Status;
+use quorumfence_proto::pb;
 
-use super::super::Node;
-use super::cluster::request_id;
-use super::refusal;
+use super::mutation::request_id;
+use super::{Error, Node};
 
 /// What is to be remembered of one request.
 pub(super) struct Receipt<'a, E: Environment> {
@@ -27,7 +25,7 @@ impl<'a, E: Environment> Receipt<'a, E> {
         by: Actor,
         mutation: Option<&pb::Mutation>,
         wish: String,
-    ) -> Result<Self, Status> {
+    ) -> Result<Self, Error> {
         tracing::info!(%by, "asked to {wish}");
         Ok(Self { node, by, request: request_id(mutation)?, wish })
     }
@@ -35,12 +33,12 @@ impl<'a, E: Environment> Receipt<'a, E> {
     /// Makes a change, unless this request has made it before: somebody else may have undone it since.
     pub(super) async fn once(
         self,
-        change: impl Future<Output = Result<pb::MutationReply, Status>>,
-    ) -> Result<pb::MutationReply, Status> {
+        change: impl Future<Output = Result<pb::MutationReply, Error>>,
+    ) -> Result<pb::MutationReply, Error> {
         // Only who leads has applied the receipts of the leaders before it.
         let leadership = self.node.controller.replica().leadership().borrow().clone();
         if leadership.lead_term.is_none() {
-            return Err(status::not_leader(leadership.leader.as_ref().map(refusal::peer)));
+            return Err(Error::NotLeader(leadership.leader));
         }
         if let Some(at) = self.earlier()? {
             return Ok(pb::MutationReply { at: at.0, reply: Some(Reply::Done.into()) });
@@ -51,13 +49,13 @@ impl<'a, E: Environment> Receipt<'a, E> {
     }
 
     /// Returns the entry that answered this request before, or fails as that did.
-    pub(super) fn earlier(&self) -> Result<Option<LogIndex>, Status> {
+    pub(super) fn earlier(&self) -> Result<Option<LogIndex>, Error> {
         let first = self.node.controller.replica().read(|state| state.answered(&self.request).cloned());
-        first.map(|first| first.reply.map(|_| first.at).map_err(|why| status::rejected(&why))).transpose()
+        first.map(|first| first.reply.map(|_| first.at).map_err(Error::Rejected)).transpose()
     }
 
     /// Has the cluster remember that the request was carried out. The first cluster version has no words for it.
-    pub(super) async fn commit(self) -> Result<(), Status> {
+    pub(super) async fn commit(self) -> Result<(), Error> {
         let replica = self.node.controller.replica();
         // In the wish, whose words no person chooses: a reason must not pass for a receipt.
         let wish = format!("{}, which is so now", self.wish);
@@ -67,7 +65,7 @@ impl<'a, E: Environment> Receipt<'a, E> {
         }
         // Never `Unavailable`, which says that nothing was done.
         replica.propose(self.by, Some(self.request), change).await.map(drop).map_err(|error| {
-            Status::deadline_exceeded(format!("it was carried out, but the history may not say so yet: {error}"))
+            Error::OutcomeUnknown(format!("it was carried out, but the history may not say so yet: {error}"))
         })
     }
 }

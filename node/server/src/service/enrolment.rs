@@ -15,17 +15,15 @@ use quorumfence_drivers::fencing::ipmi::{self, Bmc};
 use quorumfence_drivers::order::DeviceAccess;
 use quorumfence_drivers::secret::{NONCE_BYTES, Purpose, Secret, SecretPart};
 use quorumfence_machine::{
-    Actor, Change, Device, Doubt, Driver, Enrolment, HostId, Level, Outcome, Refusal, Rejected, SystemUuid,
+    Change, Device, Doubt, Driver, Enrolment, HostId, Level, Outcome, Refusal, Rejected, SystemUuid,
 };
 use quorumfence_node_core::environment::Environment;
-use quorumfence_proto::{convert, pb, status};
-use tonic::Status;
+use quorumfence_proto::{convert, pb};
 
 use self::edit::Edit;
 pub use self::edit::differences;
-use super::super::Node;
-use super::cluster::{propose, request_id};
-use super::{hosts, refusal};
+use super::mutation::{propose, request_id};
+use super::{Caller, Error, Node, hosts};
 use crate::production::probes::{Probe, ProbeError};
 
 /// Time for one attempt at a new probe.
@@ -40,25 +38,27 @@ const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
 /// Devices that one enrolment may bring; the log has a limit of its own.
 const DEVICES_MAX: usize = 64;
 
-pub(super) async fn enrol<E: Environment>(
+/// Enrols a host, or changes its enrolment.
+pub async fn enrol<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     mut request: pb::HostEnrolRequest,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
     let mutation = request.mutation.take();
     let id = request_id(mutation.as_ref())?;
     let replica = node.controller.replica();
-    replica.linearizable().await.map_err(refusal::of_read)?;
+    replica.linearizable().await?;
     // A retry gets the first answer. Checked again, it would fail on the probe that it has removed.
     if let Some(first) = replica.read(|state| state.answered(&id).cloned()) {
-        let reply = first.reply.map_err(|why| status::rejected(&why))?;
+        let reply = first.reply?;
         return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
     }
     let edit = checked(node, request).await?;
     // The checks take seconds, so the merge uses what the host has now, and this controller merges one change at a time.
     let _turn = if current(node, &edit.host).is_some() {
         let turn = node.settings_turn.lock().await;
-        replica.linearizable().await.map_err(refusal::of_read)?;
+        replica.linearizable().await?;
         Some(turn)
     } else {
         None
@@ -67,7 +67,7 @@ pub(super) async fn enrol<E: Environment>(
 }
 
 /// Returns what an enrolment changes, once its devices and probes were tried. The caller has made the state fresh.
-pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Change, Status> {
+pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Change, Error> {
     merged(node, checked(node, request).await?)
 }
 
@@ -81,24 +81,24 @@ fn current<E: Environment>(node: &Node<E>, host: &HostId) -> Option<Enrolment> {
     node.controller.replica().read(|state| state.host(host)?.enrolment.clone())
 }
 
-fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Status> {
+fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Error> {
     let enrolment = edit.applied_to(current(node, &edit.host).as_ref())?;
     Ok(Change::HostEnrol { host: edit.host, enrolment })
 }
 
 /// Checks a request, sends its new probes and logs in to its devices.
-async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Edit, Status> {
+async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Edit, Error> {
     let mut edit = Edit::of(&request)?;
     let (machine, probes) = node.controller.replica().read(|state| {
         let host = hosts::known(state, &edit.host)?;
         let segment = edit.applied_to(host.enrolment.as_ref())?.segment;
         if state.segment(&segment).is_none() {
-            return Err(status::rejected(&Rejected::UnknownSegment(segment)));
+            return Err(Error::Rejected(Rejected::UnknownSegment(segment)));
         }
         Ok((state.machine(host), edit.new_probes(host.enrolment.as_ref())?))
     })?;
     if request.levels.iter().map(|level| level.devices.len()).sum::<usize>() > DEVICES_MAX {
-        return Err(Status::invalid_argument(format!("a host has at most {DEVICES_MAX} fencing devices")));
+        return Err(Error::InvalidArgument(format!("a host has at most {DEVICES_MAX} fencing devices")));
     }
     if !request.skip_probe_check {
         try_probes(node, probes).await?;
@@ -114,7 +114,7 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) 
 }
 
 /// Refuses probes that get no answer: they would not protect the host from a power-off.
-async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>) -> Result<(), Status> {
+async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>) -> Result<(), Error> {
     let tried = probes.into_iter().map(|(name, probe)| async move {
         let mut result = probe.send(PROBE_LIMIT).await;
         // One lost packet is no reason to refuse.
@@ -127,7 +127,7 @@ async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>
     if failures.is_empty() {
         return Ok(());
     }
-    Err(Status::failed_precondition(format!(
+    Err(Error::FailedPrecondition(format!(
         "a probe from {} failed, so nothing was changed: {}. To accept it anyway, add --skip-probe-check",
         node.description.controller,
         failures.join("; ")
@@ -135,11 +135,12 @@ async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>
 }
 
 /// Replaces a device's account after the device let the new one in: what does not work must not take the place of what does.
-pub(super) async fn change_login<E: Environment>(
+pub async fn change_login<E: Environment>(
     node: &Node<E>,
-    by: Actor,
+    caller: &Caller,
     mut request: pb::HostCredentialsRequest,
-) -> Result<pb::MutationReply, Status> {
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
     let mutation = request.mutation.take();
     request_id(mutation.as_ref())?;
     let change = login_change(node, request).await?;
@@ -151,18 +152,18 @@ pub(super) async fn change_login<E: Environment>(
 pub(super) async fn login_change<E: Environment>(
     node: &Node<E>,
     request: pb::HostCredentialsRequest,
-) -> Result<Change, Status> {
+) -> Result<Change, Error> {
     let host: HostId = convert::name(request.host, "host")?;
     let wanted = match &request.address {
         Some(address) => Some(resolve(address).await?.to_string()),
         None => None,
     };
-    node.controller.replica().linearizable().await.map_err(refusal::of_read)?;
+    node.controller.replica().linearizable().await?;
     let (devices, machine) = node.controller.replica().read(|state| {
         let host = hosts::known(state, &host)?;
         let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
         let devices: Vec<Device> = levels.flat_map(|level| &level.devices).cloned().collect();
-        Ok::<_, Status>((devices, state.machine(host)))
+        Ok::<_, Error>((devices, state.machine(host)))
     })?;
     let known = only(&host, &devices, wanted.as_deref())?;
     let clear = pb::ClearDevice {
@@ -177,7 +178,7 @@ pub(super) async fn login_change<E: Environment>(
 }
 
 /// Returns the device at an address; without one, the only device.
-fn only<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Result<&'a Device, Status> {
+fn only<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Result<&'a Device, Error> {
     let mut found = devices.iter().filter(|device| wanted.is_none_or(|wanted| wanted == device.address));
     // One device may be in several levels.
     if let Some(device) = found.next().filter(|device| found.all(|other| other.address == device.address)) {
@@ -193,7 +194,7 @@ fn only<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Resul
             known.join(", ")
         )
     };
-    Err(Status::failed_precondition(words))
+    Err(Error::FailedPrecondition(words))
 }
 
 async fn learn<E: Environment>(
@@ -201,27 +202,29 @@ async fn learn<E: Environment>(
     host: &HostId,
     machine: Option<SystemUuid>,
     clear: pb::ClearDevice,
-) -> Result<Device, Status> {
+) -> Result<Device, Error> {
     let driver: Driver = convert::number::<pb::Driver, _>(clear.driver, "driver")?;
     match driver {
         Driver::Ipmi => {}
         Driver::Laboratory => {
-            return Err(Status::failed_precondition("the laboratory driver is not part of this program; use ipmi"));
+            return Err(Error::FailedPrecondition(
+                "the laboratory driver is not part of this program; use ipmi".into(),
+            ));
         }
     }
     let address = resolve(&clear.address).await?;
     let password = Secret::new(clear.password.into_bytes());
     let access = DeviceAccess { address, user: clear.user.clone(), password: password.clone(), kg: None, suite: None };
-    let bmc = Bmc::new(access).map_err(|error| Status::invalid_argument(error.to_string()))?;
+    let bmc = Bmc::new(access).map_err(|error| Error::InvalidArgument(error.to_string()))?;
     let learnt = answered(&clear.address, &clear.user, bmc.enrol(ENROL_LIMIT).await)?;
     if let (Some(found), Some(machine)) = (learnt.identity, machine)
         && !same_machine(found, machine)
     {
-        return Err(status::rejected(&Rejected::WrongMachine { address: clear.address, host: host.clone() }));
+        return Err(Error::Rejected(Rejected::WrongMachine { address: clear.address, host: host.clone() }));
     }
     let purpose = Purpose { host, address, part: SecretPart::Password };
     let sealed = node.cluster_key.seal(&purpose, &password, nonce::<E>());
-    let sealed = sealed.map_err(|error| Status::internal(error.to_string()))?;
+    let sealed = sealed.map_err(|error| Error::Internal(error.to_string()))?;
     Ok(Device {
         driver,
         address: address.to_string(),
@@ -234,17 +237,17 @@ async fn learn<E: Environment>(
 }
 
 /// Finds the device's address once: the log holds a number, which nobody can point elsewhere.
-async fn resolve(address: &str) -> Result<SocketAddr, Status> {
+async fn resolve(address: &str) -> Result<SocketAddr, Error> {
     let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(address)).await;
     let first = found.ok().and_then(Result::ok).and_then(|mut addresses| addresses.next());
     first.ok_or_else(|| {
-        Status::failed_precondition(format!(
+        Error::FailedPrecondition(format!(
             "the BMC's address {address} is not found, so nothing was changed; give its IP address and port"
         ))
     })
 }
 
-fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Result<ipmi::Enrolment, Status> {
+fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Result<ipmi::Enrolment, Error> {
     let words = match learnt {
         Outcome::Observed(learnt) => return Ok(learnt),
         Outcome::Refused(Refusal::Credentials) => format!(
@@ -260,7 +263,7 @@ fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Resu
             format!("the BMC at {address} gave no clear answer: {why}; nothing was changed, try again")
         }
     };
-    Err(Status::failed_precondition(words))
+    Err(Error::FailedPrecondition(words))
 }
 
 fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {

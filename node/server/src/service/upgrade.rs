@@ -1,22 +1,23 @@
 //! Raising the cluster version, once every controller speaks the next one.
 
-use quorumfence_machine::{Actor, Change, Version};
+use quorumfence_machine::{Change, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
-use tonic::Status;
 
-use super::super::Node;
-use super::cluster::propose;
 use super::idempotency::Receipt;
+use super::mutation::propose;
+use super::{Caller, Error, Node};
 
 /// Puts the newest version in force that every member speaks.
-pub(super) async fn upgrade<E: Environment>(
+pub async fn upgrade<E: Environment>(
     node: &Node<E>,
-    by: Actor,
-    mutation: &pb::Mutation,
-) -> Result<pb::UpgradeReply, Status> {
+    caller: &Caller,
+    request: pb::Mutation,
+) -> Result<pb::UpgradeReply, Error> {
+    let by = caller.authorize_change()?;
+    node.leader_read_barrier(false).await?;
     let in_force = || pb::UpgradeReply { version: node.controller.replica().version().0, at: None };
-    let receipt = Receipt::new(node, by.clone(), Some(mutation), "have the newest cluster version in force".into())?;
+    let receipt = Receipt::new(node, by.clone(), Some(&request), "have the newest cluster version in force".into())?;
     if receipt.earlier()?.is_some() {
         return Ok(in_force());
     }
@@ -24,7 +25,7 @@ pub(super) async fn upgrade<E: Environment>(
         // Or the same request would find something to do behind the next release, and there is no way back from that.
         return receipt.commit().await.map(|()| in_force());
     };
-    let reply = propose(node, by, Some(mutation), Change::ClusterUpgrade { to }).await?;
+    let reply = propose(node, by, Some(&request), Change::ClusterUpgrade { to }).await?;
     Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })
 }
 
@@ -32,11 +33,11 @@ pub(super) async fn upgrade<E: Environment>(
 ///
 /// Every one has to answer at this moment: one that is silent may run an older release, and would stop at the first entry
 /// that it does not understand.
-pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Status> {
+pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
     let replica = node.controller.replica();
     let mut spoken = Vec::new();
     for (id, answer) in replica.ask_versions().await {
-        spoken.push((answer.map_err(|why| Status::aborted(format!(
+        spoken.push((answer.map_err(|why| Error::Aborted(format!(
             "{id} does not answer, so nobody knows which cluster versions it speaks, and nothing was changed; start it, or take it \
              out with 'quorumfence member demote' and 'remove' ({why})"
         )))?, id));
@@ -50,7 +51,7 @@ pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Versio
         return Ok(None);
     }
     let older = spoken.iter().filter(|(speaks, _)| *speaks <= in_force).map(|(_, id)| id.to_string());
-    Err(Status::failed_precondition(format!(
+    Err(Error::FailedPrecondition(format!(
         "an older release runs on {}, which speaks cluster version {in_force} at most, so nothing was changed; install the newest \
          one there first, one controller after the other",
         older.collect::<Vec<_>>().join(" and ")

@@ -1,0 +1,37 @@
+//! The audit trail, as this controller's own records give it.
+
+use std::sync::Arc;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt, stream};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::pb;
+use quorumfence_raft::Audited;
+
+use super::{Caller, Error, Node};
+
+/// Events that are copied out of the state at once.
+const PORTION: usize = 256;
+
+/// Returns the events from number `from` on, each with the link of the one before it.
+///
+/// Events may be forgotten while a slow caller reads; the links then show that some are missing.
+pub async fn list<E: Environment>(
+    node: &Arc<Node<E>>,
+    caller: &Caller,
+    request: pb::AuditListRequest,
+) -> Result<BoxStream<'static, pb::AuditedEvent>, Error> {
+    caller.authorize_read()?;
+    let pb::AuditListRequest { from, local } = request;
+    node.read_barrier(local).await?;
+    let portions = stream::unfold((Arc::clone(node), from), |(node, next)| async move {
+        let portion = node.controller.replica().audited(next, PORTION);
+        let next = portion.last()?.record.sequence + 1;
+        let events = portion.into_iter().map(|Audited { previous, record }| pb::AuditedEvent {
+            record: Some(record.into()),
+            previous: previous.0.into(),
+        });
+        Some((stream::iter(events.collect::<Vec<_>>()), (node, next)))
+    });
+    Ok(Box::pin(portions.flatten()))
+}

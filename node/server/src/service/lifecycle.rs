@@ -1,0 +1,105 @@
+//! Checks on operators' orders about a host: fence, cancel, power on, end of quarantine, removal.
+
+use quorumfence_machine::{BootId, Change, HostId, HostStep, Millis, ServiceStep};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::{convert, pb};
+
+use super::mutation::{checked_reason, propose, propose_with_reason, reason};
+use super::{Caller, Error, Node};
+
+/// Carries out an operator's order for a host, such as a fence or a power-on.
+pub async fn act<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostActRequest,
+) -> Result<pb::HostActReply, Error> {
+    let by = caller.authorize_change()?;
+    let pb::HostActRequest { mutation, host, step } = request;
+    let (host, step): (HostId, _) = (convert::name(host, "host")?, convert::required(step, "step")?);
+    check_step(&step)?;
+    let mutation = mutation.map(|mutation| with_one_reason(mutation, &step));
+    node.leader_read_barrier(false).await?;
+    let at = propose_with_reason(node, by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.at;
+    Ok(pb::HostActReply { at, delay_ms: power_delay(node, &host).0 })
+}
+
+/// Starts or ends a host's maintenance.
+pub async fn set_maintenance<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostMaintenanceRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let why = reason(request.mutation.as_ref())?;
+    let host = convert::name(request.host, "host")?;
+    let change = Change::HostMaintenance { host, reason: request.start.then_some(why) };
+    propose(node, by, request.mutation.as_ref(), change).await
+}
+
+/// Records an operator's confirmation that a host is off.
+pub async fn confirm_dead<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostConfirmDeadRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let reason = reason(request.mutation.as_ref())?;
+    let host: HostId = convert::name(request.host, "host")?;
+    let said = request.boot.map(|boot| convert::uuid(boot, "boot")).transpose()?.map(BootId);
+    let known = || node.controller.replica().read(|state| state.host(&host)?.agent.as_ref().map(|agent| agent.boot));
+    let boot = said.or_else(known);
+    let change = Change::HostConfirmDead { host, reason, boot };
+    propose(node, by, request.mutation.as_ref(), change).await
+}
+
+/// Takes a host out of its segment.
+pub async fn release<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostReleaseRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let host = convert::name(request.host, "host")?;
+    propose_with_reason(node, by, request.mutation.as_ref(), Change::HostRelease { host }).await
+}
+
+/// Reserves a host for recoveries, or ends the reservation.
+pub async fn reserve<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostReserveRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let host = convert::name(request.host, "host")?;
+    let step = if request.end { ServiceStep::Unreserve } else { ServiceStep::Reserve };
+    propose(node, by, request.mutation.as_ref(), Change::HostService { host, step }).await
+}
+
+/// Refuses the steps of controllers, since a made-up result would count as proof, and unusable reasons.
+pub(super) fn check_step(step: &HostStep) -> Result<(), Error> {
+    if !step.is_for_operators() {
+        return Err(Error::InvalidArgument("field 'step': only controllers take this step".into()));
+    }
+    own_reason(step).map(checked_reason).transpose().map(drop)
+}
+
+/// Drops the request's reason if the step records one itself.
+fn with_one_reason(mut mutation: pb::Mutation, step: &HostStep) -> pb::Mutation {
+    if own_reason(step).is_some() {
+        mutation.reason.clear();
+    }
+    mutation
+}
+
+fn own_reason(step: &HostStep) -> Option<&str> {
+    if let HostStep::Fence { reason, .. } | HostStep::Cancel { reason } = step { Some(reason) } else { None }
+}
+
+/// Returns the time from the last entry until the host's power job may start.
+fn power_delay<E: Environment>(node: &Node<E>, host: &HostId) -> Millis {
+    let delay = node.controller.replica().read(|state| {
+        let work = state.power_work(state.host(host)?)?;
+        Some(work.not_before.since(state.cluster()?.clock))
+    });
+    delay.unwrap_or_default()
+}

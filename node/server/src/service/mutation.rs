@@ -1,0 +1,78 @@
+//! The request id and the reason that an operator's change carries.
+
+use quorumfence_machine::{Actor, Change, RequestId};
+use quorumfence_node_core::environment::Environment;
+use quorumfence_proto::{convert, pb};
+use sha2::{Digest, Sha256};
+
+use super::{Error, Node};
+
+/// Longest reason that an operator may give.
+const REASON_BYTES_MAX: usize = 1024;
+
+/// Proposes an operator's change under the name that its request has.
+pub(super) async fn propose<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    change: Change,
+) -> Result<pb::MutationReply, Error> {
+    let request = request_id(mutation)?;
+    let proposed = node.controller.replica().propose(by, Some(request), change).await;
+    let (at, reply) = proposed?;
+    Ok(pb::MutationReply { at: at.0, reply: Some(reply.into()) })
+}
+
+/// Like [`propose`], for a change without a reason field: the request's reason is recorded in an entry of its own.
+pub(super) async fn propose_with_reason<E: Environment>(
+    node: &Node<E>,
+    by: Actor,
+    mutation: Option<&pb::Mutation>,
+    change: Change,
+) -> Result<pb::MutationReply, Error> {
+    record_reason(node, &by, mutation, || change.to_string()).await?;
+    propose(node, by, mutation, change).await
+}
+
+/// Commits why somebody asks, where they say so. It goes first: no crash leaves a change without its reason.
+pub(super) async fn record_reason<E: Environment>(
+    node: &Node<E>,
+    by: &Actor,
+    mutation: Option<&pb::Mutation>,
+    wish: impl FnOnce() -> String,
+) -> Result<(), Error> {
+    if mutation.is_none_or(|mutation| mutation.reason.is_empty()) {
+        return Ok(());
+    }
+    // Another name than that of the change, and the same whenever the request is repeated for the same reason.
+    let reason = reason(mutation)?;
+    let hash = Sha256::new().chain_update(request_id(mutation)?.0).chain_update(&reason).finalize();
+    let request = RequestId(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
+    let change = Change::ReasonGive { wish: wish(), reason };
+    if node.controller.replica().version() < change.since() {
+        tracing::warn!(%by, %change, "the history takes no reason before 'quorumfence cluster upgrade'");
+        return Ok(());
+    }
+    let proposed = node.controller.replica().propose(by.clone(), Some(request), change).await;
+    proposed.map(drop).map_err(Error::from)
+}
+
+/// Returns the name of an operator's request.
+pub(super) fn request_id(mutation: Option<&pb::Mutation>) -> Result<RequestId, Error> {
+    let mutation = mutation.ok_or_else(|| Error::missing_field("mutation"))?;
+    Ok(RequestId(convert::uuid(mutation.request.clone(), "mutation.request")?))
+}
+
+pub(super) fn reason(mutation: Option<&pb::Mutation>) -> Result<String, Error> {
+    checked_reason(mutation.map(|mutation| mutation.reason.as_str()).unwrap_or_default())
+}
+
+/// Returns why, as it stands in the history.
+pub(super) fn checked_reason(reason: &str) -> Result<String, Error> {
+    let reason = reason.trim();
+    if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
+        let words = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it stands in the history");
+        return Err(Error::InvalidArgument(words));
+    }
+    Ok(reason.into())
+}
