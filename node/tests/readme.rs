@@ -1,4 +1,4 @@
-//! README.md as a reader takes it: every command that it shows is run, in its order, by the real binary.
+//! Documentation tests: run the commands of the README and the manual's tutorials, in order, with the real binary.
 
 #[path = "cli/bmc.rs"]
 mod bmc;
@@ -14,13 +14,13 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use page::README;
+use page::PAGES;
 use quorumfence_drivers::hypervisor::definition::{self, Tag};
 use rehearsal::Rehearsal;
 
 #[test]
 fn every_command_of_the_readme_succeeds_in_its_order() {
-    let commands = page::commands(README, &verbs());
+    let commands = page::commands(PAGES, &verbs());
     assert_eq!(without_a_way(&commands), Vec::<&String>::new(), "add them to WAYS in node/tests/readme/rehearsal.rs");
     let mut rehearsal = Rehearsal::new();
     for command in &commands {
@@ -51,7 +51,7 @@ fn a_command_that_nobody_knows_how_to_run_is_found() {
 
 #[test]
 fn scripts_that_the_readme_shows_can_be_executed() {
-    let commands = page::commands(README, &verbs());
+    let commands = page::commands(PAGES, &verbs());
     let scripts: Vec<&str> = commands
         .iter()
         .filter(|command| command.starts_with("./"))
@@ -71,7 +71,7 @@ fn scripts_that_the_readme_shows_can_be_executed() {
 
 #[test]
 fn flags_of_the_demo_that_the_readme_shows_are_accepted() {
-    let flags = page::demo_flags(README);
+    let flags = page::demo_flags(PAGES);
     assert!(flags.contains(&"--embedded"), "{flags:?}");
     let lab = lab::Lab::empty();
     let accepts = |flag: &str| {
@@ -87,7 +87,7 @@ fn flags_of_the_demo_that_the_readme_shows_are_accepted() {
 
 #[test]
 fn the_metadata_that_the_readme_shows_is_understood() {
-    let snippets = page::blocks(README, "xml");
+    let snippets = page::blocks(PAGES, "xml");
     assert_eq!(snippets.len(), 1, "{snippets:?}");
     let domain = format!(
         "<domain type=\"kvm\"><name>guest</name><uuid>6b8b4567-327b-43c6-8643-3c9869b39f2d</uuid>\
@@ -100,7 +100,7 @@ fn the_metadata_that_the_readme_shows_is_understood() {
 
 #[test]
 fn the_readme_has_no_placeholder() {
-    let placeholders: Vec<&str> = README.lines().filter(|line| line.contains("@@")).collect();
+    let placeholders: Vec<&str> = PAGES.lines().filter(|line| line.contains("@@")).collect();
     assert_eq!(placeholders, Vec::<&str>::new());
 }
 

@@ -1,10 +1,15 @@
-//! What README.md shows: its commands in the order of the page, its flags of the demo, its pieces of XML.
+//! Markdown parser: extracts commands, demo flags and XML snippets from the tested pages.
 
-/// The flags of the demo stand in the section under this heading.
-const DEMO_SECTION: &str = "## Sixty seconds";
+/// The flags of the demo are in the section under this heading.
+const DEMO_SECTION: &str = "## Options";
 
-/// The text of README.md.
-pub(crate) const README: &str = include_str!("../../../README.md");
+/// The tested pages, in the order in which their commands run.
+pub(crate) const PAGES: &str = concat!(
+    include_str!("../../../README.md"),
+    include_str!("../../../deploy/docs/demo.md"),
+    include_str!("../../../deploy/docs/first-cluster.md"),
+    include_str!("../../../deploy/docs/backup.md"),
+);
 
 /// Returns the commands, in the order of the page: lines of fenced blocks and spans of inline code.
 ///
@@ -34,7 +39,7 @@ pub(crate) fn commands(page: &str, verbs: &[String]) -> Vec<String> {
 
 /// Returns the spans of the demo's section that are flags, such as `--lesson partition`.
 pub(crate) fn demo_flags(page: &str) -> Vec<&str> {
-    let section = page.split_once(DEMO_SECTION).expect("README has the demo's section").1;
+    let section = page.split_once(DEMO_SECTION).expect("demo.md lists the options").1;
     let section = section.split_once("\n## ").map_or(section, |(section, _)| section);
     let prose = parts(section).into_iter().filter_map(|part| match part {
         Part::Prose(line) => Some(line),
@@ -52,7 +57,7 @@ pub(crate) fn blocks(page: &str, wanted: &str) -> Vec<String> {
     blocks.collect()
 }
 
-/// Returns the words of a command as a shell would, of which README uses blanks and double quotes only.
+/// Returns the words of a command as a shell would; the pages use blanks and double quotes only.
 pub(crate) fn words(command: &str) -> Vec<String> {
     let mut words = Vec::new();
     for (number, piece) in command.split('"').enumerate() {

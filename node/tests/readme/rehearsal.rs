@@ -1,4 +1,4 @@
-//! Runs README's commands in their order, with what is only an example there put in place: addresses, directories, a
+//! Command runner: runs the manual's commands in order, with real values for the examples: addresses, directories, a
 //! token, a BMC. Controllers and agents are processes on loopback; the hypervisor is libvirt's test driver.
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ const REASON: &str = "a rehearsal";
 /// Tries, 100 ms apart, for words to appear in a file: a minute.
 const TRIES_MAX: usize = 600;
 
-/// How a command of README is run.
+/// How a command of the manual is run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum How {
     /// To its end, as it stands.
@@ -49,7 +49,7 @@ pub(crate) enum How {
     Elsewhere(&'static str),
 }
 
-const WAYS: [(&str, How); 44] = [
+const WAYS: [(&str, How); 45] = [
     ("./deploy/demo.sh", How::Elsewhere("node/tests/demo_real.rs")),
     ("./deploy/test.sh", How::Elsewhere("deploy/test.sh")),
     ("quorumfence bench commit", How::Elsewhere("node/tests/cli/measuring.rs")),
@@ -70,6 +70,7 @@ const WAYS: [(&str, How); 44] = [
     ("quorumfence agent join", How::MakesAgent),
     ("quorumfence agent run", How::StaysAgent),
     ("quorumfence token create", How::PrintsToken),
+    ("quorumfence operator join", How::Ends),
     ("quorumfence cert list", How::Ends),
     ("quorumfence cert revoke", How::Elsewhere("node/tests/cli/certificates.rs")),
     ("quorumfence authority rotate", How::Elsewhere("node/tests/cli/authority.rs")),
@@ -102,11 +103,11 @@ pub(crate) fn how(command: &str) -> Option<How> {
     WAYS.into_iter().find(|(verb, _)| is_of(verb)).map(|(_, how)| how)
 }
 
-/// A run of README's commands.
+/// A run of the manual's commands.
 pub(crate) struct Rehearsal {
     lab: Lab,
     bmc: Option<Bmc>,
-    /// README's addresses of controllers and what stands for them.
+    /// The manual's addresses of controllers and what stands for them.
     addresses: BTreeMap<String, String>,
     /// The directory of the controller that was made last.
     controller_dir: String,
@@ -135,9 +136,9 @@ impl Rehearsal {
         }
     }
 
-    /// Runs one command of README, which must succeed.
+    /// Runs one command of the manual, which must succeed.
     pub(crate) fn run(&mut self, command: &str) {
-        let how = how(command).unwrap_or_else(|| panic!("README's command '{command}' has no way to run in WAYS"));
+        let how = how(command).unwrap_or_else(|| panic!("the manual's command '{command}' has no way to run in WAYS"));
         if words(command).iter().any(|word| word == "host2") {
             self.admit_second_host();
         }
@@ -179,9 +180,9 @@ impl Rehearsal {
         }
     }
 
-    /// Ends what stays; it must have stayed until then, and end well.
+    /// Stops the background processes, which must still be running and exit cleanly.
     pub(crate) fn end(mut self) {
-        let follower = self.follower.as_mut().expect("README shows how to follow events");
+        let follower = self.follower.as_mut().expect("the manual shows how to follow events");
         appears(&self.lab.path("events"), &format!("disarmed: {REASON}"));
         assert_eq!(follower.try_wait().expect("it can be asked"), None, "it follows until it is interrupted");
         assert_eq!(self.processes.len(), 4, "two controllers and the agents of two hosts");
@@ -204,7 +205,7 @@ impl Rehearsal {
         }
     }
 
-    /// README shows the commands of one hypervisor, to be given on each: here on a second one.
+    /// The manual shows the commands of one hypervisor, to be given on each: here on a second one.
     fn admit_second_host(&mut self) {
         assert_eq!(self.admission.len(), 3, "a token, the join and the agent: {:?}", self.admission);
         for command in std::mem::take(&mut self.admission) {
@@ -220,7 +221,7 @@ impl Rehearsal {
         }
     }
 
-    /// The agent tells the machine that its BMC tells too; this one may have no SMBIOS to tell it.
+    /// Gives the agent the BMC's system UUID, since the test machine may have no SMBIOS.
     fn name_machine(&self) {
         write(&self.lab.path("uuid"), MACHINE);
         let path = self.lab.path(&self.agent_dir).join("agent.toml");
@@ -231,7 +232,7 @@ impl Rehearsal {
     }
 
     fn follow(&mut self, arguments: &[&str]) {
-        assert!(self.follower.is_none(), "README shows it once");
+        assert!(self.follower.is_none(), "the manual shows it once");
         let events = self.lab.path("events");
         let follower = Command::new(env!("CARGO_BIN_EXE_quorumfence"))
             .args(arguments)
@@ -245,7 +246,7 @@ impl Rehearsal {
         appears(&events, "armed: every host was tested");
     }
 
-    /// Returns the command's words after `quorumfence`, each example put in place, and what README leaves to defaults.
+    /// Returns the command's words after `quorumfence`, each example put in place, and what the manual leaves to defaults.
     fn arguments(&mut self, command: &str, how: How) -> Vec<String> {
         let words = words(command);
         let value_of = |flag: &str| words.iter().skip_while(|word| *word != flag).nth(1).cloned();
@@ -253,12 +254,12 @@ impl Rehearsal {
         match how {
             How::MakesController => {
                 self.controller_dir = format!("controller-{}", self.addresses.len() + 1);
-                let advertised = value_of("--advertise").expect("README says how to reach it");
+                let advertised = value_of("--advertise").expect("the manual says how to reach it");
                 let listen = self.address(&advertised);
                 added = vec!["--data-dir".into(), self.controller_dir.clone(), "--listen".into(), listen];
             }
             How::MakesAgent => {
-                self.agent_dir = value_of("--host").expect("README names the host");
+                self.agent_dir = value_of("--host").expect("the manual names the host");
                 added = ["--data-dir", &self.agent_dir, "--hypervisor", "test:///default"].map(Into::into).into();
             }
             How::Ends
