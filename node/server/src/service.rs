@@ -24,6 +24,7 @@ mod idempotency;
 pub mod instances;
 pub mod join;
 pub mod lifecycle;
+pub(crate) mod masakari;
 pub mod members;
 mod mutation;
 mod node;

@@ -13,7 +13,6 @@ mod fault;
 mod hosts;
 pub mod keystone;
 mod listing;
-mod names;
 mod notifications;
 mod openapi;
 mod operations;
@@ -37,11 +36,12 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
-use futures_util::{FutureExt, TryFutureExt};
-use quorumfence_machine::{Actor, Change, ClusterId, PersonId, Platform, RequestId, WallMillis};
+use futures_util::TryFutureExt;
+use quorumfence_machine::{ClusterId, PersonId, Platform, WallMillis};
 use quorumfence_node_core::environment;
 use quorumfence_node_core::environment::Environment;
-use quorumfence_raft::{Clock, ProposeError, Runtime};
+use quorumfence_node_pki::identity::Peer;
+use quorumfence_raft::{Clock, Runtime};
 
 use self::certificates::ClientCertificate;
 use self::discovery::Microversion;
@@ -49,7 +49,7 @@ use self::fault::Fault;
 use self::keystone::Keystone;
 use self::rate_limit::{Kind, Rates};
 use self::tokens::Tokens;
-use super::Node;
+use crate::service::{Caller, Node};
 
 /// Masakari's own limit.
 const BODY_BYTES_MAX: usize = 114_688;
@@ -84,10 +84,6 @@ pub struct Doors {
     pub keystone: Option<Keystone>,
 }
 
-/// Who sent a request.
-#[derive(Debug, Clone)]
-struct Caller(Actor);
-
 impl<E: Environment> Desk<E> {
     /// Returns the desk of a controller.
     pub fn new(node: Arc<Node<E>>, doors: Doors, platform: Platform) -> Self {
@@ -109,19 +105,6 @@ impl<E: Environment> Desk<E> {
             E::Runtime::sleep(wait).await;
         }
         Ok(caller)
-    }
-
-    /// Looks at a state that holds everything which was acknowledged before. `look` must be short: applying waits for it.
-    async fn look<T>(&self, look: impl FnOnce(&quorumfence_machine::State) -> T) -> Result<T, Fault> {
-        self.node.linearizable().await?;
-        Ok(self.node.controller.replica().read(look))
-    }
-
-    /// Commits a change, and returns the name under which its answer is kept.
-    async fn change(&self, by: &Caller, change: Change) -> Result<RequestId, ProposeError> {
-        let request = environment::request::<E>();
-        let replica = self.node.controller.replica();
-        replica.propose(by.0.clone(), Some(request), change).boxed().await.map(|_| request)
     }
 }
 
@@ -198,13 +181,15 @@ async fn caller<E: Environment>(
     if !headers.contains_key(TOKEN) && headers.contains_key(ORIGIN) {
         return Err(Fault::new(StatusCode::FORBIDDEN, "Pages of a browser may use this API with a token only."));
     }
-    let named = |name: &str| Caller(Actor::Operator(format!("{ANYBODY}/{name}")));
+    let named = |name: &str| Caller::Peer(Peer::Operator(format!("{ANYBODY}/{name}")));
     let known = |name: &PersonId, may_only_report: bool, what: &str| {
-        if may_only_report && !uri.path().starts_with("/notifications") {
+        let caller = if may_only_report { Caller::Monitor(format!("{ANYBODY}/{name}")) } else { named(name.as_str()) };
+        // The operation checks this too; refusing here puts the 403 before any complaint about the request.
+        if caller.authorize_read().is_err() && !uri.path().starts_with("/notifications") {
             let why = format!("The {what} of '{name}' is a monitor's: it may send and read notifications.");
             return Err(Fault::new(StatusCode::FORBIDDEN, why));
         }
-        Ok(named(name.as_str()))
+        Ok(caller)
     };
     if let Some(bearer) = tokens.as_ref().and_then(|tokens| tokens.bearer(headers)) {
         return known(&bearer.name, bearer.may_only_report, "token");
@@ -225,7 +210,7 @@ fn anybody(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
         let why = "Pages of a browser may not use this API, which asks nobody for a token. Ask for localhost or a loopback address.";
         return Err(Fault::new(StatusCode::FORBIDDEN, why));
     }
-    Ok(Caller(Actor::Operator(ANYBODY.into())))
+    Ok(Caller::Peer(Peer::Operator(ANYBODY.into())))
 }
 
 /// Returns whether a request names this machine as the one that it asks; whoever names none is no browser.

@@ -68,6 +68,12 @@ impl Flag {
     }
 }
 
+impl From<Flag> for bool {
+    fn from(Flag(value): Flag) -> Self {
+        value
+    }
+}
+
 impl<'de> Deserialize<'de> for Flag {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]

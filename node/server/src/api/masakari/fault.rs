@@ -4,11 +4,12 @@ use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::Rejected;
-use quorumfence_raft::{ProposeError, ReadError};
+use quorumfence_raft::ProposeError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::body::Json;
+use crate::service::{Error, masakari};
 
 /// What went wrong, and whose fault it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,13 +36,9 @@ impl Fault {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    pub(super) fn conflict(message: impl Into<String>) -> Self {
-        Self::new(StatusCode::CONFLICT, message)
-    }
-
     /// A field's value is not one that it can have.
     pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Self {
-        Self::bad(format!("Invalid input for field/attribute {field}. {why}"))
+        masakari::invalid_field(field, why).into()
     }
 
     /// Returns the word by which clients tell faults apart.
@@ -87,21 +84,24 @@ impl IntoResponse for Fault {
     }
 }
 
-impl From<ReadError> for Fault {
-    fn from(error: ReadError) -> Self {
-        Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
-    }
-}
-
-impl From<ProposeError> for Fault {
-    fn from(error: ProposeError) -> Self {
-        match error {
-            ProposeError::Rejected(rejected) => Self::new(status(&rejected), rejected.to_string()),
-            ProposeError::NotLeader(_) | ProposeError::Stopped => {
-                Self::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string())
+impl From<Error> for Fault {
+    fn from(error: Error) -> Self {
+        let (status, message) = match error {
+            Error::PermissionDenied(message) => (StatusCode::FORBIDDEN, message),
+            Error::InvalidArgument(message) => (StatusCode::BAD_REQUEST, message),
+            Error::NotFound(message) => (StatusCode::NOT_FOUND, message),
+            Error::AlreadyExists(message) | Error::FailedPrecondition(message) | Error::Aborted(message) => {
+                (StatusCode::CONFLICT, message)
             }
-            ProposeError::Unknown(_) => Self::new(StatusCode::GATEWAY_TIMEOUT, error.to_string()),
-        }
+            Error::Unavailable(message) => (StatusCode::SERVICE_UNAVAILABLE, message),
+            Error::OutcomeUnknown(message) => (StatusCode::GATEWAY_TIMEOUT, message),
+            Error::Internal(message) => (StatusCode::INTERNAL_SERVER_ERROR, message),
+            Error::Rejected(rejected) => (status(&rejected), rejected.to_string()),
+            // Followers forward this API's requests, so this means that no leader was reachable.
+            Error::NotLeader(leader) => (StatusCode::SERVICE_UNAVAILABLE, ProposeError::NotLeader(leader).to_string()),
+            Error::Stopping => (StatusCode::SERVICE_UNAVAILABLE, ProposeError::Stopped.to_string()),
+        };
+        Self { status, message }
     }
 }
 

@@ -8,40 +8,21 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{Change, ClusterId, Host, HostId, Label, Rejected, Reserve, Segment, ServiceStep};
+use quorumfence_machine::{ClusterId, Label, Segment};
 use quorumfence_node_core::environment::Environment;
-use quorumfence_raft::ProposeError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::body::{self, Flag, Json, check_change, check_text, nullable, required};
+use super::body::{self, Flag, Json, check_change, check_text, required};
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted};
-use super::names::{Identity, Kind};
-use super::{Caller, Desk, schema, segments};
+use super::{Desk, schema, segments};
+use crate::service::Caller;
+use crate::service::masakari::hosts::{self, Member};
+use crate::service::masakari::ids::{Identity, Kind};
 
 /// Letters of a host's type.
 const TYPE_BYTES_MAX: usize = 255;
-
-/// What this API shows of a host; the rest of its row is large.
-#[derive(Debug, Clone)]
-pub(super) struct Member {
-    pub(super) id: HostId,
-    label: Label,
-    pub(super) on_maintenance: bool,
-    reserved: bool,
-}
-
-impl From<&Host> for Member {
-    fn from(host: &Host) -> Self {
-        Self {
-            id: host.id.clone(),
-            label: host.label.clone(),
-            on_maintenance: host.maintenance.is_some(),
-            reserved: host.service.reserve == Reserve::Reserved,
-        }
-    }
-}
 
 /// A host as clients see it.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
@@ -150,52 +131,20 @@ pub(super) struct Named {
     host: String,
 }
 
-impl<E: Environment> Desk<E> {
-    /// Returns the hosts of a segment.
-    async fn members(&self, segment: &Segment) -> Result<Vec<Member>, Fault> {
-        self.look(|state| state.hosts().filter(|host| host.segment() == Some(&segment.id)).map(Member::from).collect())
-            .await
-    }
-
-    async fn member(&self, named: &Named) -> Result<(Segment, Member), Fault> {
-        let segment = self.segment(&named.segment).await?;
-        let is_it = |member: &Member| Identity::of(self.cluster(), Kind::Host, member.id.as_str()).is(&named.host);
-        let member = self.members(&segment).await?.into_iter().find(is_it);
-        let Named { segment: uuid, host } = named;
-        let unknown = || Fault::missing(format!("Host '{host}' under failover_segment '{uuid}' could not be found."));
-        Ok((segment, member.ok_or_else(unknown)?))
-    }
-
-    async fn show_member(&self, segment: &Segment, id: &HostId, status: StatusCode) -> Result<Response, Fault> {
-        let member = self.members(segment).await?.into_iter().find(|member| member.id == *id);
-        let member = member.ok_or_else(|| Fault::missing(format!("host {id} has left its segment meanwhile")))?;
-        let segment = segments::Shown::of(self.cluster(), segment);
-        Ok((status, Json([("host", Shown::of(self.cluster(), &segment, member))])).into_response())
-    }
-
-    async fn maintain(&self, caller: &Caller, host: &HostId, wanted: bool) -> Result<(), Fault> {
-        let reason = wanted.then(|| "on_maintenance was set through Masakari's API".into());
-        let change = Change::HostMaintenance { host: host.clone(), reason };
-        self.change(caller, change).await.map_err(|error| {
-            // The host is being fenced: nothing is wrong with the request.
-            if let ProposeError::Rejected(Rejected::Invalid(why)) = error {
-                return Fault::conflict(why);
-            }
-            error.into()
-        })?;
-        Ok(())
-    }
+fn respond(cluster: ClusterId, status: StatusCode, (segment, member): (Segment, Member)) -> Response {
+    let segment = segments::Shown::of(cluster, &segment);
+    (status, Json([("host", Shown::of(cluster, &segment, member))])).into_response()
 }
 
 pub(super) async fn list<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
+    Extension(caller): Extension<Caller>,
     Path(named): Path<segments::Named>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
     let wanted = Wanted::of(query.as_deref())?;
     let (reserved, on_maintenance) = (wanted.flag("reserved")?, wanted.flag("on_maintenance")?);
-    let segment = desk.segment(&named.segment).await?;
-    let members = desk.members(&segment).await?;
+    let (segment, members) = hosts::list(&desk.node, &caller, &named.segment).await?;
     let segment = segments::Shown::of(desk.cluster(), &segment);
     let mut rows: Vec<Shown> = members.into_iter().map(|member| Shown::of(desk.cluster(), &segment, member)).collect();
     rows.retain(|row| {
@@ -210,14 +159,13 @@ pub(super) async fn list<E: Environment>(
 
 pub(super) async fn show<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
+    Extension(caller): Extension<Caller>,
     Path(named): Path<Named>,
 ) -> Result<Response, Fault> {
-    let (segment, member) = desk.member(&named).await?;
-    let segment = segments::Shown::of(desk.cluster(), &segment);
-    Ok(Json([("host", Shown::of(desk.cluster(), &segment, member))]).into_response())
+    let host = hosts::show(&desk.node, &caller, &named.segment, &named.host).await?;
+    Ok(respond(desk.cluster(), StatusCode::OK, host))
 }
 
-/// A host that an agent joined for is put into the segment. It has no fencing level until somebody enrols one.
 pub(super) async fn create<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
@@ -232,26 +180,14 @@ pub(super) async fn create<E: Environment>(
         made: desk.wall(),
         changed: None,
     };
-    let segment = desk.segment(&named.segment).await?;
-    let unknown = || Fault::bad(format!("Compute service with name {name} could not be found."));
-    let host: HostId = name.to_ascii_lowercase().parse().map_err(|_| unknown())?;
-    let known = desk.look(|state| state.host(&host).map(|row| row.segment().cloned())).await?;
-    if let Some(other) = known.ok_or_else(unknown)? {
-        return Err(Fault::conflict(format!("Host with name {name} already exists. It is in segment {other}.")));
-    }
-    // Before it is placed, so that a request that is cut off can be repeated.
-    if fields.on_maintenance == Some(Flag(true)) {
-        desk.maintain(&caller, &host, true).await?;
-    }
-    let place = Change::HostPlace { host: host.clone(), segment: segment.id.clone(), label, is_there: false };
-    desk.change(&caller, place).await?;
-    if fields.reserved == Some(Flag(true)) {
-        desk.change(&caller, Change::HostService { host: host.clone(), step: ServiceStep::Reserve }).await?;
-    }
-    if fields.on_maintenance == Some(Flag(false)) {
-        desk.maintain(&caller, &host, false).await?;
-    }
-    desk.show_member(&segment, &host, StatusCode::CREATED).await
+    let new = hosts::NewHost {
+        name,
+        label,
+        reserved: fields.reserved.map(bool::from),
+        on_maintenance: fields.on_maintenance.map(bool::from),
+    };
+    let host = hosts::create(&desk.node, &caller, &named.segment, new).await?;
+    Ok(respond(desk.cluster(), StatusCode::CREATED, host))
 }
 
 pub(super) async fn update<E: Environment>(
@@ -262,28 +198,15 @@ pub(super) async fn update<E: Environment>(
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body)?;
     check_change(&fields)?;
-    let (segment, Member { id, label, on_maintenance, reserved }) = desk.member(&named).await?;
-    if fields.name.is_some_and(|name| !name.eq_ignore_ascii_case(id.as_str())) {
-        return Err(Fault::invalid("name", "A host keeps the name that its agent's certificate has."));
-    }
-    if fields.reserved == Some(Flag(!reserved)) {
-        let step = if reserved { ServiceStep::Unreserve } else { ServiceStep::Reserve };
-        desk.change(&caller, Change::HostService { host: id.clone(), step }).await?;
-    }
-    if let Some(Flag(wanted)) = fields.on_maintenance.filter(|Flag(wanted)| *wanted != on_maintenance) {
-        desk.maintain(&caller, &id, wanted).await?;
-    }
-    let wanted = Label {
-        kind: fields.kind.unwrap_or_else(|| label.kind.clone()),
-        text: fields.control_attributes.unwrap_or_else(|| label.text.clone()),
-        ..label.clone()
+    let update = hosts::Update {
+        name: fields.name,
+        kind: fields.kind,
+        control_attributes: fields.control_attributes,
+        reserved: fields.reserved.map(bool::from),
+        on_maintenance: fields.on_maintenance.map(bool::from),
     };
-    if wanted != label {
-        let label = Label { changed: Some(desk.wall()), ..wanted };
-        let relabel = Change::HostPlace { host: id.clone(), segment: segment.id.clone(), label, is_there: true };
-        desk.change(&caller, relabel).await?;
-    }
-    desk.show_member(&segment, &id, StatusCode::OK).await
+    let host = hosts::update(&desk.node, &caller, &named.segment, &named.host, update).await?;
+    Ok(respond(desk.cluster(), StatusCode::OK, host))
 }
 
 pub(super) async fn delete<E: Environment>(
@@ -291,7 +214,6 @@ pub(super) async fn delete<E: Environment>(
     Extension(caller): Extension<Caller>,
     Path(named): Path<Named>,
 ) -> Result<StatusCode, Fault> {
-    let (_, Member { id: host, .. }) = desk.member(&named).await?;
-    desk.change(&caller, Change::HostRelease { host }).await?;
+    hosts::delete(&desk.node, &caller, &named.segment, &named.host).await?;
     Ok(StatusCode::NO_CONTENT)
 }

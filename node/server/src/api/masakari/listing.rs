@@ -12,8 +12,8 @@ use serde::Serialize;
 
 use super::body::{Flag, Json};
 use super::fault::Fault;
-use super::names::Identity;
 use super::schema;
+use crate::service::masakari::ids::Identity;
 
 /// Rows on one page, at most and by default.
 const PAGE_ROWS_MAX: usize = 1000;
@@ -201,8 +201,8 @@ fn compare<T: Row>(one: &T, other: &T, order: &[(&str, Direction)]) -> Ordering 
 mod tests {
     use quorumfence_machine::ClusterId;
 
-    use super::super::names::Kind;
     use super::*;
+    use crate::service::masakari::ids::Kind;
 
     #[derive(Debug, Serialize)]
     struct Thing {

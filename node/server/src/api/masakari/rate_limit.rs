@@ -10,9 +10,9 @@ use std::time::Duration;
 use axum::http::{Method, StatusCode};
 use quorumfence_machine::Millis;
 
-use super::Caller;
 use super::fault::Fault;
 use crate::net::rate_limit;
+use crate::service::Caller;
 
 /// What a request costs the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,11 +49,11 @@ pub(super) struct Rates(Mutex<BTreeMap<(String, Kind), Duration>>);
 
 impl Rates {
     /// Returns how long a request has to wait that arrives at `now`, or why it is not looked at.
-    pub(super) fn wait(&self, Caller(caller): &Caller, kind: Kind, now: Millis) -> Result<Duration, Fault> {
+    pub(super) fn wait(&self, caller: &Caller, kind: Kind, now: Millis) -> Result<Duration, Fault> {
         let (now, per_second) = (Duration::from(now), kind.per_second());
         let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         rates.retain(|_, taken_until| *taken_until > now);
-        let taken_until = rates.entry((caller.to_string(), kind)).or_insert(now);
+        let taken_until = rates.entry((caller.actor().to_string(), kind)).or_insert(now);
         rate_limit::wait(taken_until, per_second, now).ok_or_else(|| {
             let why =
                 format!("More than {per_second} such requests a second; this one was not looked at. Send it again.");
@@ -66,12 +66,12 @@ impl Rates {
 mod tests {
     use axum::http::header::RETRY_AFTER;
     use axum::response::IntoResponse;
-    use quorumfence_machine::Actor;
+    use quorumfence_node_pki::identity::Peer;
 
     use super::*;
 
     fn caller(name: &str) -> Caller {
-        Caller(Actor::Operator(name.into()))
+        Caller::Peer(Peer::Operator(name.into()))
     }
 
     #[test]

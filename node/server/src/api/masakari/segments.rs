@@ -8,18 +8,19 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{Change, ClusterId, Label, RecoveryMethod, Rejected, Segment, SegmentId, WallMillis};
+use quorumfence_machine::{ClusterId, Label, RecoveryMethod, Segment, SegmentId, WallMillis};
 use quorumfence_node_core::environment::Environment;
-use quorumfence_raft::ProposeError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::body::{self, Flag, Json, check_change, check_name, check_text, nullable, required};
+use super::body::{self, Flag, Json, check_change, check_name, check_text, required};
 use super::discovery::Microversion;
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted};
-use super::names::{Identity, Kind};
-use super::{Caller, Desk, schema};
+use super::{Desk, schema};
+use crate::service::Caller;
+use crate::service::masakari::ids::{Identity, Kind};
+use crate::service::masakari::segments;
 
 /// A segment as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
@@ -134,33 +135,19 @@ pub(super) struct Named {
     pub(super) segment: String,
 }
 
-pub(super) fn unknown(uuid: &str) -> Fault {
-    Fault::missing(format!("No failover segment with id {uuid}."))
-}
-
-impl<E: Environment> Desk<E> {
-    /// Returns the segment with a UUID.
-    pub(super) async fn segment(&self, uuid: &str) -> Result<Segment, Fault> {
-        let segments: Vec<Segment> = self.look(|state| state.segments().cloned().collect()).await?;
-        let is_it = |segment: &Segment| Identity::of(self.cluster(), Kind::Segment, segment.id.as_str()).is(uuid);
-        segments.into_iter().find(is_it).ok_or_else(|| unknown(uuid))
-    }
-
-    async fn show_segment(&self, id: &SegmentId, status: StatusCode) -> Result<Response, Fault> {
-        let segment = self.look(|state| state.segment(id).cloned()).await?;
-        let segment = segment.ok_or_else(|| Fault::missing(format!("segment {id} was deleted meanwhile")))?;
-        Ok((status, Json([("segment", Shown::of(self.cluster(), &segment))])).into_response())
-    }
+fn respond(cluster: ClusterId, status: StatusCode, segment: &Segment) -> Response {
+    (status, Json([("segment", Shown::of(cluster, segment))])).into_response()
 }
 
 pub(super) async fn list<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
+    Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
     let wanted = Wanted::of(query.as_deref())?;
     let enabled = wanted.flag("enabled")?;
     let shown = |segment: &Segment| Shown::of(desk.cluster(), segment);
-    let mut rows: Vec<Shown> = desk.look(|state| state.segments().map(shown).collect()).await?;
+    let mut rows: Vec<Shown> = segments::list(&desk.node, &caller).await?.iter().map(shown).collect();
     rows.retain(|row| {
         wanted.picks("recovery_method", row.recovery_method)
             && wanted.picks("service_type", &row.service_type)
@@ -171,10 +158,11 @@ pub(super) async fn list<E: Environment>(
 
 pub(super) async fn show<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
+    Extension(caller): Extension<Caller>,
     Path(named): Path<Named>,
 ) -> Result<Response, Fault> {
-    let segment = desk.segment(&named.segment).await?;
-    Ok(Json([("segment", Shown::of(desk.cluster(), &segment))]).into_response())
+    let segment = segments::show(&desk.node, &caller, &named.segment).await?;
+    Ok(respond(desk.cluster(), StatusCode::OK, &segment))
 }
 
 pub(super) async fn create<E: Environment>(
@@ -195,17 +183,9 @@ pub(super) async fn create<E: Environment>(
         changed: None,
     };
     let Flag(evacuation_enabled) = fields.enabled.unwrap_or(Flag(true));
-    // A controller that was not told of the cloud yet does as the segments do that are there.
-    let known = desk.look(|state| state.segments().map(|segment| segment.platform).find(|platform| platform.is_nova()));
-    let platform = known.await?.unwrap_or(desk.platform);
-    let segment = Segment { id: id.clone(), evacuation_enabled, method, label, platform, ..Segment::default() };
-    desk.change(&caller, Change::SegmentCreate { segment }).await.map_err(|error| {
-        if let ProposeError::Rejected(Rejected::SegmentExists(_)) = error {
-            return Fault::conflict(format!("Failover segment with name {name} already exists."));
-        }
-        error.into()
-    })?;
-    desk.show_segment(&id, StatusCode::CREATED).await
+    let segment = Segment { id, evacuation_enabled, method, label, platform: desk.platform, ..Segment::default() };
+    let segment = segments::create(&desk.node, &caller, segment).await?;
+    Ok(respond(desk.cluster(), StatusCode::CREATED, &segment))
 }
 
 pub(super) async fn update<E: Environment>(
@@ -218,26 +198,10 @@ pub(super) async fn update<E: Environment>(
     let fields = Fields::read(body, version)?;
     let method = fields.method()?;
     check_change(&fields)?;
-    let Segment { id, evacuation_enabled, label, method: known, .. } = desk.segment(&named.segment).await?;
-    if fields.name.is_some_and(|name| name != id.as_str()) {
-        return Err(Fault::invalid("name", "A segment keeps its name: hosts, settings and the history refer to it."));
-    }
-    let wanted = Label {
-        kind: fields.service_type.unwrap_or_else(|| label.kind.clone()),
-        text: fields.description.unwrap_or_else(|| label.text.clone()),
-        ..label.clone()
-    };
-    let switched = fields.enabled.map(|Flag(enabled)| enabled).filter(|enabled| *enabled != evacuation_enabled);
-    let method = method.filter(|method| *method != known);
-    if wanted != label || switched.is_some() || method.is_some() {
-        let label = Label { changed: Some(desk.wall()), ..wanted };
-        let change = Change::SegmentSet { segment: id.clone(), evacuation_enabled: switched, label };
-        desk.change(&caller, change).await?;
-    }
-    if method.is_some() {
-        desk.change(&caller, Change::SegmentRecovery { segment: id.clone(), method, rules: None }).await?;
-    }
-    desk.show_segment(&id, StatusCode::OK).await
+    let Fields { name, service_type, description, enabled, .. } = fields;
+    let update = segments::Update { name, service_type, description, enabled: enabled.map(bool::from), method };
+    let segment = segments::update(&desk.node, &caller, &named.segment, update).await?;
+    Ok(respond(desk.cluster(), StatusCode::OK, &segment))
 }
 
 pub(super) async fn delete<E: Environment>(
@@ -245,7 +209,6 @@ pub(super) async fn delete<E: Environment>(
     Extension(caller): Extension<Caller>,
     Path(named): Path<Named>,
 ) -> Result<StatusCode, Fault> {
-    let segment = desk.segment(&named.segment).await?.id;
-    desk.change(&caller, Change::SegmentDelete { segment }).await?;
+    segments::delete(&desk.node, &caller, &named.segment).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use axum::Extension;
 use axum::extract::{Path, RawQuery, State};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::{ClusterId, Destination, Event, InstanceId, Notification, Stay, WallMillis};
@@ -15,10 +16,11 @@ use serde::{Deserialize, Serialize};
 use super::body::Json;
 use super::fault::Fault;
 use super::listing::{Cell, Row, Stamp, Wanted, written};
-use super::names::{Identity, Kind};
-use super::notifications::{self, identity};
 use super::workflow::{fence, history};
 use super::{Desk, schema};
+use crate::service::Caller;
+use crate::service::masakari::ids::{Identity, Kind};
+use crate::service::masakari::notifications::{self, identity};
 
 /// Masakari's word for an instance that is started elsewhere because its host is dead.
 const EVACUATION: &str = "evacuation";
@@ -174,8 +176,8 @@ impl Row for Shown {
     }
 }
 
-async fn rows<E: Environment>(desk: &Desk<E>, notification: &str) -> Result<Vec<Shown>, Fault> {
-    let (report, ways) = desk.report(notification, ways).await?;
+async fn rows<E: Environment>(desk: &Desk<E>, caller: &Caller, notification: &str) -> Result<Vec<Shown>, Fault> {
+    let (report, ways) = notifications::show(&desk.node, caller, notification, ways).await?;
     if !report.row.notice.kind.is_about_a_host() {
         return Err(Fault::bad(format!("This notification {notification} without vm moves.")));
     }
@@ -185,11 +187,12 @@ async fn rows<E: Environment>(desk: &Desk<E>, notification: &str) -> Result<Vec<
 
 pub(super) async fn list<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
-    Path(named): Path<notifications::Named>,
+    Extension(caller): Extension<Caller>,
+    Path(named): Path<super::notifications::Named>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
     let wanted = Wanted::of(query.as_deref())?;
-    let mut rows = rows(&desk, &named.notification).await?;
+    let mut rows = rows(&desk, &caller, &named.notification).await?;
     rows.retain(|row| wanted.picks("type", row.kind) && wanted.picks("status", row.status));
     wanted.page("vmoves", rows)
 }
@@ -203,9 +206,10 @@ pub(super) struct Named {
 
 pub(super) async fn show<E: Environment>(
     State(desk): State<Arc<Desk<E>>>,
+    Extension(caller): Extension<Caller>,
     Path(Named { notification, vmove }): Path<Named>,
 ) -> Result<Response, Fault> {
-    let found = rows(&desk, &notification)
+    let found = rows(&desk, &caller, &notification)
         .await?
         .into_iter()
         .find(|row| row.uuid == vmove || vmove.parse() == Ok(row.stamp.number()));

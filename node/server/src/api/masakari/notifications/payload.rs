@@ -1,7 +1,6 @@
 //! What each type of notification must and may say.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use quorumfence_machine::{InstanceId, NoticeKind};
 use schemars::JsonSchema;
@@ -85,25 +84,6 @@ fn check(value: &str, allowed: &Value) -> Result<(), String> {
         Value::Anything => (1..=VALUE_BYTES_MAX).contains(&value.len()),
     };
     if is_allowed { Ok(()) } else { Err(format!("'{value}' cannot stand there")) }
-}
-
-/// Returns the type of a notification, as clients read it.
-pub(super) fn kind(kind: NoticeKind) -> &'static str {
-    match kind {
-        NoticeKind::HostStopped | NoticeKind::HostStarted => "COMPUTE_HOST",
-        NoticeKind::Process => "PROCESS",
-        NoticeKind::Instance => "VM",
-    }
-}
-
-impl fmt::Display for Subject {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Host => "COMPUTE_HOST",
-            Self::Process => "PROCESS",
-            Self::Instance => "VM",
-        })
-    }
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 /// What Masakari gives a UUID to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     Segment,
     Host,
     Notification,
@@ -17,15 +17,15 @@ pub(super) enum Kind {
 
 /// How Masakari's clients name a thing.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Identity {
+pub(crate) struct Identity {
     /// For people and paths.
-    pub(super) uuid: String,
+    pub(crate) uuid: String,
     /// By which pages go on. JavaScript keeps it exactly.
-    pub(super) number: u64,
+    pub(crate) number: u64,
 }
 
 impl Identity {
-    pub(super) fn of(cluster: ClusterId, kind: Kind, name: &str) -> Self {
+    pub(crate) fn of(cluster: ClusterId, kind: Kind, name: &str) -> Self {
         let kind = match kind {
             Kind::Segment => "segment",
             Kind::Host => "host",
@@ -44,7 +44,7 @@ impl Identity {
     }
 
     /// Returns whether a path or a marker names this. openstacksdk's objects give their number where Masakari wants a UUID.
-    pub(super) fn is(&self, text: &str) -> bool {
+    pub(crate) fn is(&self, text: &str) -> bool {
         self.uuid == text || text.parse() == Ok(self.number)
     }
 }

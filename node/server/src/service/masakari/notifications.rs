@@ -1,0 +1,122 @@
+//! Notifications: failure reports from monitors, and their outcomes.
+//!
+//! A notification is only evidence. It makes the controllers probe the host at once; their own observations decide.
+
+use std::collections::BTreeMap;
+
+use quorumfence_machine::{
+    Change, ClusterId, HostId, LogIndex, Notice, NoticeKind, Notification, Rejected, SegmentId, State, WallMillis,
+};
+use quorumfence_node_core::environment::Environment;
+
+use super::ids::{Identity, Kind};
+use super::{commit, read};
+use crate::service::{Caller, Error, Node};
+
+/// A notification as a monitor sent it.
+#[derive(Debug)]
+pub(crate) struct NewNotification {
+    pub(crate) hostname: String,
+    pub(crate) kind: NoticeKind,
+    pub(crate) generated: WallMillis,
+    pub(crate) payload: BTreeMap<String, String>,
+}
+
+/// A notification with what of the state says how far it is.
+#[derive(Debug, Clone)]
+pub(crate) struct Report {
+    pub(crate) row: Notification,
+    pub(crate) segment: Option<SegmentId>,
+    /// Whether no quorum has condemned the host yet.
+    pub(crate) is_up: bool,
+}
+
+impl Report {
+    fn of(state: &State, row: &Notification) -> Self {
+        let host = state.host(&row.notice.host);
+        let segment = host.and_then(|host| host.segment().cloned());
+        Self { row: row.clone(), segment, is_up: host.is_some_and(|host| host.up_boot().is_some()) }
+    }
+}
+
+pub(crate) fn identity(cluster: ClusterId, at: LogIndex) -> Identity {
+    let identity = Identity::of(cluster, Kind::Notification, &at.0.to_string());
+    Identity { number: at.0, ..identity }
+}
+
+/// Returns the type of a notification, as clients read it.
+pub(crate) fn type_name(kind: NoticeKind) -> &'static str {
+    match kind {
+        NoticeKind::HostStopped | NoticeKind::HostStarted => "COMPUTE_HOST",
+        NoticeKind::Process => "PROCESS",
+        NoticeKind::Instance => "VM",
+    }
+}
+
+/// Lists the retained notifications.
+pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Result<Vec<Report>, Error> {
+    caller.authorize_notification_read()?;
+    read(node, |state| state.notifications().map(|row| Report::of(state, row)).collect()).await
+}
+
+/// Returns a notification, with the `details` that are derived from the same state.
+pub(crate) async fn show<E: Environment, T>(
+    node: &Node<E>,
+    caller: &Caller,
+    uuid: &str,
+    details: fn(&State, &Notification) -> T,
+) -> Result<(Report, T), Error> {
+    caller.authorize_notification_read()?;
+    let found = read(node, |state| {
+        let row = state.notifications().rev().find(|row| identity(node.description.cluster, row.at).is(uuid))?;
+        Some((Report::of(state, row), details(state, row)))
+    });
+    found.await?.ok_or_else(|| Error::NotFound(format!("No notification with id {uuid}.")))
+}
+
+/// Records a notification, unless it is a duplicate or its host is in maintenance.
+pub(crate) async fn create<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    new: NewNotification,
+) -> Result<Report, Error> {
+    let by = caller.authorize_notification()?;
+    let NewNotification { hostname, kind, generated, payload } = new;
+    let subject = type_name(kind);
+    let unknown = || Error::InvalidArgument(format!("Host with name {hostname} could not be found."));
+    let host: HostId = hostname.to_ascii_lowercase().parse().map_err(|_| unknown())?;
+    let in_maintenance = |state: &State| {
+        let row = state.host(&host).filter(|row| row.segment().is_some())?;
+        Some(row.maintenance.is_some())
+    };
+    // Only a refusal needs a quorum's word. A leader has all that was acknowledged; one that is none any more and does not know it
+    // lets a report through at worst, about which the machine judges by the state in which it is applied.
+    let replica = node.controller.replica();
+    let leads = replica.leadership().borrow().lead_term.is_some();
+    let is_welcome = leads && replica.read(in_maintenance) == Some(false);
+    if !is_welcome && read(node, in_maintenance).await?.ok_or_else(unknown)? {
+        return Err(Error::FailedPrecondition(format!(
+            "Notification received from host {hostname} of type '{subject}' is ignored as the host is already under maintenance."
+        )));
+    }
+    let notice = Notice { host, kind, generated, details: payload };
+    let taken = commit(node, &by, Change::NotificationCreate { notice }).await.map_err(|error| {
+        if let Error::Rejected(Rejected::Conflict(_)) = error {
+            return Error::AlreadyExists(format!(
+                "Notification received from host {hostname} of type {subject} is duplicate."
+            ));
+        }
+        error
+    })?;
+    // The entry that was answered first is the notification, however often it was proposed.
+    let taken_in = |state: &State| {
+        let row = state.answered(&taken).and_then(|answered| state.notification(&answered.at));
+        row.map(|row| Report::of(state, row))
+    };
+    // A state that has it is fresh enough to tell of it, and a leader's has.
+    let report = match replica.read(taken_in) {
+        Some(report) => Some(report),
+        None => read(node, taken_in).await?,
+    };
+    report.ok_or_else(|| Error::NotFound("the notification is settled, and forgotten already".into()))
+}
