@@ -7,7 +7,7 @@ use quorumfence_proto::pb;
 use tonic::Request;
 
 use super::{Reply, respond};
-use crate::service::Node;
+use crate::service::{Node, join};
 
 #[derive(Debug)]
 pub(super) struct JoinService<E: Environment> {
