@@ -1,4 +1,4 @@
-//! What a controller offers to others, and an agent to those who watch it.
+//! APIs of a controller, and the health and metrics endpoints of controllers and agents.
 
 pub mod grpc;
 pub mod health;

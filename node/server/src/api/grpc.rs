@@ -118,14 +118,14 @@ fn respond_stream<T: 'static>(result: Result<BoxStream<'static, T>, Error>) -> R
     Ok(Response::new(result?.map(Ok).boxed()))
 }
 
-/// The service of consensus reads the certificate itself, where tonic's own TLS would have put it.
+/// The Raft service reads the certificate itself, from where tonic's own TLS would have put it.
 fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
     let tls = request.extensions().get::<Presented>().map(|presented| presented.tls().clone());
     request.extensions_mut().insert(tls.ok_or_else(|| Status::unauthenticated("this port speaks TLS only"))?);
     Ok(request)
 }
 
-/// Guards what is served by somebody else's code, which asks nobody who calls.
+/// Authenticates callers of third-party services, which do not do so themselves.
 fn members_only(request: Request<()>) -> Result<Request<()>, Status> {
     auth::caller(&request).map(|_| request)
 }

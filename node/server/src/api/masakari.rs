@@ -1,9 +1,8 @@
 //! The Masakari v1 API, OpenStack's Instance HA, for its clients and its monitors.
 //!
 //! A failover segment is a [`Segment`](quorumfence_machine::Segment), a host is one that is enrolled in a segment, and a
-//! notification is evidence. All of them are the machine's: nothing is kept here, a write is answered once it is committed,
-//! and a read sees every write that was answered before. MUST NOT claim what the product does not do: what it cannot do is
-//! refused, in Masakari's own form.
+//! notification is evidence. This adapter keeps no data: a write is answered once it is committed, and a read sees
+//! every earlier write. It MUST NOT claim what the product does not do: unsupported requests get a Masakari fault.
 
 mod body;
 pub mod certificates;
@@ -61,31 +60,31 @@ const NO_TOKEN: &str = "notused";
 
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-openstack-request-id");
 
-/// Who asks where nobody has to say who it is: its name in the history.
+/// The name of unauthenticated callers in the history, and the prefix of all others.
 const ANYBODY: &str = "masakari";
 
-/// What the API needs to answer.
+/// State shared by all handlers.
 pub struct Desk<E: Environment> {
     node: Arc<Node<E>>,
     doors: Doors,
     rates: Rates,
-    /// Whose the instances are in the segments that clients make.
+    /// The platform of segments that clients create.
     platform: Platform,
 }
 
-/// Who may ask. Where there is none of them, everybody may, which is for a loopback address only.
+/// The enabled authentication methods. With none, the API is open, which is allowed only on a loopback address.
 #[derive(Debug, Default)]
 pub struct Doors {
-    /// Whoever has one of these tokens.
+    /// Accepts these API tokens.
     pub tokens: Option<Tokens>,
-    /// Whoever shows a certificate of an authority that is trusted with this.
+    /// Accepts client certificates from the CA configured for this API.
     pub takes_certificates: bool,
-    /// The administrators of a cloud.
+    /// Accepts Keystone tokens of administrators.
     pub keystone: Option<Keystone>,
 }
 
 impl<E: Environment> Desk<E> {
-    /// Returns the desk of a controller.
+    /// Creates the state for one listener.
     pub fn new(node: Arc<Node<E>>, doors: Doors, platform: Platform) -> Self {
         Self { node, doors, rates: Rates::default(), platform }
     }
@@ -98,7 +97,7 @@ impl<E: Environment> Desk<E> {
         self.node.clock.wall()
     }
 
-    /// Returns a caller once it is its turn.
+    /// Waits until the rate limiter admits the caller.
     async fn in_turn(&self, caller: Caller, kind: Kind) -> Result<Caller, Fault> {
         let wait = self.rates.wait(&caller, kind, self.node.clock.now())?;
         if !wait.is_zero() {
@@ -108,7 +107,7 @@ impl<E: Environment> Desk<E> {
     }
 }
 
-/// Returns every route. Each exists with a project's id too, as catalogs of OpenStack have it; there is one project here.
+/// Returns all routes. Each also exists under a project id, as in OpenStack catalogs; the id is ignored.
 pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
     let desk = Arc::new(desk);
     let (mut api, mut described) = (Router::new(), Vec::new());
@@ -141,7 +140,7 @@ async fn missing() -> Fault {
     Fault::new(StatusCode::NOT_FOUND, "The resource could not be found; the API is at /v1.")
 }
 
-/// Finds out who asks and in which microversion, and says so in the answer.
+/// Middleware: authenticates, limits the rate, negotiates the microversion and sets the common response headers.
 async fn attend<E: Environment>(State(desk): State<Arc<Desk<E>>>, mut request: Request, next: Next) -> Response {
     let version = Microversion::asked(request.headers());
     let certificate = request.extensions().get::<ClientCertificate>();
@@ -177,7 +176,7 @@ async fn caller<E: Environment>(
         return anybody(uri, headers);
     }
     let shown = headers.get(TOKEN).and_then(|token| token.to_str().ok()).filter(|token| *token != NO_TOKEN);
-    // A browser shows certificates and passwords by itself, whoever made the page that asks.
+    // A browser sends certificates and passwords automatically, whichever site's page makes the request.
     if !headers.contains_key(TOKEN) && headers.contains_key(ORIGIN) {
         return Err(Fault::new(StatusCode::FORBIDDEN, "Pages of a browser may use this API with a token only."));
     }
@@ -203,8 +202,8 @@ async fn caller<E: Environment>(
     keystone.admin(token, now, desk.wall()).await.map(|name| named(&name))
 }
 
-/// The address keeps other machines out, and not the pages that a browser on this one shows. A page whose name leads here sends no
-/// origin when it reads, and its own name as the host.
+/// A loopback address keeps other machines out, but not pages in a local browser. With DNS rebinding, a page's reads
+/// carry no `Origin`, but its own name in `Host`.
 fn anybody(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
     if headers.contains_key(ORIGIN) || !asks_this_machine(uri, headers) {
         let why = "Pages of a browser may not use this API, which asks nobody for a token. Ask for localhost or a loopback address.";
@@ -213,7 +212,7 @@ fn anybody(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
     Ok(Caller::Peer(Peer::Operator(ANYBODY.into())))
 }
 
-/// Returns whether a request names this machine as the one that it asks; whoever names none is no browser.
+/// Returns whether a request is addressed to a loopback host. One without a host is not from a browser.
 fn asks_this_machine(uri: &Uri, headers: &HeaderMap) -> bool {
     let said = headers.get(HOST).map(|host| Authority::try_from(host.as_bytes()).ok());
     let said = said.or_else(|| uri.authority().cloned().map(Some));

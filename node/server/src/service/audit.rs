@@ -1,4 +1,4 @@
-//! The audit trail, as this controller's own records give it.
+//! Audit trail: hash-chained events from this controller's own records.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ const PORTION: usize = 256;
 
 /// Returns the events from number `from` on, each with the link of the one before it.
 ///
-/// Events may be forgotten while a slow caller reads; the links then show that some are missing.
+/// Events may be pruned while a slow caller reads; the links then show the gap.
 pub async fn list<E: Environment>(
     node: &Arc<Node<E>>,
     caller: &Caller,

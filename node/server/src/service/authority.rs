@@ -1,4 +1,4 @@
-//! The certificate authority: which one signs, and how the next takes its place.
+//! Certificate authority (CA): status and rotation.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use quorumfence_proto::pb;
 use super::mutation::{propose, request_id};
 use super::{Caller, Error, Node};
 
-/// Members in one entry: with the longest names that is far less than an entry may have.
+/// Members in one entry. Even with the longest names, this is far below the size limit of an entry.
 const SHOWN_MAX: usize = 1024;
 
 impl<E: Environment> Node<E> {
@@ -25,9 +25,9 @@ impl<E: Environment> Node<E> {
         authority.map_err(|error| Error::Unavailable(error.to_string()))
     }
 
-    /// Tells the log who showed a certificate of the next authority here.
+    /// Records in the log which members have presented a certificate of the new CA to this controller.
     ///
-    /// That one was signed says nothing: the answer may have been lost, or the member's disk full.
+    /// Having signed one proves nothing: the reply may have been lost, or the member's disk full.
     pub(crate) async fn tell_who_renewed(&self) -> Result<(), Error> {
         let replica = self.controller.replica();
         let (begun, mut members) = replica.read(|state| (state.authority().map(|row| row.changed), state.unrenewed()));
@@ -63,7 +63,7 @@ pub async fn show<E: Environment>(
     })
 }
 
-/// Begins a rotation. A request that is repeated gets its first answer, although its authority is no next one any more.
+/// Begins a rotation. A retry gets the first answer, although its CA is already the current one.
 pub async fn rotate<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -112,7 +112,7 @@ pub(super) fn beginning<E: Environment>(node: &Node<E>, brought: Option<pb::Clea
     Ok(Change::Authority(AuthorityStep::Begin { next, bridge, after, people }))
 }
 
-/// Takes a step, so that its own answer tells the operator to renew.
+/// Commits a rotation step and refreshes the revocation cache, so that this reply already asks the operator to renew.
 async fn step<E: Environment>(
     node: &Node<E>,
     by: Actor,

@@ -1,4 +1,4 @@
-//! Backups, as the bytes of their file.
+//! Backups, streamed in the format of the backup file.
 
 use futures_util::stream;
 use futures_util::stream::BoxStream;

@@ -1,4 +1,4 @@
-//! Who has a certificate, and how good it is.
+//! Member certificates: listing and revocation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use quorumfence_proto::{convert, pb};
 use super::mutation::propose_with_reason;
 use super::{Caller, Error, Node};
 
-/// Returns every member that the log knows, and every other one that came to this controller.
+/// Lists every member in the state, and any other that has connected to this controller.
 pub async fn list<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -24,7 +24,7 @@ pub async fn list<E: Environment>(
     let mut members: BTreeMap<Actor, bool> = node.controller.replica().read(|state| {
         node.register.read(state);
         let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
-        // A name of the cluster that this one was restored from is free, and not revoked.
+        // A name inherited from the cluster that this one was restored from is free, not revoked.
         let people = people.filter(|row| row.joined || row.refused.is_some());
         let people = people.map(|row| (row.of.clone(), row.joined));
         let controllers = state.controllers().map(|row| (Actor::Controller(row.id), true));
@@ -35,7 +35,7 @@ pub async fn list<E: Environment>(
     let mut shown = node.register.shown();
     let own = node.identity.get();
     shown.insert(own.peer().clone(), Shown { bearer: own.bearer().clone(), at: SystemTime::now() });
-    // Who founded the cluster, or was let in on a controller's machine, is not in the log.
+    // The founding operator, and any admitted locally on a controller's machine, are not in the state.
     for peer in shown.keys() {
         members.entry(peer.clone().into()).or_insert(true);
     }

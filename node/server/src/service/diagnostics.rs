@@ -1,4 +1,4 @@
-//! What one controller sees for itself, for somebody who compares it with what the others see.
+//! Diagnostics: one controller's local view, which `doctor` compares with those of the others.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What a change would do: applied to a copy of the state, and then judged as a leader judges.
+//! Dry runs: applies a change to a copy of the state and reports what the leader would decide next.
 
 use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
 use quorumfence_node_core::controller::{Controller, Foresight};
@@ -60,7 +60,7 @@ async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) 
     told(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
 }
 
-/// Refuses a request that was answered before, and says how.
+/// Refuses a request id that was used before, and reports its outcome.
 fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Error> {
     let Some(first) = node.controller.replica().read(|state| state.answered(&request).cloned()) else {
         return Ok(pb::ForeseeReply::default());
@@ -73,7 +73,7 @@ fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::
     )))
 }
 
-/// Returns what a look into the future shows, which may take a while.
+/// Runs a dry run on the blocking pool, because it can be slow.
 pub(super) async fn told<E: Environment>(
     node: &Node<E>,
     steps: Vec<String>,

@@ -1,7 +1,7 @@
-//! Enrolment: a host gets its devices only after each of them was logged in to and named its machine.
+//! Enrolment: a fencing device is accepted only after a successful login and an identity check.
 //!
-//! The password comes in clear over TLS, is tried once, sealed, and forgotten. What does not work is refused here and
-//! now, when nothing burns.
+//! The password arrives in clear text over TLS, is tried once, and is kept only sealed. A device that does not work is
+//! refused now, so that it does not first fail during an outage.
 
 mod edit;
 
@@ -35,7 +35,7 @@ const ENROL_LIMIT: Duration = Duration::from_secs(8);
 /// Time to find a BMC's address by its name.
 const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
 
-/// Devices that one enrolment may bring; the log has a limit of its own.
+/// Devices in one request; the state machine has a limit of its own.
 const DEVICES_MAX: usize = 64;
 
 /// Enrols a host, or changes its enrolment.
@@ -66,7 +66,7 @@ pub async fn enrol<E: Environment>(
     propose(node, by, mutation.as_ref(), merged(node, edit)?).await
 }
 
-/// Returns what an enrolment changes, once its devices and probes were tried. The caller has made the state fresh.
+/// Tests an enrolment's devices and probes and returns the change. The caller has passed a read barrier.
 pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Change, Error> {
     merged(node, checked(node, request).await?)
 }
@@ -134,7 +134,7 @@ async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>
     )))
 }
 
-/// Replaces a device's account after the device let the new one in: what does not work must not take the place of what does.
+/// Replaces a device's credentials after a successful login, so that wrong ones never replace working ones.
 pub async fn change_login<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -148,7 +148,7 @@ pub async fn change_login<E: Environment>(
     propose(node, by, mutation.as_ref(), change).await
 }
 
-/// Returns what another account changes, once the device let it in.
+/// Logs in with the new credentials and returns the change that stores them.
 pub(super) async fn login_change<E: Environment>(
     node: &Node<E>,
     request: pb::HostCredentialsRequest,
@@ -231,12 +231,12 @@ async fn learn<E: Environment>(
         user: clear.user,
         sealed_password: sealed.0,
         suite: Some(learnt.suite.number()),
-        // The machine's own name for itself where both are known: the BMC may send its bytes in another order.
+        // Prefer the UUID that the host reports: the BMC may send its bytes in another order.
         identity: learnt.identity.map(|found| machine.unwrap_or(found)),
     })
 }
 
-/// Finds the device's address once: the log holds a number, which nobody can point elsewhere.
+/// Resolves the address once. The log stores the IP address, so a DNS change cannot redirect a fence.
 async fn resolve(address: &str) -> Result<SocketAddr, Error> {
     let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(address)).await;
     let first = found.ok().and_then(Result::ok).and_then(|mut addresses| addresses.next());

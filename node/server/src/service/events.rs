@@ -1,4 +1,4 @@
-//! The history, once or as it happens.
+//! Event history: listing and following.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ impl<E: Environment> Reader<E> {
                     return Some(record);
                 }
             }
-            // Seen before the read: an event after it wakes the wait below.
+            // Marked as seen before the read, so that a later event wakes the wait below.
             self.newest.borrow_and_update();
             let first = self.next;
             let portion = |state: &State| state.events_from(first).take(PORTION).cloned().collect();

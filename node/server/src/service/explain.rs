@@ -7,7 +7,7 @@ use quorumfence_proto::{convert, pb};
 
 use super::{Caller, Error, Node, fences, hosts, instances};
 
-/// Events that an explanation shows, the newest.
+/// An explanation shows this many of the newest events.
 const EVENTS_MAX: usize = 40;
 
 /// Explains the state of a host or an instance.

@@ -1,4 +1,4 @@
-//! Fences, and what fencing devices say when they are only read.
+//! Fence listing, and the read-only test of fencing devices.
 
 use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, Reading, read_once};
 use quorumfence_machine::{Device, Fence, HostId, Outcome};
@@ -35,8 +35,8 @@ pub(super) fn kept<E: Environment>(node: &Node<E>, host: Option<&HostId>) -> Res
 /// Logs in to every fencing device of a host, compares its identity as a fence would, and reads the power. Switches
 /// nothing.
 ///
-/// Each device has the device deadline of the settings for the whole conversation, as the slow schedule gives it: what is
-/// too slow for the real thing fails here too.
+/// Each device gets the configured device deadline for the whole exchange, as in the slow schedule, so a device that is
+/// too slow for a real fence fails here too.
 pub async fn test<E: Environment>(
     node: &Node<E>,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! Hosts, with what this controller knows beyond the log.
+//! Host reports: the replicated record together with this controller's observations.
 
 use std::sync::Arc;
 
@@ -74,7 +74,7 @@ pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostRepo
     host_report(host, &sight, &reasons(node), &found, fence)
 }
 
-/// Returns the host, or that it is not known.
+/// Returns the host, or an error if it is unknown.
 pub(super) fn known<'a>(state: &'a State, id: &HostId) -> Result<&'a Host, Error> {
     state.host(id).ok_or_else(|| unknown(id))
 }

@@ -1,7 +1,7 @@
-//! Requests that are no command of the state machine, which therefore does not remember them by itself: members, leader, version.
+//! Idempotency records for requests that the state machine does not deduplicate: membership, leadership, upgrade.
 //!
-//! A receipt follows what was done, and tells the history who asked. A request that is cut off before its receipt is carried out again;
-//! each of them says what is to be, so it goes on where it was.
+//! The record is committed after the change and names the requester in the history. A request that is interrupted
+//! before that runs again, which is safe because each names a target state.
 
 use quorumfence_machine::{Actor, Change, LogIndex, Reply, RequestId};
 use quorumfence_node_core::environment::Environment;
@@ -10,7 +10,7 @@ use quorumfence_proto::pb;
 use super::mutation::request_id;
 use super::{Error, Node};
 
-/// What is to be remembered of one request.
+/// The record to commit for one request.
 pub(super) struct Receipt<'a, E: Environment> {
     node: &'a Node<E>,
     by: Actor,
@@ -30,12 +30,12 @@ impl<'a, E: Environment> Receipt<'a, E> {
         Ok(Self { node, by, request: request_id(mutation)?, wish })
     }
 
-    /// Makes a change, unless this request has made it before: somebody else may have undone it since.
+    /// Makes a change unless this request already made it: another request may have undone it since.
     pub(super) async fn once(
         self,
         change: impl Future<Output = Result<pb::MutationReply, Error>>,
     ) -> Result<pb::MutationReply, Error> {
-        // Only who leads has applied the receipts of the leaders before it.
+        // Only a leader is sure to have applied the records of earlier leaders.
         let leadership = self.node.controller.replica().leadership().borrow().clone();
         if leadership.lead_term.is_none() {
             return Err(Error::NotLeader(leadership.leader));
@@ -54,10 +54,10 @@ impl<'a, E: Environment> Receipt<'a, E> {
         first.map(|first| first.reply.map(|_| first.at).map_err(Error::Rejected)).transpose()
     }
 
-    /// Has the cluster remember that the request was carried out. The first cluster version has no words for it.
+    /// Records that the request was carried out. The first cluster version has no entry for this.
     pub(super) async fn commit(self) -> Result<(), Error> {
         let replica = self.node.controller.replica();
-        // In the wish, whose words no person chooses: a reason must not pass for a receipt.
+        // The marker goes in `wish`, which users cannot choose, so that a reason cannot pass for a record.
         let wish = format!("{}, which is so now", self.wish);
         let change = Change::ReasonGive { wish, reason: format!("request {}", self.request) };
         if replica.version() < change.since() {

@@ -1,4 +1,4 @@
-//! Reads of libvirt guests: their rows, their names, and where they could be recovered or migrated.
+//! Instances (libvirt guests): listing, actions, recovery targets and drain plans.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use super::{Caller, Error, Node};
 /// Targets and obstacles that are listed for each guest when all guests are asked for.
 const HOSTS_LISTED: usize = 3;
 
-/// Returns all instances. Their definitions are opened one by one, as they are sent.
+/// Lists all instances. Each definition is decrypted only when it is sent.
 pub async fn list<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -137,7 +137,7 @@ pub(super) fn presence(state: &State, down: &BTreeSet<HostId>, row: &Instance) -
     }
 }
 
-/// Returns the state for a reply, so that a client which does not know `presence` never reads running of a guest that is down.
+/// Returns the state to report, so that a client unaware of `presence` never shows a down guest as running.
 pub(super) fn shown_state(row: &Instance, presence: Presence) -> InstanceState {
     if presence == Presence::Down { InstanceState::Crashed } else { row.state }
 }
@@ -202,7 +202,7 @@ fn targets_of(state: &State, down: &BTreeSet<HostId>, guest: &Instance, most: us
     reply
 }
 
-/// Plans the drain of a host, among the targets that this controller hears.
+/// Plans the drain of a host, among the targets whose agents are connected to this controller.
 pub async fn drain_plan<E: Environment>(
     node: &Node<E>,
     caller: &Caller,

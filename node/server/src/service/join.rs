@@ -1,4 +1,4 @@
-//! The face to those who join: they have a token and no certificate.
+//! Joining: exchanges a join token for a certificate.
 
 use std::time::SystemTime;
 
@@ -13,8 +13,7 @@ use tokio::sync::Semaphore;
 
 use super::{Error, Node};
 
-/// Joins that ask the quorum at once. The others wait for their turn, so that however many strangers ask, the log has time
-/// for what it is there for.
+/// Concurrent joins. Others wait, so that unauthenticated peers cannot crowd out the log's other work.
 const JOINS_AT_ONCE: usize = 4;
 
 /// Limits the joins in progress. A controller has one.
@@ -66,7 +65,7 @@ pub async fn join<E: Environment>(
         }
     };
     let peer = admitted(&joiner, reply)?;
-    // A request that was kept would fetch the key of every later authority.
+    // Otherwise a replayed request could fetch the key of every later CA.
     let is_outdated = replica.read(|state| {
         state.authority().is_some_and(|row| row.changed > at)
             || matches!(&peer, Peer::Controller(id) if state.has_left(*id))
@@ -83,8 +82,8 @@ pub async fn join<E: Environment>(
 }
 
 impl<E: Environment> Node<E> {
-    /// Refuses a wrong secret before anything enters the log: whoever has no token must not fill it. Whether the
-    /// token is still valid is decided by the log alone.
+    /// Refuses a wrong secret before proposing, so a peer without a token cannot fill the log. Only the state machine
+    /// decides whether the token is still valid.
     fn refuse_wrong_secret(&self, id: &JoinTokenId, secret: &str) -> Result<(), Error> {
         let known = self
             .controller
@@ -102,7 +101,7 @@ impl<E: Environment> Node<E> {
             Joiner::Agent { host } => Peer::Agent(host.clone()),
             Joiner::Operator { name } => Peer::Operator(name.to_string()),
             Joiner::Reader { name } => Peer::Reader(name.to_string()),
-            // The log has not given the id out; a request that can be signed for one can be signed for every other.
+            // The id is not assigned yet; a request that can be signed for one id can be signed for any.
             Joiner::Controller { .. } => Peer::Controller(self.controller.replica().id()),
         };
         let trial = self.authority()?.sign(csr_pem, &peer, SystemTime::now(), LogIndex(0));
@@ -137,12 +136,11 @@ impl<E: Environment> Node<E> {
     }
 }
 
-/// Returns the name of the request, bound to everything that it asks for.
+/// Derives the request id from the whole content of the request.
 ///
-/// A name that the log knows gets its first answer and is asked for no token again: the token may be used up by it, and
-/// gone. Only whoever knows the secret and sends the same key again can say such a name, and its first sending was
-/// refused unless the secret matched the token. Were the name the caller's alone, one token could be used again under
-/// the same name for another host or another key.
+/// A known id gets its first answer without a token check, because the first attempt may have used the token up. Only a
+/// caller with the same secret and key can produce that id, and the first attempt was refused unless the secret
+/// matched. If the caller chose the id alone, it could reuse one token for another host or key.
 fn bound_request(request: &pb::JoinRequest) -> RequestId {
     let joiner = request.joiner.as_ref().map(prost::Message::encode_to_vec).unwrap_or_default();
     let mut hash = Sha256::new();

@@ -1,4 +1,4 @@
-//! Checks on operators' orders about a host: fence, cancel, power on, end of quarantine, removal.
+//! Host lifecycle: fence, cancel, power, maintenance, reservation, quarantine and removal.
 
 use quorumfence_machine::{BootId, Change, HostId, HostStep, Millis, ServiceStep};
 use quorumfence_node_core::environment::Environment;

@@ -1,4 +1,4 @@
-//! The controllers that decide, and how that changes.
+//! Raft membership: listing, adding and removing controllers, and leadership transfer.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -78,7 +78,7 @@ pub async fn replace<E: Environment>(
     change_members(node, by, request.mutation.as_ref(), format!("replace {old} by {new}"), change).await
 }
 
-/// Returns every controller that joined, with what it does in Raft.
+/// Returns every controller that joined, with its Raft role.
 pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     let replica = node.controller.replica();
     let seen = Seen {
@@ -95,7 +95,7 @@ pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     all.into_iter().map(|(id, address)| member(&seen, Peer { id, address })).collect()
 }
 
-/// What this controller sees of the others. All but who votes and who leads is known to a leader only.
+/// This controller's view of the members. A follower knows only who votes and who leads.
 struct Seen {
     raft: RaftStatus,
     answering: BTreeSet<ControllerId>,
@@ -160,7 +160,7 @@ async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Pe
     let replica = node.controller.replica();
     let peer = joined(node, id).await?;
     let (leads, in_force) = (replica.status().leads, replica.version());
-    // Whoever does not answer is told by the log, and stops there if it does not understand it.
+    // A controller that does not answer learns the version from the log, and stops there if it does not support it.
     if leads
         && let Ok(speaks) = replica.ask_version(&peer).await
         && speaks < in_force
@@ -190,7 +190,7 @@ fn retired(id: ControllerId) -> Error {
     ))
 }
 
-/// Waits until every voter has answered this leader once. One that was elected a moment ago would take them for silent.
+/// Waits until every voter has answered once. A newly elected leader would otherwise count them as unreachable.
 async fn await_first_answers<E: Environment>(node: &Node<E>) {
     let replica = node.controller.replica();
     let is_waiting = || {
@@ -203,7 +203,7 @@ async fn await_first_answers<E: Environment>(node: &Node<E>) {
     }
 }
 
-/// Takes a voter's vote. A leader first hands over, and its successor is asked instead.
+/// Demotes a voter. If that is this leader, it hands over and redirects the caller to its successor.
 async fn demote_voter<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Error> {
     await_first_answers(node).await;
     match node.controller.replica().demote(id).await {
@@ -212,7 +212,7 @@ async fn demote_voter<E: Environment>(node: &Node<E>, id: ControllerId) -> Resul
     }
 }
 
-/// Gives a voter's vote to a learner. A leader first hands over, and its successor is asked instead.
+/// Gives a voter's vote to a learner. If the voter is this leader, it hands over and redirects the caller.
 async fn replace_voter<E: Environment>(
     node: &Node<E>,
     old: ControllerId,
@@ -225,7 +225,7 @@ async fn replace_voter<E: Environment>(
     }
 }
 
-/// Says who leads, if that is as wished. Otherwise this leader hands over, and its successor is asked instead.
+/// Returns the leader if it satisfies the request. Otherwise hands over and redirects the caller to the successor.
 pub async fn transfer<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -270,7 +270,7 @@ pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish)
     Ok(pb::ForeseeReply { steps: vec![format!("{me} hands the leadership over to {next}")], ..Default::default() })
 }
 
-/// Hands over and returns the answer that sends the caller to the successor, or why there is none.
+/// Hands over the leadership. Returns the redirect to the successor, or why the handover failed.
 async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Error {
     await_first_answers(node).await;
     let replica = node.controller.replica();
@@ -280,7 +280,7 @@ async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> 
     }
 }
 
-/// Takes a learner out of the cluster, for good: its address is free, and its id is not.
+/// Removes a learner permanently. Its address can be reused; its id cannot.
 pub async fn remove<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -339,7 +339,7 @@ pub(super) async fn foresee<E: Environment>(
             }
             let is_learner = is_among(&members.learners, new);
             if !is_learner && !is_among(&members.voters, new) {
-                // It follows the log first, whatever comes of the vote.
+                // It becomes a learner first, whether or not it then gets the vote.
                 let new = newcomer(node, new).await?.id;
                 let refused = match members.voters.as_slice() {
                     voters if !is_among(voters, old) => Some(MembershipError::NoVoteToGive { old, new }),

@@ -1,4 +1,4 @@
-//! The request id and the reason that an operator's change carries.
+//! Mutations: proposes an operator's change with its request id and reason.
 
 use quorumfence_machine::{Actor, Change, RequestId};
 use quorumfence_node_core::environment::Environment;
@@ -10,7 +10,7 @@ use super::{Error, Node};
 /// Longest reason that an operator may give.
 const REASON_BYTES_MAX: usize = 1024;
 
-/// Proposes an operator's change under the name that its request has.
+/// Proposes an operator's change under its request id.
 pub(super) async fn propose<E: Environment>(
     node: &Node<E>,
     by: Actor,
@@ -34,7 +34,7 @@ pub(super) async fn propose_with_reason<E: Environment>(
     propose(node, by, mutation, change).await
 }
 
-/// Commits why somebody asks, where they say so. It goes first: no crash leaves a change without its reason.
+/// Commits the request's reason, if any. It goes first, so that no crash leaves a change without its reason.
 pub(super) async fn record_reason<E: Environment>(
     node: &Node<E>,
     by: &Actor,
@@ -44,7 +44,7 @@ pub(super) async fn record_reason<E: Environment>(
     if mutation.is_none_or(|mutation| mutation.reason.is_empty()) {
         return Ok(());
     }
-    // Another name than that of the change, and the same whenever the request is repeated for the same reason.
+    // This id differs from the change's, and is the same for every retry with the same reason.
     let reason = reason(mutation)?;
     let hash = Sha256::new().chain_update(request_id(mutation)?.0).chain_update(&reason).finalize();
     let request = RequestId(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
@@ -57,7 +57,7 @@ pub(super) async fn record_reason<E: Environment>(
     proposed.map(drop).map_err(Error::from)
 }
 
-/// Returns the name of an operator's request.
+/// Returns the id of an operator's request.
 pub(super) fn request_id(mutation: Option<&pb::Mutation>) -> Result<RequestId, Error> {
     let mutation = mutation.ok_or_else(|| Error::missing_field("mutation"))?;
     Ok(RequestId(convert::uuid(mutation.request.clone(), "mutation.request")?))
@@ -67,7 +67,7 @@ pub(super) fn reason(mutation: Option<&pb::Mutation>) -> Result<String, Error> {
     checked_reason(mutation.map(|mutation| mutation.reason.as_str()).unwrap_or_default())
 }
 
-/// Returns why, as it stands in the history.
+/// Validates a reason and returns it as the history records it.
 pub(super) fn checked_reason(reason: &str) -> Result<String, Error> {
     let reason = reason.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {

@@ -19,36 +19,36 @@ use quorumfence_raft::ReadError;
 use super::Error;
 use super::read_batcher::Rounds;
 
-/// A controller as its faces see it.
+/// A running controller, with everything that operations need.
 pub struct Node<E: Environment> {
     /// The loops and the replica.
     pub controller: Controller<E>,
-    /// Makes drivers of enrolled devices.
+    /// Creates drivers for enrolled devices.
     pub devices: E::Devices,
-    /// The cloud that it asks, where there is one.
+    /// The Nova client, if OpenStack is configured.
     pub nova: Option<Arc<Nova>>,
     /// The clock of the loops.
     pub clock: E::Clock,
-    /// Signs certificates of those who join, and the next ones of those who did.
+    /// Signs certificates for joins and renewals.
     pub signer: Signer,
-    /// What this controller proves itself with.
+    /// This controller's certificate and key.
     pub identity: CurrentIdentity,
-    /// Whose certificates are good, and who showed one.
+    /// Revocations, and the certificate that each peer last presented.
     pub register: Arc<Register>,
     /// Seals the passwords that operators give.
     pub cluster_key: ClusterKey,
-    /// Who this controller is.
+    /// The ids of this controller and its cluster.
     pub description: ControllerDescription,
-    /// Whether agents of a laboratory are let in.
+    /// Whether laboratory agents are admitted.
     pub laboratory: bool,
-    /// Held from the comparison with the settings in force until other ones are: one operator's change comes after another's.
+    /// Serializes read-modify-write changes of settings and enrolments.
     pub settings_turn: tokio::sync::Mutex<()>,
-    /// Its clients' questions to the quorum.
+    /// Batches clients' linearizable reads.
     pub rounds: Rounds,
 }
 
 impl<E: Environment> Node<E> {
-    /// Waits until the state holds every change that was acknowledged before this call, together with others who do.
+    /// Waits until the state holds every change acknowledged before this call. Concurrent calls share a round.
     pub(super) async fn linearizable(&self) -> Result<LogIndex, ReadError> {
         let question = || {
             let replica = self.controller.replica().clone();
@@ -75,12 +75,12 @@ impl<E: Environment> Node<E> {
     }
 }
 
-/// An agent as those see it who watch it.
+/// A running agent, for its health checks, metrics and certificate renewal.
 #[derive(Debug)]
 pub struct AgentNode<E: AgentEnvironment> {
     /// The loops.
     pub agent: Agent<E>,
-    /// What this agent proves itself with.
+    /// This agent's certificate and key.
     pub identity: CurrentIdentity,
 }
 

@@ -163,7 +163,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, sight: &Gl
     let mut add = |kind, lasted, is_due: bool, advice| {
         problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice });
     };
-    // Without heartbeats, the last one's word on the hypervisor is stale.
+    // Without heartbeats, the last reported hypervisor status is stale.
     let is_heard = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
     if let Some(lasted) = sight.hypervisor_down_for.filter(|_| is_heard) {
         let advice = "Run 'virsh list' on {host}, and restart libvirtd if that fails.";

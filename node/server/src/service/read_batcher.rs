@@ -1,7 +1,7 @@
-//! Linearizable reads that share a question to the quorum (Ongaro, "Consensus: Bridging Theory and Practice", §6.4).
+//! Read-index batcher: linearizable reads share a round (Ongaro, "Consensus: Bridging Theory and Practice", §6.4).
 //!
-//! Whoever comes while one question is under way waits for the next. Nobody takes the answer to one that was asked before it came: a
-//! change may have been acknowledged since (S7).
+//! A read that arrives during a round waits for the next one. It never uses a round that began before it arrived,
+//! because a change may have been acknowledged since (S7).
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -12,24 +12,24 @@ use quorumfence_machine::LogIndex;
 use quorumfence_raft::ReadError;
 use tokio::time::timeout;
 
-/// A question waits for the one before it no longer than this: that one may hang on a leader that is gone.
+/// Longest wait for the previous round, which may hang on a lost leader.
 const TURN_WITHIN: Duration = Duration::from_millis(20);
 
 type Confirmed = Result<LogIndex, ReadError>;
 type Round = WeakShared<BoxFuture<'static, Confirmed>>;
 
-/// The questions of one controller.
+/// Batches the read-index requests of one controller.
 #[derive(Debug, Default)]
 pub struct Rounds {
-    /// The one that is not asked yet. It lives for as long as somebody waits for it.
+    /// The round that has not started yet. It lives as long as a read waits for it.
     next: Arc<Mutex<Option<Round>>>,
     turn: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Rounds {
-    /// Returns the answer to a question that is asked after this call: the one that `question` makes, or somebody else's.
+    /// Returns the result of a round that starts after this call: that of `read_index`, or another caller's.
     ///
-    /// What it makes MUST ask nothing before it is polled.
+    /// The future from `read_index` MUST send nothing before it is polled.
     pub(crate) fn join(
         &self,
         question: impl FnOnce() -> BoxFuture<'static, Confirmed>,
@@ -41,7 +41,7 @@ impl Rounds {
         let (next, turn, question) = (Arc::clone(&self.next), Arc::clone(&self.turn), question());
         let round = async move {
             let _turn = timeout(TURN_WITHIN, turn.lock()).await;
-            // Requests that have arrived with this one come along.
+            // Lets requests that have already arrived join this round.
             tokio::task::yield_now().await;
             *lock(&next) = None;
             question.await
@@ -65,8 +65,8 @@ mod tests {
 
     use super::*;
 
-    /// Readers come and give up at these milliseconds, and a quorum takes so many. Returns for each the number of the question that
-    /// answered it, and when.
+    /// Readers arrive and give up at the given milliseconds; a round lasts `takes`. Returns for each reader the round
+    /// that answered it, and when.
     async fn answers(takes: u64, readers: &[(u64, u64)]) -> Vec<Option<(u64, u128)>> {
         let (rounds, asked, began) = (Rounds::default(), Arc::new(AtomicU64::new(0)), Instant::now());
         let question = || {

@@ -1,4 +1,4 @@
-//! The face to members whose certificate ends: each gets the next one for itself.
+//! Certificate renewal: a member exchanges its current certificate for the next one.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -49,7 +49,7 @@ pub async fn renew<E: Environment>(
     admit(node, bearer, is_expired)?;
     let replica = node.controller.replica();
     let as_of = replica.linearizable().await?;
-    // The log may be ahead of the register, by a long time on a controller that was off.
+    // The state may be ahead of the revocation cache, by a long time on a controller that was off.
     replica.read(|state| node.register.read(state));
     admit(node, bearer, is_expired)?;
     if let Peer::Agent(host) = peer

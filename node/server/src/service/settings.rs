@@ -1,4 +1,4 @@
-//! The cluster's policy, changed by one operator after the other.
+//! Cluster settings, changed by compare-and-swap.
 
 use quorumfence_machine::{Change, Settings};
 use quorumfence_node_core::environment::Environment;
@@ -7,10 +7,10 @@ use quorumfence_proto::{convert, pb};
 use super::mutation::{propose, request_id};
 use super::{Caller, Error, Node};
 
-/// Replaces the settings, unless others are in force than those that the operator changed.
+/// Replaces the settings, unless they differ from those that the operator started from.
 ///
-/// The leader compares, and lets one change in after the other. The log itself does not compare: when the leader changes in
-/// that very moment two operators may still pass, and the history shows both.
+/// The leader compares and serializes changes; the state machine does not compare. During a leader change two
+/// conflicting changes may both succeed, and the history shows both.
 pub async fn set<E: Environment>(
     node: &Node<E>,
     caller: &Caller,

@@ -1,4 +1,4 @@
-//! The cluster at a glance.
+//! Cluster status summary.
 
 use std::time::Duration;
 
@@ -26,9 +26,9 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     let members = members::reports(node);
     let lease = Duration::from(replica.options().election_max);
     let lease_left = replica.quorum_silence().filter(|_| raft.leads).map(|silence| lease.saturating_sub(silence));
-    // The leader's clock goes on between two entries; elsewhere the last entry's must do.
+    // Only the leader's cluster clock advances between entries; a follower uses the last entry's time.
     let now = replica.cluster_time();
-    // What a linearizable read waits for. Consensus hears of it later, and a leader's first entry leaves no trace in the state.
+    // The index that linearizable reads wait for. Raft's status lags it, and the state omits a leader's blank entry.
     let applied = *replica.applied().borrow();
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
     let (sights, clocks) = (node.controller.sights(), Now::at(node));

@@ -1,4 +1,4 @@
-//! The moments that this controller saw, for timelines and figures.
+//! Timeline events that this controller observed, for timelines and benchmarks.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl<E: Environment> Reader<E> {
                 self.next = moment.sequence + 1;
                 return Some(moment);
             }
-            // Seen before the read: a moment after it wakes the wait below.
+            // Marked as seen before the read, so that a later event wakes the wait below.
             self.newest.borrow_and_update();
             self.portion = self.node.controller.moments_from(self.next).into();
             if self.portion.is_empty() {
@@ -90,7 +90,7 @@ fn to_wire(moment: Moment) -> pb::Moment {
     }
 }
 
-/// Returns the moment that a controller told.
+/// Decodes a timeline event from a controller's reply.
 pub fn from_wire(moment: pb::Moment) -> Result<Moment, convert::Error> {
     type Wire = pb::moment::Kind;
     let missing = || convert::Error { field: "kind".into(), problem: convert::Problem::Missing };

@@ -1,4 +1,4 @@
-//! Join tokens: made, listed and revoked.
+//! Join tokens: creation, listing and revocation.
 
 use quorumfence_machine::{Change, ClusterTime, JoinToken, JoinTokenId, JoinTokenState, Millis, RequestId, Role};
 use quorumfence_node_core::environment::Environment;
@@ -9,7 +9,7 @@ use sha2::{Digest, Sha256};
 use super::mutation::{propose_with_reason, request_id};
 use super::{Caller, Error, Node};
 
-/// Longest life of a token: a year is no token any more but a standing door.
+/// Longest life of a join token; a longer one would be a permanent credential.
 const LIFE_MAX: Millis = Millis(366 * 24 * 60 * 60 * 1000);
 
 /// Creates a join token. A retry returns the same token.
@@ -49,7 +49,7 @@ pub async fn revoke<E: Environment>(
     propose_with_reason(node, by, request.mutation.as_ref(), Change::JoinTokenRevoke { id }).await
 }
 
-/// Refuses to hand out a secret that opens nothing: the log's answer may be that to another request under the same chosen name.
+/// Refuses to return a secret that was not stored: the result may be that of an earlier request with the same id.
 async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Error> {
     node.linearizable().await.map_err(|error| Error::OutcomeUnknown(error.to_string()))?;
     if node.controller.replica().read(|state| state.join_tokens().any(|token| token.secret_hash == secret_hash)) {
@@ -61,7 +61,7 @@ async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> 
     ))
 }
 
-/// Returns every join token that is kept.
+/// Lists the retained join tokens.
 pub async fn list<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -70,7 +70,7 @@ pub async fn list<E: Environment>(
     caller.authorize_read()?;
     node.leader_read_barrier(request.local).await?;
     let replica = node.controller.replica();
-    // The leader's clock goes on between two entries; elsewhere the last entry's must do.
+    // Only the leader's cluster clock advances between entries; a follower uses the last entry's time.
     let now = replica.cluster_time();
     replica.read(|state| {
         let clock = now.or_else(|| state.cluster().map(|cluster| cluster.clock)).unwrap_or_default();
@@ -94,9 +94,9 @@ fn report(token: &JoinToken, clock: ClusterTime) -> pb::JoinTokenReport {
     }
 }
 
-/// Draws id and secret from the request's unguessable name and the cluster key, which all controllers have.
+/// Derives id and secret from the unguessable request id and the cluster key, which all controllers have.
 ///
-/// A client that asks again, at whichever controller, so gets the token that the log holds the hash of.
+/// A retry at any controller therefore returns the token whose hash is in the log.
 fn drawn<E: Environment>(node: &Node<E>, request: RequestId) -> (JoinTokenId, String) {
     let part = |label: &[u8]| -> String {
         let mut hash = Sha256::new();

@@ -1,4 +1,4 @@
-//! Raising the cluster version, once every controller speaks the next one.
+//! Cluster upgrade: raises the cluster version once every controller supports it.
 
 use quorumfence_machine::{Change, Version};
 use quorumfence_node_core::environment::Environment;
@@ -8,7 +8,7 @@ use super::idempotency::Receipt;
 use super::mutation::propose;
 use super::{Caller, Error, Node};
 
-/// Puts the newest version in force that every member speaks.
+/// Activates the newest cluster version that every member supports.
 pub async fn upgrade<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -22,17 +22,17 @@ pub async fn upgrade<E: Environment>(
         return Ok(in_force());
     }
     let Some(to) = next(node).await? else {
-        // Or the same request would find something to do behind the next release, and there is no way back from that.
+        // Without a record, a retry after the next release would upgrade again, which cannot be undone.
         return receipt.commit().await.map(|()| in_force());
     };
     let reply = propose(node, by, Some(&request), Change::ClusterUpgrade { to }).await?;
     Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })
 }
 
-/// Returns the version to put in force; nothing where no member speaks a newer one.
+/// Returns the version to activate, or `None` if no member supports a newer one.
 ///
-/// Every one has to answer at this moment: one that is silent may run an older release, and would stop at the first entry
-/// that it does not understand.
+/// Every member must answer: an unreachable one may run an older release, and would stop at the first entry that it
+/// does not understand.
 pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
     let replica = node.controller.replica();
     let mut spoken = Vec::new();

@@ -1,4 +1,4 @@
-//! The health check that gRPC clients and load balancers know (`grpc.health.v1`).
+//! Standard gRPC health service (`grpc.health.v1`), for clients and load balancers.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -16,10 +16,10 @@ use super::super::health::Watched;
 use super::auth;
 use crate::service::Node;
 
-/// Between two looks for somebody who wants to hear of changes.
+/// How often `Watch` checks for a change.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Answers members who ask whether this controller serves.
+/// Reports this controller's readiness to cluster members.
 #[derive(Debug)]
 pub(super) struct HealthService<E: Environment> {
     pub(super) node: Arc<Node<E>>,
@@ -52,13 +52,13 @@ fn admit(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
     Err(Status::not_found("health is that of the whole controller; ask without the name of a service"))
 }
 
-/// The same question as `/readyz`.
+/// Runs the same checks as `/readyz`.
 async fn status<E: Environment>(node: &Node<E>) -> ServingStatus {
     let is_ready = node.ready().await.iter().all(|check| check.trouble.is_none());
     if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 
-/// Waits until the status is another than the one that was told.
+/// Waits until the status differs from the last one sent.
 async fn changed<E: Environment>(node: &Node<E>, told: Option<ServingStatus>) -> ServingStatus {
     loop {
         let seen = status(node).await;

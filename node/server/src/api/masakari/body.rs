@@ -1,4 +1,4 @@
-//! JSON, there and back, and the kinds of values that Masakari's schemas know.
+//! JSON request and response bodies, and the value types of Masakari's schemas.
 
 use std::collections::BTreeMap;
 
@@ -12,10 +12,10 @@ use serde::{Deserialize, Deserializer, Serialize};
 
 use super::fault::Fault;
 
-/// Most answers fit, and are not copied while they grow.
+/// Initial buffer size; most responses fit without reallocation.
 const ANSWER_BYTES: usize = 4096;
 
-/// Letters in a name, as Masakari counts them.
+/// Masakari's limit on the characters in a name.
 const NAME_LETTERS_MAX: usize = 255;
 
 /// Answers with one value under its name, or with what serializes as an object by itself.
@@ -30,7 +30,7 @@ impl<T: Serialize, const N: usize> IntoResponse for Json<[(&'static str, T); N]>
     }
 }
 
-/// Reads a request's body. What is not known there is refused, as Masakari does.
+/// Parses a request body. Unknown fields are refused, as in Masakari.
 pub(super) fn read<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>) -> Result<T, Fault> {
     let body = body.map_err(|error| {
         let status = error.status();
@@ -45,7 +45,7 @@ pub(super) fn read<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>) -> 
         }
         let path = error.path().to_string();
         let field = path.rsplit('.').next().unwrap_or_default();
-        // The place in the text says nothing to whoever sees fields.
+        // Line and column are of no use to a user who sees only fields.
         let why = error.inner().to_string();
         let why = why.split(" at line ").next().unwrap_or_default();
         if field.is_empty() { Fault::bad(why) } else { Fault::invalid(field, why) }
@@ -54,7 +54,7 @@ pub(super) fn read<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>) -> 
     Ok(read)
 }
 
-/// A yes or no, which may come as a word.
+/// A boolean, which may be sent as a string.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Flag(pub(super) bool);
 
@@ -91,12 +91,12 @@ impl<'de> Deserialize<'de> for Flag {
     }
 }
 
-/// A text that may be null, which is the same as an empty one. With `default` a field that is not there is `None`.
+/// Deserializes null as an empty string. With `default`, an absent field is `None`.
 pub(super) fn nullable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::<String>::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
 }
 
-/// Refuses a change that changes nothing.
+/// Refuses an update without fields.
 pub(super) fn check_change<T: PartialEq + Default>(fields: &T) -> Result<(), Fault> {
     if *fields == T::default() { Err(Fault::bad("{} does not have enough properties")) } else { Ok(()) }
 }

@@ -1,5 +1,5 @@
-//! Clients that show a certificate: its common name says who they are, and the unit `monitor` that they only report. Another unit
-//! may be a misspelt one, so it lets nobody in.
+//! Client certificate authentication. The common name identifies the client, and the unit `monitor` restricts it to
+//! notifications. Any other unit is refused, since it may be a misspelling.
 
 use std::fmt;
 use std::sync::Arc;
@@ -14,11 +14,11 @@ use super::fault::Fault;
 /// The unit (OU) of monitors.
 const MONITOR: &str = "monitor";
 
-/// A certificate that a client has shown, in DER form, signed by an authority whose clients are let in.
+/// A client's certificate in DER form, already verified against the configured CA.
 #[derive(Clone)]
 pub struct ClientCertificate(pub Arc<[u8]>);
 
-/// Whose certificate it is.
+/// The subject of a client certificate.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Holder {
     pub(super) name: PersonId,
@@ -27,7 +27,7 @@ pub(super) struct Holder {
 }
 
 impl ClientCertificate {
-    /// Returns who it is.
+    /// Returns the certificate's subject.
     pub(super) fn holder(&self) -> Result<Holder, Fault> {
         let refused =
             |why: &str| Fault::new(StatusCode::FORBIDDEN, format!("Your certificate says nobody's name: {why}."));

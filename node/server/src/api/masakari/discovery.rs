@@ -1,4 +1,4 @@
-//! Which versions are spoken, and which one a request asks for.
+//! Version discovery and microversion negotiation.
 
 use axum::http::header::HOST;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
@@ -25,13 +25,13 @@ impl Microversion {
     pub(super) const SWITCHES_SEGMENTS: Self = Self(2);
     pub(super) const NEWEST: Self = Self(3);
 
-    /// Returns what a request may say in its header.
+    /// Returns the supported header values.
     pub(super) fn spoken() -> Vec<String> {
         let numbers = (Self::FIRST.0..=Self::NEWEST.0).map(|minor| Self(minor).to_string());
         numbers.chain(["latest".into()]).map(|version| format!("{SERVICE} {version}")).collect()
     }
 
-    /// Returns the microversion that a request asks for; who asks for none gets the first.
+    /// Returns the requested microversion; the default is the first.
     pub(super) fn asked(headers: &HeaderMap) -> Result<Self, Fault> {
         let values = headers.get_all(MICROVERSION_HEADER).iter().filter_map(|value| value.to_str().ok());
         let words = values.flat_map(|value| value.split(',')).filter_map(|value| value.trim().split_once(' '));
@@ -99,7 +99,7 @@ struct MediaType {
 }
 
 impl Version {
-    /// Links name the address that the client used, and whether somebody in front of this controller speaks TLS.
+    /// Links use the client's address for this API, and the scheme of a TLS proxy in front of it.
     fn seen_by(headers: &HeaderMap) -> Self {
         let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
         let host = text(HOST).unwrap_or("localhost");

@@ -1,4 +1,4 @@
-//! Why a request has no other answer, in the form that Masakari's clients read.
+//! Faults: error responses in Masakari's format, and their mapping from service errors.
 
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use axum::http::{HeaderValue, StatusCode};
@@ -11,7 +11,7 @@ use serde::Serialize;
 use super::body::Json;
 use crate::service::{Error, masakari};
 
-/// What went wrong, and whose fault it is.
+/// An error response.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Fault {
     status: StatusCode,
@@ -23,7 +23,7 @@ impl Fault {
         Self { status, message: message.into() }
     }
 
-    /// Nobody knows who asks.
+    /// The request has no valid credentials.
     pub(super) fn nobody() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "The request you have made requires authentication.")
     }
@@ -36,12 +36,12 @@ impl Fault {
         Self::new(StatusCode::NOT_FOUND, message)
     }
 
-    /// A field's value is not one that it can have.
+    /// A field has an invalid value.
     pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Self {
         masakari::invalid_field(field, why).into()
     }
 
-    /// Returns the word by which clients tell faults apart.
+    /// Returns the JSON key by which clients distinguish faults.
     fn key(&self) -> &'static str {
         match self.status.as_u16() {
             400 => "badRequest",
@@ -76,7 +76,7 @@ impl IntoResponse for Fault {
         if self.status != StatusCode::UNAUTHORIZED {
             return (self.status, Json([(self.key(), words)])).into_response();
         }
-        // This one is Keystone's middleware's, which has another form.
+        // In Masakari, a 401 comes from keystonemiddleware, which uses another format.
         words.title = Some("Unauthorized");
         let mut response = (self.status, Json([("error", words)])).into_response();
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Token realm=\"quorumfence\""));

@@ -1,4 +1,4 @@
-//! Hosts of a failover segment: those that are enrolled in it.
+//! Handlers and JSON shapes for `/segments/{segment}/hosts`.
 
 use std::sync::Arc;
 
@@ -21,7 +21,7 @@ use crate::service::Caller;
 use crate::service::masakari::hosts::{self, Member};
 use crate::service::masakari::ids::{Identity, Kind};
 
-/// Letters of a host's type.
+/// Longest `type` of a host.
 const TYPE_BYTES_MAX: usize = 255;
 
 /// A host as clients see it.
@@ -124,7 +124,7 @@ impl Fields {
     }
 }
 
-/// What a path names.
+/// Path parameters.
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
     segment: String,

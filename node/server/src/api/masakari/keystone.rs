@@ -1,5 +1,5 @@
-//! Tokens of Keystone. As its own middleware does, a controller asks for each token once and believes the answer for a while,
-//! and not beyond the end of the token.
+//! Keystone authentication. Like keystonemiddleware, a controller validates a token once and caches the result for a
+//! while, never past the token's expiry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -12,16 +12,16 @@ use quorumfence_machine::{Millis, Outcome, WallMillis};
 
 use super::fault::Fault;
 
-/// A token that was revoked is good for as long; Keystone's middleware believes it five times longer.
+/// A revoked token is accepted for up to this long; keystonemiddleware caches five times longer.
 const BELIEVED_FOR: Millis = Millis(60_000);
 
-/// Tokens that are remembered. Clients and monitors are dozens.
+/// Size of the cache. A site has dozens of clients and monitors.
 const KNOWN_MAX: usize = 1000;
 
 /// Keystone has this long to answer.
 const DEADLINE: Duration = Duration::from_secs(10);
 
-/// Keystone as somebody to ask who a client is.
+/// Validates Keystone tokens and caches the results.
 pub struct Keystone {
     nova: Arc<Nova>,
     known: Mutex<BTreeMap<[u8; 32], Known>>,
@@ -39,10 +39,10 @@ impl Keystone {
         Self { nova, known: Mutex::default() }
     }
 
-    /// Returns whose token it is. Whoever has it may do everything that the API does, as with Masakari: it takes an `admin`.
+    /// Returns the token's user name. As in Masakari, the role `admin` is required and allows everything.
     pub(super) async fn admin(&self, token: &str, now: Millis, wall: WallMillis) -> Result<String, Fault> {
         let hash = super::tokens::hash(token.as_bytes());
-        // Whether it has ended is for Keystone to say, whose clock may be behind ours.
+        // Keystone decides whether the token has expired, since its clock may be behind ours.
         let lasts = |user: &Option<User>| user.as_ref().and_then(|user| user.expires).is_none_or(|end| wall < end);
         let user = match self.believed(&hash, now).filter(lasts) {
             Some(user) => user,
@@ -55,7 +55,7 @@ impl Keystone {
             },
         };
         let user = user.ok_or_else(Fault::nobody)?;
-        // It comes to stand in the history.
+        // The name is recorded in the history.
         let name: String = user.name.chars().filter(|letter| !letter.is_control()).take(64).collect();
         if !user.is_admin {
             let why = format!("'{name}' has no role 'admin' in this project, and this API is for nobody else.");
@@ -72,7 +72,7 @@ impl Keystone {
     fn believe(&self, hash: [u8; 32], user: Option<User>, now: Millis) -> Option<User> {
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         if known.len() >= KNOWN_MAX {
-            // Only somebody who guesses tokens shows so many, and takes nobody's place by that.
+            // Only token guessing fills the cache, and it must not evict valid entries.
             known.retain(|_, known| now < known.until && known.user.is_some());
         }
         if known.len() < KNOWN_MAX || known.contains_key(&hash) {

@@ -1,4 +1,4 @@
-//! What a list may be asked for: filters, an order, and a page.
+//! List queries: filtering, sorting and paging.
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
@@ -43,14 +43,14 @@ impl Stamp {
     }
 }
 
-/// Returns a moment as Masakari writes it: in UTC, without saying so.
+/// Formats a time as Masakari does: in UTC, without a zone.
 pub(super) fn written(moment: WallMillis) -> String {
     let mut text = instant(moment);
     text.pop();
     text + "000"
 }
 
-/// What can be sorted by.
+/// A sortable value.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Cell<'a> {
     Number(u64),
@@ -66,7 +66,7 @@ impl<'a> From<&'a str> for Cell<'a> {
 
 /// A row of a list.
 pub(super) trait Row: Serialize {
-    /// Returns what every row has.
+    /// Returns the fields common to all resources.
     fn stamp(&self) -> &Stamp;
 
     /// Returns its UUID.
@@ -94,7 +94,7 @@ enum Direction {
     Descending,
 }
 
-/// A list's query. What nobody knows there is not looked at, as Masakari does.
+/// The query parameters of a list. Unknown ones are ignored, as in Masakari.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Wanted(Vec<(String, String)>);
 
@@ -117,17 +117,17 @@ impl Wanted {
         self.0.iter().filter(move |(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Returns the value by which rows are to be picked.
+    /// Returns the value of a filter.
     pub(super) fn filter(&self, name: &str) -> Option<&str> {
         self.0.iter().rev().find(|(known, _)| known == name).map(|(_, value)| value.as_str())
     }
 
-    /// Returns whether a row is to be picked by a text, if by any.
+    /// Returns whether a value passes a text filter; any does if the filter is absent.
     pub(super) fn picks(&self, name: &str, value: &str) -> bool {
         self.filter(name).is_none_or(|wanted| wanted == value)
     }
 
-    /// Returns the yes or no by which rows are to be picked.
+    /// Returns the value of a boolean filter.
     pub(super) fn flag(&self, name: &str) -> Result<Option<bool>, Fault> {
         let flag = self.filter(name).map(|word| {
             Flag::of(word)
@@ -136,7 +136,7 @@ impl Wanted {
         flag.transpose().map(|flag| flag.map(|Flag(flag)| flag))
     }
 
-    /// Returns how many rows are wanted.
+    /// Returns the page size.
     fn limit(&self) -> Result<usize, Fault> {
         let Some(limit) = self.filter("limit") else { return Ok(PAGE_ROWS_MAX) };
         match limit.parse::<i64>() {
@@ -146,7 +146,7 @@ impl Wanted {
         }
     }
 
-    /// Returns the columns to sort by. Rows that they do not tell apart are in the order of their making.
+    /// Returns the columns to sort by. Ties are ordered by creation.
     fn order(&self) -> Result<Vec<(&str, Direction)>, Fault> {
         let directions = self.all("sort_dir").map(|word| match word {
             "asc" => Ok(Direction::Ascending),

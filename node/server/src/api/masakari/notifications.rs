@@ -1,6 +1,4 @@
-//! Notifications: what monitors report, and what came of it.
-//!
-//! A report is evidence. It makes controllers look at the host at once, and the quorum's own sight decides.
+//! Handlers and JSON shapes for `/notifications`.
 
 mod payload;
 
@@ -30,7 +28,7 @@ use crate::service::Caller;
 use crate::service::masakari::ids::{Identity, Kind};
 use crate::service::masakari::notifications::{self, Report, identity};
 
-/// Letters of a host's name, as Masakari counts them.
+/// Masakari's limit on the length of a host name.
 const HOSTNAME_BYTES_MAX: usize = 255;
 
 fn status(report: &Report) -> &'static str {
@@ -60,7 +58,7 @@ fn message(report: &Report) -> String {
     }
 }
 
-/// Masakari, too, calls it finished when it passes over an instance without its tag.
+/// Masakari also reports `finished` when it skips an instance without the HA tag.
 pub(super) fn status_of(ending: RestartEnding) -> &'static str {
     match ending {
         RestartEnding::Restarted | RestartEnding::Moved | RestartEnding::NotOptedIn => "finished",
@@ -165,7 +163,7 @@ pub(super) struct Fields {
     payload: BTreeMap<String, String>,
 }
 
-/// What a path names.
+/// Path parameters.
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
     pub(super) notification: String,

@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 document, made of the list of operations and of the types that they read and write.
 //!
-//! `proto/openapi/masakari.json` is a copy for those who have no controller at hand, and shows a reviewer what a change does to the
-//! contract. `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib openapi` writes it anew.
+//! `proto/openapi/masakari.json` is a copy for offline use, and shows changes to the contract in a diff.
+//! `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib openapi` regenerates it.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ use super::fault::Words;
 use super::operations::{Kind, Operation};
 use super::schema::flag_words;
 
-/// What is answered to everybody: the path, the operation, and what it tells.
+/// Unauthenticated operations: path, id and summary.
 const OPEN: [(&str, &str, &str); 4] = [
     ("/", "versions", "Which versions there are"),
     ("/v1", "version", "What the version speaks"),
@@ -23,7 +23,7 @@ const OPEN: [(&str, &str, &str); 4] = [
     ("/openapi.json", "openapi", "This document"),
 ];
 
-/// Where the answer to a write names what a path can name: the key of the answer, the parameter, and the field.
+/// Path parameters that the response to a write supplies: the response's key, the parameter and the field.
 const NAMED_IN: [(&str, &str, &str); 4] = [
     ("segment", "segment", "uuid"),
     ("host", "segment", "failover_segment_id"),
@@ -31,7 +31,7 @@ const NAMED_IN: [(&str, &str, &str); 4] = [
     ("notification", "notification", "notification_uuid"),
 ];
 
-/// Types as they are read, and as they are written: a field that may be null need not be sent, and is always shown.
+/// Separate schemas for requests and responses: a nullable field may be omitted, but is always returned.
 struct Types {
     read: SchemaGenerator,
     written: SchemaGenerator,
@@ -125,7 +125,7 @@ fn faults(operation: &Operation) -> impl Iterator<Item = u16> {
     [400, 401, 403, 406, 415, 429, 503].into_iter().chain(own.iter().copied())
 }
 
-/// Returns the operations whose whole path the answer under `key` can fill in, with something of its own.
+/// Returns links to the operations whose path parameters the response under `key` supplies, its own id among them.
 fn links(key: &str, all: &[Operation]) -> BTreeMap<&'static str, Schema> {
     let field = |name: &'static str| {
         let (_, _, field) = NAMED_IN.iter().find(|(of, parameter, _)| (*of, *parameter) == (key, name))?;

@@ -1,4 +1,4 @@
-//! Everything that can be asked behind the door. The router and the OpenAPI document are both made of this one list.
+//! Table of the authenticated operations, from which both the router and the OpenAPI document are built.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 
 use super::{Desk, extensions, hosts, notifications, segments, vmoves};
 
-/// Describes a type, and notes what that refers to.
+/// Returns a type's schema and registers the schemas that it refers to.
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
 
 /// One method on one path.
@@ -23,7 +23,7 @@ pub(super) struct Operation {
     pub(super) kind: Kind,
 }
 
-/// What an operation takes and answers. Bodies hold their one value under `key`.
+/// The request and response of an operation. Bodies hold their one value under `key`.
 pub(super) enum Kind {
     List { key: &'static str, row: Describe, filters: Option<&'static [&'static str]> },
     Show { key: &'static str, row: Describe },
@@ -32,7 +32,7 @@ pub(super) enum Kind {
 }
 
 impl Kind {
-    /// A list in pages, whose rows can be picked by these parameters.
+    /// A paged list with these filter parameters.
     fn list<T: JsonSchema>(key: &'static str, filters: &'static [&'static str]) -> Self {
         Self::List { key, row: SchemaGenerator::subschema_for::<T>, filters: Some(filters) }
     }
@@ -51,7 +51,7 @@ impl Kind {
     }
 }
 
-/// An operation, and who answers it.
+/// An operation and its handler.
 pub(super) type Route<E> = (Operation, MethodRouter<Arc<Desk<E>>>);
 
 fn route<E: Environment, T: 'static>(

@@ -1,7 +1,7 @@
-//! How often one caller is answered by one controller.
+//! Per-caller rate limiter of the Masakari API, local to each controller.
 //!
-//! Reads, notifications and other changes have a rate each, so a script that adds hosts without end does not silence the monitors
-//! that share its token.
+//! Reads, notifications and other changes have separate rates, so a runaway script that adds hosts cannot block the
+//! monitors that share its token.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -14,7 +14,7 @@ use super::fault::Fault;
 use crate::net::rate_limit;
 use crate::service::Caller;
 
-/// What a request costs the cluster.
+/// Requests that share a rate, grouped by their cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Kind {
     Read,
@@ -43,12 +43,12 @@ impl Kind {
     }
 }
 
-/// Until when what each caller asked takes their time, on this controller's clock.
+/// For each caller and class, the time on this controller's clock until which its rate is used up.
 #[derive(Debug, Default)]
 pub(super) struct Rates(Mutex<BTreeMap<(String, Kind), Duration>>);
 
 impl Rates {
-    /// Returns how long a request has to wait that arrives at `now`, or why it is not looked at.
+    /// Returns how long a request that arrives at `now` must wait, or the fault that refuses it.
     pub(super) fn wait(&self, caller: &Caller, kind: Kind, now: Millis) -> Result<Duration, Fault> {
         let (now, per_second) = (Duration::from(now), kind.per_second());
         let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);

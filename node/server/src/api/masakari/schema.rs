@@ -1,4 +1,4 @@
-//! Kinds of values that several resources have, as the OpenAPI document describes them.
+//! OpenAPI schemas of the value types that several resources share.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -59,7 +59,7 @@ impl JsonSchema for Flag {
     }
 }
 
-/// Returns the words for yes and no, as clients write them.
+/// Returns the spellings of true and false that clients send.
 pub(super) fn flag_words() -> BTreeSet<String> {
     let spellings = |word: &str| [word.into(), word.to_uppercase(), word[..1].to_uppercase() + &word[1..]];
     Flag::YES.into_iter().chain(Flag::NO).flat_map(spellings).collect()

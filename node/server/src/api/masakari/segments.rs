@@ -1,4 +1,4 @@
-//! Failover segments.
+//! Handlers and JSON shapes for `/segments`.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ impl Shown {
     }
 }
 
-/// Returns when a thing was made, where somebody noted it.
+/// Returns the creation time, if one was recorded.
 pub(super) fn known(made: WallMillis) -> Option<WallMillis> {
     (made != WallMillis(0)).then_some(made)
 }
@@ -129,7 +129,7 @@ impl Fields {
     }
 }
 
-/// What a path names.
+/// Path parameters.
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
     pub(super) segment: String,

@@ -1,5 +1,5 @@
-//! Who may use the API: a file of names and secret tokens. Clients send theirs as `X-Auth-Token`, as a bearer token (RFC 6750),
-//! or as the password of their name (HTTP basic, RFC 7617).
+//! API token authentication, from a file of names and tokens. Clients send a token as `X-Auth-Token`, as a bearer token
+//! (RFC 6750), or as the password for their name (HTTP basic, RFC 7617).
 //!
 //! ```text
 //! # NAME TOKEN [monitor]
@@ -7,7 +7,7 @@
 //! hosts 77c1... monitor
 //! ```
 //!
-//! Monitors run on every hypervisor, so their token is on every one of them: it only lets them send and read notifications.
+//! A monitor's token is stored on every hypervisor, so it only allows sending and reading notifications.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use quorumfence_node_pki::file;
 use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
-/// A token that can be guessed is none: 32 hexadecimal digits are 128 bits.
+/// Shorter tokens could be guessed; 32 hexadecimal digits are 128 bits.
 const TOKEN_BYTES_MIN: usize = 32;
 
 /// Why a file of tokens was not accepted.
@@ -30,7 +30,7 @@ pub enum Error {
     /// It cannot be read.
     #[error("the tokens of Masakari's clients cannot be read")]
     File(#[from] file::Error),
-    /// A line does not say who has which token.
+    /// A line is malformed.
     #[error("{}:{line}: {why}; write a name, a space and a token, which 'openssl rand -hex 32' makes", path.display())]
     Line {
         /// The file.
@@ -40,7 +40,7 @@ pub enum Error {
         /// What is wrong.
         why: String,
     },
-    /// There is none.
+    /// The file has no token.
     #[error(
         "{} has no token, so nobody could use Masakari's API; write a name, a space and a token, which 'openssl rand -hex 32' \
          makes", path.display()
@@ -51,11 +51,11 @@ pub enum Error {
     },
 }
 
-/// The tokens by which callers are known. The secrets themselves are forgotten once they are read.
+/// The accepted API tokens. Only their hashes are kept.
 #[derive(Clone)]
 pub struct Tokens(Vec<Bearer>);
 
-/// Whose token a request shows.
+/// One line of the token file.
 #[derive(Clone)]
 pub(super) struct Bearer {
     pub(super) name: PersonId,
@@ -65,7 +65,7 @@ pub(super) struct Bearer {
 }
 
 impl Tokens {
-    /// Reads a file that nobody but its owner can read.
+    /// Reads a token file, which must be accessible only to its owner.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let text = file::read_private(path)?;
         let mut tokens = Vec::new();
@@ -81,13 +81,13 @@ impl Tokens {
         Ok(Self(tokens))
     }
 
-    /// Returns whose token a request shows; `None` where it is nobody's.
+    /// Returns the entry that matches a request's token, if any.
     pub(super) fn bearer(&self, headers: &HeaderMap) -> Option<&Bearer> {
         let token = headers.get(super::TOKEN).map(|token| hash(token.as_bytes()));
         let token = token.or_else(|| authorization(headers, "bearer").map(|token| hash(token.as_bytes())));
         let basic = basic(headers);
         let shown = token.or_else(|| basic.as_ref().map(|(_, password)| hash(password.as_bytes())));
-        // All are compared, so that the time tells nothing.
+        // All entries are compared, so that timing reveals nothing.
         let bearer = self.0.iter().fold(None, |known, bearer| {
             let is_it = shown.is_some_and(|shown| shown.ct_eq(&bearer.hash).into());
             if is_it { Some(bearer) } else { known }
@@ -96,14 +96,14 @@ impl Tokens {
     }
 }
 
-/// Returns the user and the password that a request shows.
+/// Returns the user and password of HTTP basic authentication.
 fn basic(headers: &HeaderMap) -> Option<(String, String)> {
     let shown = BASE64.decode(authorization(headers, "basic")?).ok()?;
     let (user, password) = str::from_utf8(&shown).ok()?.split_once(':')?;
     Some((user.into(), password.into()))
 }
 
-/// Returns what a request shows under a scheme of HTTP.
+/// Returns the credentials in the `Authorization` header, if it uses this scheme.
 fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
     let (named, shown) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     named.eq_ignore_ascii_case(scheme).then_some(shown.trim())

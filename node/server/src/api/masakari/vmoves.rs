@@ -1,6 +1,6 @@
-//! VMoves: where the instances of a host went that a notification is about.
+//! VMoves: the evacuation of each instance of a notification's host.
 //!
-//! They are read out of the cluster's history, so there are as many as it keeps.
+//! They are derived from the event history, so they last as long as their events.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,10 +22,10 @@ use crate::service::Caller;
 use crate::service::masakari::ids::{Identity, Kind};
 use crate::service::masakari::notifications::{self, identity};
 
-/// Masakari's word for an instance that is started elsewhere because its host is dead.
+/// Masakari's type for a move off a dead host.
 const EVACUATION: &str = "evacuation";
 
-/// One instance's way to another host.
+/// One instance's move to another host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Way {
     name: String,
@@ -37,7 +37,7 @@ struct Way {
     message: Option<String>,
 }
 
-/// Returns the ways of all instances of the host that a notification is about.
+/// Returns the moves of all instances of a notification's host.
 fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<InstanceId, Way> {
     let (host, mut ways) = (&row.notice.host, BTreeMap::new());
     let Some(fence) = fence(state, row) else { return ways };
@@ -92,7 +92,7 @@ fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<Inst
             (way.target, way.ended, way.message) = (Some(to.to_string()), Some(record.wall), None);
             way.status = "succeeded";
         } else if let Event::InstanceStays { instance, why: Stay::NotOptedIn, .. } = &record.event {
-            // Masakari has no vmove for what nobody asked to move.
+            // Masakari has no vmove for an instance that did not opt in.
             ways.remove(instance);
         } else if let Event::InstanceStays { instance, why, .. } = &record.event {
             let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
@@ -197,7 +197,7 @@ pub(super) async fn list<E: Environment>(
     wanted.page("vmoves", rows)
 }
 
-/// What a path names.
+/// Path parameters.
 #[derive(Debug, Deserialize)]
 pub(super) struct Named {
     notification: String,

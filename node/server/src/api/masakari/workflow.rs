@@ -1,4 +1,4 @@
-//! What was done about a host of which a notification tells, as the cluster's own history says.
+//! A notification's `recovery_workflow_details`, derived from the event history.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +33,7 @@ struct Detail {
     message: String,
 }
 
-/// Nothing or all of it.
+/// Progress of a step, serialized as 0.0 or 1.0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Whole {
     Nothing,

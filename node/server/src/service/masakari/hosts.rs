@@ -8,7 +8,7 @@ use super::ids::{Identity, Kind};
 use super::{commit, invalid_field, read, segments};
 use crate::service::{Caller, Error, Node};
 
-/// What this API shows of a host; the rest of its row is large.
+/// The part of a host's record that Masakari's clients see; the rest is large.
 #[derive(Debug, Clone)]
 pub(crate) struct Member {
     pub(crate) id: HostId,

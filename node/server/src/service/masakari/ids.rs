@@ -1,12 +1,12 @@
-//! UUIDs and numbers for what has a name of its own here.
+//! Masakari ids: UUIDs and numbers for objects that the cluster knows by name.
 //!
-//! They follow from the cluster and the name, so that every controller gives the same ones, also to what was there before
-//! anybody asked. Whatever is deleted and made again under its name has them again.
+//! They are derived from the cluster id and the name, so all controllers agree, also on objects created outside this
+//! API. An object that is deleted and recreated under its name gets the same ids.
 
 use quorumfence_machine::{ClusterId, RequestId};
 use sha2::{Digest, Sha256};
 
-/// What Masakari gives a UUID to.
+/// The kinds of objects that have a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Segment,
@@ -15,12 +15,12 @@ pub(crate) enum Kind {
     Vmove,
 }
 
-/// How Masakari's clients name a thing.
+/// The ids of one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Identity {
-    /// For people and paths.
+    /// Shown to users and used in paths.
     pub(crate) uuid: String,
-    /// By which pages go on. JavaScript keeps it exactly.
+    /// The paging marker. It has 53 bits, so JavaScript represents it exactly.
     pub(crate) number: u64,
 }
 
@@ -37,13 +37,13 @@ impl Identity {
         let (mut uuid, mut number) = ([0; 16], [0; 8]);
         uuid.copy_from_slice(&hash[..16]);
         number.copy_from_slice(&hash[16..24]);
-        // Version 8: made in a way of one's own (RFC 9562).
+        // Version 8: custom (RFC 9562).
         uuid[6] = uuid[6] & 0x0f | 0x80;
         uuid[8] = uuid[8] & 0x3f | 0x80;
         Self { uuid: RequestId(uuid).into(), number: u64::from_be_bytes(number) >> 11 }
     }
 
-    /// Returns whether a path or a marker names this. openstacksdk's objects give their number where Masakari wants a UUID.
+    /// Returns whether a path or a marker names this object. openstacksdk sends the number in place of the UUID.
     pub(crate) fn is(&self, text: &str) -> bool {
         self.uuid == text || text.parse() == Ok(self.number)
     }
@@ -57,7 +57,7 @@ mod tests {
     fn names_of_two_kinds_or_clusters_have_nothing_in_common() {
         let of = |cluster, kind, name| Identity::of(ClusterId([cluster; 16]), kind, name);
         let first = of(7, Kind::Segment, "rack-7");
-        // A change of these would give everything that clients know another name.
+        // Clients store these ids, so they must be stable.
         assert_eq!(first, of(7, Kind::Segment, "rack-7"));
         for other in [of(8, Kind::Segment, "rack-7"), of(7, Kind::Host, "rack-7"), of(7, Kind::Segment, "rack-8")] {
             assert!(other.uuid != first.uuid && other.number != first.number);

@@ -22,12 +22,12 @@ pub(crate) struct NewNotification {
     pub(crate) payload: BTreeMap<String, String>,
 }
 
-/// A notification with what of the state says how far it is.
+/// A notification with the host state that determines its status.
 #[derive(Debug, Clone)]
 pub(crate) struct Report {
     pub(crate) row: Notification,
     pub(crate) segment: Option<SegmentId>,
-    /// Whether no quorum has condemned the host yet.
+    /// Whether no quorum has voted the host dead yet.
     pub(crate) is_up: bool,
 }
 
@@ -89,8 +89,8 @@ pub(crate) async fn create<E: Environment>(
         let row = state.host(&host).filter(|row| row.segment().is_some())?;
         Some(row.maintenance.is_some())
     };
-    // Only a refusal needs a quorum's word. A leader has all that was acknowledged; one that is none any more and does not know it
-    // lets a report through at worst, about which the machine judges by the state in which it is applied.
+    // Only a refusal needs a linearizable read. A leader has every acknowledged change. A deposed leader at worst lets
+    // a notification through, and the state machine judges it by the state in which it is applied.
     let replica = node.controller.replica();
     let leads = replica.leadership().borrow().lead_term.is_some();
     let is_welcome = leads && replica.read(in_maintenance) == Some(false);
@@ -113,7 +113,7 @@ pub(crate) async fn create<E: Environment>(
         let row = state.answered(&taken).and_then(|answered| state.notification(&answered.at));
         row.map(|row| Report::of(state, row))
     };
-    // A state that has it is fresh enough to tell of it, and a leader's has.
+    // Any state that contains the notification is fresh enough, and a leader's does.
     let report = match replica.read(taken_in) {
         Some(report) => Some(report),
         None => read(node, taken_in).await?,

@@ -1,4 +1,4 @@
-//! What each type of notification must and may say.
+//! Payload validation for each notification type.
 
 use std::collections::BTreeMap;
 
@@ -22,14 +22,14 @@ pub(super) enum Subject {
     Instance,
 }
 
-/// What may stand in a field.
+/// The allowed values of a field.
 enum Value {
     OneOf(&'static [&'static str]),
     Uuid,
     Anything,
 }
 
-/// A field, whether it must be there, and what may stand in it.
+/// A field's name, whether it is required, and its allowed values.
 type Field = (&'static str, bool, Value);
 
 const EVENTS: Value = Value::OneOf(&["STARTED", STOPPED]);
@@ -48,7 +48,7 @@ const OF_INSTANCE: &[Field] = &[
 ];
 
 impl Subject {
-    /// Checks a payload, and returns what it says that happened.
+    /// Validates a payload and returns the kind of event that it reports.
     pub(super) fn notice(self, payload: &BTreeMap<String, String>) -> Result<NoticeKind, Fault> {
         let fields = match self {
             Self::Host => OF_HOST,
