@@ -5,7 +5,8 @@ use std::ops::{Deref, DerefMut};
 
 use serde::{Deserialize, Serialize};
 
-/// A field that is left out of the digest while it has its default value, so that older releases compute the same digest.
+/// A field that is left out of the digest while it has its default value, so that older releases compute the same
+/// digest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Added<T>(pub T);

@@ -1,7 +1,7 @@
-//! One host's agent as a pure function: its lease, its quarantine, and the care of its instances.
+//! Agent state machine: one host's lease, its quarantine, and the orders to start and stop its instances.
 //!
-//! The agent acts only on orders, and on an order only after the log itself said that this host, in this boot, holds
-//! the instance under that token. Orders may come twice, late, or from a leader that is none any more.
+//! The agent acts only on orders, and only after a quorum read has confirmed that this host, in this boot, holds the
+//! instance under that token. Orders may be duplicated, late, or from a deposed leader.
 
 #[cfg(test)]
 mod tests;
@@ -18,8 +18,8 @@ use crate::{
 /// Orders that may be open at once; more are answered with [`Doubt::Busy`].
 const OPEN_ORDERS_MAX: usize = 1024;
 
-/// How long the log's word on who holds an instance counts, from when it was asked for. A process that was held up for longer
-/// must ask again: the instance may have been here since, and have gone elsewhere (rule 18).
+/// How long a quorum read of an instance's holder is valid, counted from the request. A process that stalled for longer
+/// must read again: the instance may have come and gone since (rule 18 in deploy/docs/safety.md).
 const WORD_LIFE: Millis = Millis(5000);
 
 /// One host's agent.
@@ -31,7 +31,7 @@ pub struct Agent {
     newest: BTreeMap<InstanceId, Token>,
     closed: BTreeMap<InstanceId, (Token, Closed)>,
     open: BTreeMap<InstanceId, Open>,
-    /// What this process saw last; `None` until it has seen anything, and then it starts nothing.
+    /// The latest inventory. Nothing is started while it is `None`.
     listed: Option<Listed>,
     acknowledged: BTreeMap<ControllerId, Millis>,
     controllers: BTreeSet<ControllerId>,
@@ -45,24 +45,25 @@ struct Open {
     from: BTreeSet<ControllerId>,
     /// When it came.
     since: Millis,
-    /// When the log's word was asked for that lets it be carried out.
+    /// When the quorum read that authorizes it was requested.
     asked: Option<Millis>,
-    /// Whether it was given to the hypervisor.
+    /// Whether it was dispatched to the hypervisor.
     is_given: bool,
 }
 
-/// How a start ended for good: whoever orders it again is answered the same.
+/// The final result of a start. A repeated order gets the same answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Closed {
     Refused(Refusal),
-    /// It ran here. If it does not any more it has ended or was moved on, and is not started a second time under one token (S1).
+    /// It ran here. If it does not any more it has ended or was moved on, and is not started a second time under one
+    /// token (S1).
     Started,
 }
 
-/// What ran on this host when its instances were listed last.
+/// The instances on this host at the last inventory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Listed {
-    /// The last entry that the agent had been told of before.
+    /// The last entry that the agent knew of before it took the inventory.
     pub as_of: LogIndex,
     /// The instances that ran.
     pub running: BTreeSet<InstanceId>,
@@ -109,7 +110,7 @@ pub struct Answer {
     pub reason: Added<String>,
 }
 
-/// An order that an agent never begins again: it refused it, or has carried it out.
+/// An order that the agent never runs again, because it was refused or carried out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Refused {
     /// The instance.
@@ -127,7 +128,7 @@ pub struct Holder {
     pub host: HostId,
     /// The decision that says so.
     pub token: Token,
-    /// The boot of the host that is to start it; `None` once the log has heard that it started.
+    /// The boot of the host that is to start it; `None` once the start is committed.
     pub boot: Option<BootId>,
 }
 
@@ -140,7 +141,7 @@ pub struct Stray {
     pub boot: BootId,
 }
 
-/// What the log says of one instance, read through a quorum.
+/// The result of a quorum read about one instance.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Holding {
     /// Who may run it; `None` when nobody may, or the log does not know it.
@@ -152,7 +153,7 @@ pub struct Holding {
     pub guest: Added<Option<Box<GuestRecord>>>,
 }
 
-/// What happens to an agent.
+/// An input to the agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
     /// A controller answered a heartbeat that was sent at `sent`.
@@ -182,7 +183,7 @@ pub enum Input {
         /// The answer.
         holding: Outcome<Holding>,
     },
-    /// The hypervisor listed what is there. The agent MUST be told before the log is.
+    /// A new inventory from the hypervisor. It MUST reach the agent before it reaches the log.
     Listed(Listed),
     /// The hypervisor answered.
     Hypervisor {
@@ -195,7 +196,7 @@ pub enum Input {
     },
 }
 
-/// What an agent wants done.
+/// An effect that the agent requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Output {
     /// Ask the controllers, through a quorum, who holds the instance; the answer comes back as [`Input::Holder`].
@@ -203,12 +204,13 @@ pub enum Output {
         /// The instance.
         instance: InstanceId,
     },
-    /// Have the hypervisor carry the order out, as [`Agent::give`] lets it; the answer comes back as [`Input::Hypervisor`].
+    /// Run the order on the hypervisor, if [`Agent::dispatch`] allows it; the answer comes back as
+    /// [`Input::Hypervisor`].
     Carry {
         /// The order.
         order: Order,
     },
-    /// Tell a controller what became of its order.
+    /// Send the result of an order to a controller.
     Answer {
         /// Whom.
         to: ControllerId,
@@ -237,11 +239,10 @@ impl Agent {
         }
     }
 
-    /// Returns the orders that never begin again: at most one of each instance, and none that the log itself repeats.
+    /// Returns the orders that must never run again: at most one per instance, and none that the log itself repeats.
     ///
-    /// They MUST outlive the agent's process, and be kept before they are answered: on a refusal's word another host starts
-    /// the instance, and what was started may be moved on. A new process that knew nothing of it would carry out a late copy of the
-    /// order (found by the model).
+    /// They MUST be persisted before they are answered: after a refusal another host starts the instance, and a started
+    /// instance may be migrated away. Without them a restarted agent would carry out a late copy of the order.
     pub fn refusals(&self) -> Vec<Refused> {
         let refused = |(instance, (token, closed)): (&InstanceId, &(Token, Closed))| {
             let refusal = match closed {
@@ -253,7 +254,7 @@ impl Agent {
         self.closed.iter().map(refused).collect()
     }
 
-    /// Takes over what an earlier process of this boot does not begin again.
+    /// Restores the closed orders that an earlier process of this boot persisted.
     pub fn recall(&mut self, refusals: impl IntoIterator<Item = Refused>) {
         for Refused { instance, token, refusal } in refusals {
             self.newest.insert(instance, token);
@@ -261,7 +262,7 @@ impl Agent {
         }
     }
 
-    /// Returns what the agent wants done about one input.
+    /// Handles one input, and returns its effects.
     pub fn handle(&mut self, input: Input, now: Millis) -> Vec<Output> {
         match input {
             Input::Acknowledged { from, sent, admitted } => self.acknowledged(from, sent, admitted),
@@ -293,11 +294,12 @@ impl Agent {
         self.admitted
     }
 
-    /// Gives an order to the hypervisor: returns how long it may still be sent there. `None` where something has ended it
-    /// meanwhile, or the log's word is too old.
+    /// Marks an order as dispatched, and returns how long it may still be sent to the hypervisor. `None` if the order
+    /// has ended meanwhile, or its quorum read has expired.
     ///
-    /// What is being started is listed as on its way (libvirt: paused, starting up), and may be refused after long. So from here on
-    /// no list but one that shows it running ends a start, and a refusal reaches the leader however late it comes.
+    /// A starting instance is listed as moving (libvirt: paused, starting up), and may be refused much later. So from
+    /// here on an inventory ends the start only if it shows the instance running, and even a late refusal reaches the
+    /// leader.
     pub fn give(&mut self, instance: &InstanceId, token: Token, now: Millis) -> Option<Millis> {
         let open = self.open.get_mut(instance).filter(|open| open.order.token == token)?;
         let age = now - open.asked?;
@@ -345,17 +347,17 @@ impl Agent {
             return vec![answer(from, &order, outcome)];
         }
         self.newest.insert(instance, order.token);
-        // How an older token ended need not outlive this process. The leader orders what is committed, so the log gives
-        // the instance to nobody under an older token any more, and every process asks the log before it acts.
+        // The result of an older token need not be persisted. The leader orders only what is committed, so the log no
+        // longer assigns the instance under that token, and every process reads the log before it acts.
         self.closed.remove(&instance);
         self.open
             .insert(instance, Open { order, from: BTreeSet::from([from]), since: now, asked: None, is_given: false });
         vec![Output::AskHolder { instance }]
     }
 
-    /// Ends the starts that are done: what runs here was started, or brought by a migration. The log will hear of it by the same
-    /// list. Neither may a start begin of what is here without that, or is on its way: it must be ordered anew, and the log asked
-    /// again.
+    /// Completes the starts of instances that run here, whether started or migrated in; the same inventory goes to the
+    /// log. An undispatched start of any other instance that is here or arriving ends too: it needs a new order and a
+    /// new quorum read.
     fn listed(&mut self, listed: Listed) -> Vec<Output> {
         let ended = self.open.values().filter_map(|open| {
             let outcome = listed.ends(&open.order)?;
@@ -368,7 +370,7 @@ impl Agent {
     }
 
     fn holder(&mut self, instance: InstanceId, asked: Millis, holding: Outcome<Holding>) -> Vec<Output> {
-        // What was asked for an earlier order says nothing about this one, whose own answer is still to come.
+        // Ignore a read that was requested for an earlier order; this order's own read is still pending.
         let Some(open) = self.open.get_mut(&instance).filter(|open| open.since <= asked) else { return Vec::new() };
         open.asked = Some(asked);
         let order = open.order.clone();
@@ -378,9 +380,9 @@ impl Agent {
             Outcome::Unknown(doubt) => return self.close(instance, Outcome::Unknown(doubt)),
         };
         let here = holder.filter(|holder| holder.host == self.host);
-        // The order may come from a voter that lags behind, and only what the log wants now is done. A start that it has heard
-        // of is done already, and what it started may have been ended since, by the one it belongs to. A copy that was one too
-        // many may be the instance itself, which somebody has moved back.
+        // The order may come from a lagging voter, so only the current state counts. A committed start is done already,
+        // and the guest's user may have stopped it since. A former stray copy may by now be the instance itself,
+        // migrated back.
         let is_due = match order.action {
             Action::Start { .. } => here.is_some_and(|holder| {
                 let is_open = holder.boot == Some(self.boot);
@@ -402,9 +404,9 @@ impl Agent {
         }
     }
 
-    /// Ends an order. The end of a start is final for its token: a late copy of the order must not start what the log has by then
-    /// given to another host, or what was moved there. An unknown result is not remembered: the leader asks again and the
-    /// hypervisor says. A stop that is not wanted now may be wanted later.
+    /// Ends an order. The end of a start is final for its token: a late copy of the order must not start what the log
+    /// has by then given to another host, or what was moved there. An unknown result is not remembered: the leader asks
+    /// again and the hypervisor says. A stop that is not wanted now may be wanted later.
     fn close(&mut self, instance: InstanceId, outcome: Outcome<InstanceState>) -> Vec<Output> {
         let Some(open) = self.open.remove(&instance) else { return Vec::new() };
         if let (Some(closed), Action::Start { .. }) = (Closed::by(&outcome), &open.order.action) {
@@ -435,11 +437,11 @@ impl Closed {
 }
 
 impl Listed {
-    /// Returns what a list answers to a start: it is done where the list was made after the log had ordered it. `None` where
-    /// nothing is said of it.
+    /// Returns the outcome that this inventory implies for a start, if any. The start is done if the instance runs and
+    /// the inventory is newer than the order.
     ///
-    /// What is here without that is not started either: it would be a second copy if people moved it on in the very moment in which
-    /// this process stands still (S1). A later list says what became of it.
+    /// Any other instance that is present is not started either: that would create a second copy if it were migrated
+    /// away while this process stalls (S1). A later inventory decides.
     fn ends(&self, order: &Order) -> Option<Outcome<InstanceState>> {
         let is_done = self.running.contains(&order.instance) && order.token.0 <= self.as_of;
         let is_start = matches!(order.action, Action::Start { .. });

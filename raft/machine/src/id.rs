@@ -1,4 +1,4 @@
-//! Names of things, parsed at the edge into types that cannot be wrong.
+//! Identifiers: validated names, UUIDs and controller ids.
 
 mod name;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use self::name::Name;
 
-/// Longest accepted name: what fits in one DNS label, because names stand in certificates.
+/// Longest accepted name: one DNS label, because names appear in certificates.
 pub const NAME_BYTES_MAX: usize = 63;
 
 /// Why a name or an identifier was refused.
@@ -28,7 +28,7 @@ pub enum ParseError {
     Character {
         /// What was given.
         text: String,
-        /// The first character that cannot stand there.
+        /// The first invalid character.
         character: char,
     },
     /// The text is not a UUID.
@@ -118,7 +118,7 @@ name! {
     JoinTokenId
 }
 name! {
-    /// Somebody who operates the cluster or looks at it.
+    /// An operator or a read-only user.
     PersonId
 }
 

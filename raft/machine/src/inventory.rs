@@ -22,7 +22,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         return false;
     }
     if let Some(since) = state.new_boot_since(id, report.boot) {
-        // The agent is asked for a list that shows that this boot is the later one.
+        // The agent is asked for an inventory that proves this boot to be the later one.
         return report.as_of >= Some(since);
     }
     let running: BTreeSet<InstanceId> = listed(report, InstanceState::is_here).collect();
@@ -52,7 +52,7 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         || (may_own && answers_a_request(state, id, report))
 }
 
-/// Returns when the state's list of a host was made, if in this boot.
+/// Returns when the stored inventory of a host was taken, if it is from this boot.
 pub fn listed_in(state: &State, host: &HostId, boot: BootId) -> Option<Millis> {
     let facts = state.host(host).and_then(|host| host.agent.as_ref()).filter(|facts| facts.boot == boot);
     facts.map(|facts| facts.listed)
@@ -62,7 +62,7 @@ fn listed(report: &AgentReport, is_in: impl Fn(InstanceState) -> bool) -> impl I
     report.instances.iter().filter(move |row| is_in(row.state)).map(|row| row.id)
 }
 
-/// Whether two names of a machine cannot both be true.
+/// Returns whether two system UUIDs are both known and differ.
 pub fn contradict(known: Option<SystemUuid>, reported: Option<SystemUuid>) -> bool {
     known.zip(reported).is_some_and(|(known, reported)| known != reported)
 }
@@ -81,7 +81,7 @@ fn row_differs(state: &State, host: &Host, report: &AgentReport, row: &InstanceR
     may_move && is_last && is_current(host, report) && state.has_let_go(&known.owner, row.id)
 }
 
-/// Returns whether a list was made since its host was heard again.
+/// Returns whether a report was made after its host last came back from being lost.
 fn is_current(host: &Host, report: &AgentReport) -> bool {
     let heard_again = host.agent.as_ref().map(|facts| facts.heard_again_at);
     report.as_of.is_none_or(|as_of| heard_again.is_none_or(|since| since <= as_of))

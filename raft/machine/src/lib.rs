@@ -1,8 +1,8 @@
 //! The replicated state machine and the fencing policy: pure and total.
 //!
-//! Everything here takes values and returns values. It never waits, reads a clock, rolls dice, logs or panics on
-//! input; the manifest leaves it nothing to do so with. Start at [`State`] for what is known, [`decide`] for what is
-//! done about it, and [`Agent`] for the other end.
+//! Everything here takes values and returns values. It never waits, reads a clock, uses randomness, logs or panics on
+//! input, and has no dependency that could. Start at [`State`] for the data, [`decide`] for the leader's policy, and
+//! [`Agent`] for the host's side.
 
 mod added;
 mod agent;

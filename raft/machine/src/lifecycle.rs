@@ -61,7 +61,7 @@ pub struct FenceOrder {
     pub at: LogIndex,
     /// When it was given.
     pub given: ClusterTime,
-    /// Whether it also applies while a majority hears the host.
+    /// Whether it also applies while a majority receives the host's heartbeats.
     pub force: bool,
     /// Whether the host is lost by this order alone, and not by votes.
     pub was_up: bool,
@@ -97,7 +97,7 @@ pub struct FenceControl {
     pub read_only: bool,
     /// When the host was last proven off.
     pub proven: ClusterTime,
-    /// Since when the proof is known to be wrong: a majority heard the fenced boot after it.
+    /// Since when the proof is known to be wrong: a majority received later heartbeats of the fenced boot.
     pub heard_again: Option<ClusterTime>,
     /// The segment's policy does not power the host on: it has done so already, or a person meant it to be off.
     pub stays_off: bool,
@@ -106,7 +106,8 @@ pub struct FenceControl {
 /// A change to one host's lifecycle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HostStep {
-    /// An operator orders a fence. `boot` is the one that the operator saw; `force` is needed while a majority hears the host.
+    /// An operator orders a fence. `boot` is the one that the operator saw; `force` is needed while a majority receives
+    /// the host's heartbeats.
     Fence { reason: String, boot: Option<BootId>, force: bool },
     /// An operator stops a fence that is due or under way.
     Cancel { reason: String },
@@ -151,7 +152,7 @@ pub enum HostEvent {
     ReadsOff,
     /// A fence ended without a proof, and nothing was moved.
     FenceWithdrawn { token: Token, why: Reason },
-    /// A majority hears the boot that was declared fenced.
+    /// A majority receives heartbeats of the boot that was declared fenced.
     FencedBootHeard,
     /// A power job was opened.
     PowerRequested(Power),
@@ -208,7 +209,7 @@ pub struct HostCondition {
 pub enum ConditionKind {
     /// It was declared fenced, and is running.
     FencedButAlive,
-    /// No majority hears it, and no probe answers.
+    /// No majority receives its heartbeats, and no probe answers.
     Silent,
     /// It reads Off, and is not fenced yet.
     Off,

@@ -1,4 +1,4 @@
-//! What a driver saw. `Unknown` is neither success nor failure, and nothing may be built on it.
+//! Driver outcomes. `Unknown` is neither success nor failure, and no decision may rely on it.
 
 use std::fmt;
 
@@ -12,7 +12,7 @@ pub enum Outcome<T> {
     Observed(T),
     /// The device understood and said no; asking again will not help.
     Refused(Refusal),
-    /// Nobody knows whether the order took effect.
+    /// It is unknown whether the order took effect.
     Unknown(Doubt),
 }
 
@@ -43,7 +43,7 @@ pub enum Refusal {
     PermitEnded,
 }
 
-/// Why nobody knows.
+/// Why an outcome is unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Doubt {
     /// No answer before the deadline.
@@ -60,7 +60,7 @@ pub enum Doubt {
     Internal,
 }
 
-/// A machine's power as its BMC reports it. Only the plain words count; all else is [`Doubt::Ambiguous`].
+/// A machine's power as its BMC reports it. Any state but plain on or off is [`Doubt::Ambiguous`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Power {
     /// The chassis power is on.
@@ -93,8 +93,8 @@ impl InstanceState {
         }
     }
 
-    /// Returns whether an instance in this state is lost with its owner. One that ended is to stay so, and one that a live
-    /// migration took away is elsewhere.
+    /// Returns whether an instance in this state is lost with its owner. One that ended is to stay so, and one that a
+    /// live migration took away is elsewhere.
     pub fn dies_with_its_owner(self) -> bool {
         match self {
             Self::Running | Self::Moving | Self::Crashed => true,
@@ -102,7 +102,7 @@ impl InstanceState {
         }
     }
 
-    /// Returns what its owner's report says of the instance: one that moves runs somewhere.
+    /// Returns the state to store when the owner reports this one: a moving instance runs somewhere.
     pub fn of_owner(self) -> Self {
         match self {
             Self::Moving => Self::Running,

@@ -1,4 +1,4 @@
-//! The policy: what one controller makes of its evidence, and what the leader does about the state.
+//! Policy: each controller's votes from its evidence, and the leader's decisions from the state.
 //!
 //! Retries, back-off, escalation, ordering and waiting are decided here and nowhere else, so that they are simulated.
 
@@ -38,7 +38,7 @@ use self::guard::Brakes;
 use self::quorum::Standing;
 use crate::{Change, Millis, State};
 
-/// Decides what the leader proposes, and tells why it holds back what it does not.
+/// Decides what the leader proposes, and reports why the rest is held back.
 ///
 /// `now` is on the clock of `view`. The same state and view give the same decision.
 pub fn decide(state: &State, view: &View, now: Millis) -> Decision {

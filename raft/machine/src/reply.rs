@@ -1,4 +1,4 @@
-//! What the proposer of a command is told.
+//! Replies and rejections: the results of applying a command.
 
 use serde::{Deserialize, Serialize};
 
@@ -7,7 +7,7 @@ use crate::{ControllerId, Event, HostId, InstanceId, JoinTokenId, LogIndex, Reas
 /// What applying one command did.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Applied {
-    /// The answer to whoever asked.
+    /// The answer to the proposer.
     pub reply: Result<Reply, Rejected>,
     /// What changed.
     pub events: Vec<Event>,
@@ -49,7 +49,8 @@ pub enum Rejected {
     /// A setting or field breaks a rule.
     #[error("{0}")]
     Invalid(String),
-    /// The join token is unknown, expired, used up, revoked, for another role, or its secret is wrong. One answer for all.
+    /// The join token is unknown, expired, used up, revoked, for another role, or its secret is wrong. One answer for
+    /// all.
     #[error(
         "join token {0} is not valid: unknown, expired, used up, revoked, or for another role; create one with 'quorumfence token create'"
     )]
@@ -96,7 +97,7 @@ pub enum Rejected {
     /// The parent entry is not there or not the right one.
     #[error("the entry rests on {0}, which does not carry it")]
     NoParent(LogIndex),
-    /// A brake holds.
+    /// A limit or a precondition holds the change back.
     #[error("held back: {0}")]
     Held(Reason),
     /// The boot is not the one that the host runs.
@@ -110,7 +111,7 @@ pub enum Rejected {
         "this needs cluster version {0}, which is not in force; install this release on every controller, then run 'quorumfence cluster upgrade'"
     )]
     NeedsVersion(Version),
-    /// Something else stands in the way.
+    /// The change conflicts with the current state.
     #[error("{0}")]
     Conflict(String),
 }

@@ -1,4 +1,4 @@
-//! Segments, and what other programs write on them and on their hosts.
+//! Segments, their recovery methods, and the labels that Masakari clients keep on segments and hosts.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -12,7 +12,8 @@ use crate::{Added, Millis, Placement, Rules, SegmentId, SegmentPolicy, WallMilli
 pub struct Segment {
     /// Its name.
     pub id: SegmentId,
-    /// Checks in a row that must fail before a controller votes a host unreachable; it misses three heartbeats at least.
+    /// Checks in a row that must fail before a controller votes a host unreachable; it misses three heartbeats at
+    /// least.
     pub failure_threshold: u32,
     /// Time between two checks.
     pub check_interval: Millis,
@@ -28,7 +29,7 @@ pub struct Segment {
     /// Who starts and stops the instances of its hosts.
     #[serde(default)]
     pub platform: Platform,
-    /// What Nova is asked to do, where they are its.
+    /// The recovery rules, if the instances belong to Nova.
     #[serde(default)]
     pub rules: Rules,
     /// How libvirt guests are placed.
@@ -45,9 +46,10 @@ pub enum Platform {
     /// The hosts' agents, by way of libvirt.
     #[default]
     Libvirt,
-    /// OpenStack Nova. Agents tell that their hosts live, and let its instances be.
+    /// OpenStack Nova. Agents send heartbeats, and leave the instances alone.
     Nova,
-    /// The same, and every disk is on storage that all hosts of the segment reach: what was made from an image is moved too.
+    /// The same, and every disk is on storage that all hosts of the segment reach: what was made from an image is moved
+    /// too.
     NovaSharedDisks,
 }
 
@@ -61,7 +63,7 @@ impl Platform {
     }
 }
 
-/// What was there before there were others leaves no trace: a release that knows none comes to the same digest.
+/// `Libvirt` is not hashed, so that older releases compute the same digest.
 impl Hash for Platform {
     fn hash<H: Hasher>(&self, state: &mut H) {
         match self {
@@ -105,7 +107,7 @@ impl RecoveryMethod {
     }
 }
 
-/// `auto` leaves no trace: a release that knows no other comes to the same digest.
+/// `auto` is not hashed, so that older releases compute the same digest.
 impl Hash for RecoveryMethod {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::Auto {
@@ -127,13 +129,13 @@ pub struct Label {
     pub kind: String,
     /// A segment's description, or a host's control attributes.
     pub text: String,
-    /// When it was written first, by the wall clock of whoever took it in; zero where the thing was not made by such a client.
+    /// When it was created, by the receiving controller's wall clock; zero unless a Masakari client created it.
     pub made: WallMillis,
     /// When it was written last, if more than once.
     pub changed: Option<WallMillis>,
 }
 
-/// No label leaves no trace: a release that knows none comes to the same digest.
+/// An empty label is not hashed, so that older releases compute the same digest.
 impl Hash for Label {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::default() {

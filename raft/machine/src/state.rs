@@ -73,7 +73,7 @@ pub struct State {
     instances: Indexed<InstanceId, Instance, instance::Group>,
     fences: Table<Token, Fence>,
     requests: Table<RequestId, StoredReply>,
-    /// The same requests by the entries that they became: the oldest is forgotten without a look at all of them.
+    /// The same requests by log index, so that evicting the oldest needs no scan.
     requests_by_age: BTreeSet<(LogIndex, RequestId)>,
     events: Table<u64, EventRecord>,
     certificates: Table<Actor, Certificates>,
@@ -94,7 +94,7 @@ impl State {
         apply::apply_voters(self, at, voters)
     }
 
-    /// Returns what somebody must now do, sorted. Depends on nothing but the state.
+    /// Returns the work that is due, sorted. Depends on nothing but the state.
     pub fn work(&self) -> Vec<Work> {
         let mut work = fence::work(self);
         work.extend(recovery::work(self));
@@ -106,7 +106,7 @@ impl State {
         work
     }
 
-    /// Returns every way in which this state contradicts itself; empty when all is well.
+    /// Returns the invariants that this state violates.
     pub fn check(&self) -> Vec<Flaw> {
         check::check(self)
     }
@@ -156,7 +156,7 @@ impl State {
         self.hosts.range(first.clone()..).chain(self.hosts.range(..first.clone()))
     }
 
-    /// Returns the hosts with their names, in order. Names lie side by side, where rows are far apart.
+    /// Returns the hosts with their names, in order. The keys are contiguous in memory; the rows are not.
     pub(crate) fn named_hosts(&self) -> impl Iterator<Item = (&HostId, &Host)> {
         self.hosts.iter()
     }
@@ -191,11 +191,11 @@ impl State {
         self.instances.group(&instance::Group::OwnedBy(owner.clone()))
     }
 
-    /// Returns the hosts whose agents are to list what is there, each with the entry that they must know of: they have not
-    /// listed what was started there, own what another host ran too that was proven dead since, or listed what the log gave
-    /// to another host since.
+    /// Returns the hosts that owe a new inventory, each with the entry that it must postdate. Such a host has not
+    /// listed an instance that was started there, owns one that a dead host also ran, or listed one that has a new
+    /// owner since.
     ///
-    /// A list on its way settles it. Where none is, an agent that is asked says so.
+    /// A report in flight may resolve it; otherwise the agent sends one when asked.
     pub fn unlisted(&self) -> BTreeMap<HostId, LogIndex> {
         let mut hosts: BTreeMap<HostId, LogIndex> = BTreeMap::new();
         for row in self.instances.values().filter(|row| row.state == InstanceState::Running && row.recovery.is_none()) {
@@ -215,8 +215,8 @@ impl State {
         hosts
     }
 
-    /// Returns who may run an instance now: its holder, unless it may still run somewhere else. This is what an agent asks
-    /// before it starts anything.
+    /// Returns who may run an instance now: its holder, unless it may still run somewhere else. This is what an agent
+    /// asks before it starts anything.
     pub fn holder(&self, id: &InstanceId) -> Option<(&HostId, Token, Option<BootId>)> {
         let (host, token, boot) = self.instance(id)?.holder()?;
         let is_free = boot.is_none() || may_run_on(self, *id).all(|other| other.id == *host);

@@ -1,4 +1,4 @@
-//! Durations and clocks as numbers. Nobody here reads a clock.
+//! Time types: durations and clock readings as plain numbers. This crate reads no clock.
 
 use std::fmt;
 use std::ops::{Add, Sub};

@@ -1,4 +1,4 @@
-//! Log indexes and the tokens made of them.
+//! Log indexes and fencing tokens.
 
 use std::fmt;
 

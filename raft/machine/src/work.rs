@@ -1,4 +1,4 @@
-//! Work: what somebody must do in the world, computed from the state, so that a new leader loses nothing.
+//! Work: the pending external actions, computed from the state, so that a new leader loses nothing.
 
 use serde::{Deserialize, Serialize};
 
@@ -16,13 +16,13 @@ pub enum Work {
     Start(StartWork),
     /// Stop a copy of an instance that the log does not give to this host.
     Stop(StopWork),
-    /// Have Nova list what it has on a fenced host, and take the host for down.
+    /// Have Nova list the instances of a fenced host, and force the host down.
     Survey(SurveyWork),
     /// Read the tags of an instance that the survey could not.
     Tags(TagsWork),
     /// Have Nova move an instance away from a fenced host.
     Evacuate(EvacuateWork),
-    /// Tell Nova what the compute service of a host that is up is to be.
+    /// Update the compute service of a host that is up.
     Service(ServiceWork),
     /// Have Nova restart an instance that crashed.
     Restart(RestartWork),
@@ -43,7 +43,7 @@ pub struct FenceWork {
     pub attempt: u32,
     /// Not before this.
     pub not_before: ClusterTime,
-    /// The voter whose turn it is; `None` is whoever leads. The leader stands in for one that is away.
+    /// The assigned voter; `None` means the leader, which also takes over from an absent voter.
     pub executor: Option<ControllerId>,
     /// The machine that the agent saw; each device is compared with it before off.
     pub identity: Option<SystemUuid>,
@@ -90,7 +90,7 @@ pub struct StopWork {
     pub token: Token,
     /// The instance.
     pub instance: InstanceId,
-    /// Where the stray copy stands.
+    /// Where the stray copy runs.
     pub host: HostId,
     /// In which boot of it.
     pub boot: BootId,
@@ -103,7 +103,7 @@ pub struct SurveyWork {
     pub token: Token,
     /// The host.
     pub host: HostId,
-    /// Whether Nova is to take it for down. A host that lives again is only looked at.
+    /// Whether to force it down in Nova. For a host that is running again the instances are only listed.
     pub takes_down: bool,
     /// Which instances take part.
     pub rules: Rules,
@@ -133,7 +133,7 @@ pub struct EvacuateWork {
     pub instance: InstanceId,
     /// The host that it is to leave.
     pub host: HostId,
-    /// Its last evacuation that is none of this fence's, by Nova's number.
+    /// Nova's id of its last evacuation before this fence.
     pub last_migration: u64,
     /// Its evacuations up to this number that failed did nothing on the other host.
     pub harmless_to: u64,
@@ -145,20 +145,20 @@ pub struct EvacuateWork {
     pub is_retry: bool,
     /// Not before this.
     pub not_before: ClusterTime,
-    /// The intent whose outcome nobody knows: it is read back, and nobody calls. `None` where a new one is to be asked for.
+    /// An intent with an unknown outcome, which is read back without another call. `None` if a new intent is needed.
     pub intent: Option<LogIndex>,
 }
 
-/// Tell Nova of a compute service.
+/// Update a compute service in Nova.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct ServiceWork {
     /// The host.
     pub host: HostId,
     /// The entry that asked for it.
     pub errand: LogIndex,
-    /// Whether Nova is to take it for up first.
+    /// Whether to clear its forced-down flag first.
     pub returns: bool,
-    /// What it is to be.
+    /// Its desired state.
     pub duty: Duty,
     /// Not before this.
     pub not_before: ClusterTime,
@@ -194,7 +194,7 @@ pub enum WorkId {
     Tags { token: Token, instance: InstanceId },
     /// One instance of it.
     Evacuate { token: Token, instance: InstanceId },
-    /// One compute service, whatever it is to be: a call that is under way is heard to its end.
+    /// One compute service, whatever its desired state: a call in flight runs to completion.
     Service { host: HostId },
     /// One restart, at whatever step.
     Restart { notification: LogIndex },

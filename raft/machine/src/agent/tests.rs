@@ -1,4 +1,4 @@
-//! What an agent does with orders that are early, late, twice, or not for it.
+//! Agent tests: orders that are early, late, duplicated or misaddressed.
 
 use super::*;
 const NOW: Millis = Millis(1000);

@@ -1,4 +1,4 @@
-//! The steps by which one certificate authority takes the place of another.
+//! CA rotation commands: the steps that replace the certificate authority.
 
 use std::fmt;
 
@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Actor, LogIndex};
 
-/// An authority as the log holds it. The machine looks into none of it.
+/// A certificate authority as stored in the log. It is opaque to the state machine.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SealedAuthority {
-    /// What people know it by.
+    /// The fingerprint that operators identify it by.
     pub fingerprint: String,
     /// Its certificate.
     pub certificate: String,
@@ -24,14 +24,14 @@ pub enum AuthorityStep {
     Begin {
         /// The next one.
         next: SealedAuthority,
-        /// The certificate by which the old one vouches for it, and the old one's own.
+        /// The next authority's certificate cross-signed by the old one, and the old one's own.
         bridge: String,
-        /// The entry that changed the authority last, as the proposer knew it: there it found the old one.
+        /// The last entry that changed the authority, as the proposer saw it when it read the old one.
         after: Option<LogIndex>,
-        /// People who showed a good certificate. Who founded the cluster never joined, and is to be waited for all the same.
+        /// Users who presented a valid certificate. The cluster's founder never joined, but must be waited for too.
         people: Vec<Actor>,
     },
-    /// Members showed a certificate of the next authority. Idempotent.
+    /// Members presented a certificate of the next authority. Idempotent.
     Shown {
         /// The entry that began the rotation.
         begun: LogIndex,
@@ -42,7 +42,7 @@ pub enum AuthorityStep {
     Retire,
 }
 
-/// How far the authority that signs has come.
+/// The stage of a CA rotation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AuthorityStage {
     /// The old one is trusted beside it.

@@ -1,4 +1,4 @@
-//! Who joins a cluster, and what becomes of their certificates.
+//! Join commands: roles, joining members, and the revocation or renewal of their certificates.
 
 use serde::{Deserialize, Serialize};
 
@@ -13,16 +13,16 @@ pub enum Role {
     Agent,
     /// A person who may change everything.
     Operator,
-    /// A person who may look at everything and change nothing.
+    /// A person with read-only access.
     ReadOnly,
 }
 
 /// What becomes of certificates that were signed so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum CertificatesEnd {
-    /// Nobody lets their bearer in.
+    /// They are revoked.
     Refused,
-    /// Their bearer gets another one at once. They stay good until they end, so that nobody misses a heartbeat.
+    /// They are renewed at once. They stay valid until they expire, so that no heartbeat is lost.
     Renewed,
 }
 
@@ -41,12 +41,12 @@ pub enum Joiner {
     },
     /// A person who may change everything.
     Operator {
-        /// What stands in the history.
+        /// The name recorded in the history.
         name: PersonId,
     },
-    /// A person who may only look.
+    /// A person with read-only access.
     Reader {
-        /// How others call them.
+        /// The person's name.
         name: PersonId,
     },
 }

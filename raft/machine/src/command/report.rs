@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Added, BootId, GuestDetails, HostDetails, InstanceId, InstanceState, LogIndex, Millis, SystemUuid};
 
-/// What an agent says about its host.
+/// An agent's report about its host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AgentReport {
     /// The running boot.
@@ -17,14 +17,14 @@ pub struct AgentReport {
     pub memory_mib: u64,
     /// The instances that its hypervisor knows.
     pub instances: Vec<InstanceReport>,
-    /// Whether its disk does not keep what it refuses: it could not answer a start with no, so it is no target.
+    /// The agent cannot persist refusals, so it could not safely refuse a start and is not a recovery target.
     #[serde(default)]
     pub cannot_refuse: bool,
-    /// When the list was made, on the host's own clock, which counts from its boot: of two lists the later one counts.
+    /// When the inventory was taken, on the host's clock since boot. The later of two inventories wins.
     #[serde(default)]
     pub listed: Millis,
-    /// The entry that the agent had been told of before it made this list; `None` where the agent does not say. What was
-    /// started by then and is not listed has ended since, and what is listed was there after it.
+    /// The last entry that the agent knew of before it took the inventory, if reported. An instance that was started by
+    /// then and is not listed has ended since; a listed one was present after that entry.
     #[serde(default)]
     pub as_of: Option<LogIndex>,
     /// What the host offers; `None` from an agent of release 0.1.0.

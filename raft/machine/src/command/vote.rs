@@ -1,4 +1,4 @@
-//! What one controller makes of what it sees of a host.
+//! Votes: one controller's verdict on a host, with its evidence.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +15,7 @@ pub struct Vote {
     pub evidence: Evidence,
 }
 
-/// What one controller makes of its evidence on one host.
+/// One controller's conclusion from its evidence on one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Verdict {
     /// Fresh heartbeats of this boot.
@@ -27,11 +27,11 @@ pub enum Verdict {
     Unreachable,
     /// Its BMC read Off twice in separate sessions while its heartbeats were missing.
     PoweredOff,
-    /// The evidence does not carry a verdict.
+    /// The evidence is inconclusive.
     CannotTell(Uncertainty),
 }
 
-/// Why a controller cannot tell.
+/// Why the evidence is inconclusive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Uncertainty {
     /// Most hosts are silent to this controller: it is the one that is cut off.
@@ -61,14 +61,14 @@ pub struct Evidence {
     pub ping_age: Option<Millis>,
     /// Age of the last answer of the health endpoint.
     pub health_age: Option<Millis>,
-    /// What the BMC said last.
+    /// The last power state read from the BMC.
     pub power: Option<Power>,
     /// The last heartbeat, if it begins or ends a planned stop.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub announcement: Added<Option<Box<Announcement>>>,
 }
 
-/// That a device was seen to hold its machine off.
+/// A device's confirmation that its machine is off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct OffSeen {
     /// How often Off was read after the decision.

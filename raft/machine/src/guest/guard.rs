@@ -1,8 +1,8 @@
 //! Start guard policy: whether a guest may be started on a host by `virsh start`, libvirt-guests or autostart.
 //!
-//! Controllers send each agent a [`Custody`]. The agent keeps it on disk as a [`GuardTable`], so that the libvirt hook can decide
-//! while the agent or the quorum is away. Permission to start lasts for one boot: the cluster moves a guest only after its
-//! owner's boot is proven over.
+//! Controllers send each agent a [`Custody`]. The agent keeps it on disk as a [`GuardTable`], so that the libvirt hook
+//! can decide while the agent or the quorum is away. Permission to start lasts for one boot: the cluster moves a guest
+//! only after its owner's boot is proven over.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -145,7 +145,8 @@ impl GuardTable {
 
     /// Returns the table after a controller's message, or `None` if that changes nothing.
     ///
-    /// A guest that the message does not mention keeps its entry while `is_defined`: the controller may not have the inventory yet.
+    /// A guest that the message does not mention keeps its entry while `is_defined`: the controller may not have the
+    /// inventory yet.
     pub fn updated(
         &self,
         as_of: LogIndex,

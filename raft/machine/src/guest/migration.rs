@@ -1,4 +1,5 @@
-//! A requested live migration. The target's agent checks that it would overwrite nothing, then the owner's agent carries it out.
+//! A requested live migration. The target's agent checks that it would overwrite nothing, then the owner's agent
+//! carries it out.
 
 use serde::{Deserialize, Serialize};
 

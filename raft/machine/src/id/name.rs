@@ -1,4 +1,4 @@
-//! The text of a name, made for being looked up: a controller looks each host up a dozen times a second.
+//! Name string optimized for map lookups: a controller looks each host up a dozen times a second.
 
 use std::cmp::Ordering;
 use std::fmt;

@@ -1,4 +1,4 @@
-//! Instances that belong to OpenStack Nova: what it says about them, and what becomes of them when their host is fenced.
+//! Evacuation types: Nova's instances on a fenced host, and the results of moving them.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -14,25 +14,25 @@ pub struct NovaInstance {
     pub id: InstanceId,
     /// Its name.
     pub name: String,
-    /// What Nova says that it does.
+    /// Its state in Nova.
     pub state: NovaState,
-    /// Whether a disk of it was made on the host, and its owner has not given it up. Where the hosts do not share their disks, it is
-    /// lost with the host.
+    /// Whether it has a disk on the host that its owner has not declared expendable. Without shared storage that disk
+    /// is lost with the host.
     pub has_local_disk: bool,
-    /// The server group that it is in. Nova places members one by one, or refuses both of two.
+    /// Its server group. Members must be placed one at a time, or Nova refuses both of two.
     pub group: Option<String>,
-    /// The number of its last evacuation that had ended by then; 0 where there was none. Later ones are of this fence.
+    /// The id of its last finished evacuation; 0 if there was none. Later ones belong to this fence.
     pub last_migration: u64,
     /// Evacuations up to this number that failed did nothing on the other host.
     pub harmless_to: u64,
-    /// What is higher is moved first.
+    /// Recovery order, higher first.
     pub priority: u16,
-    /// Whether its image or its host's aggregates say if it takes part, and could not be read.
+    /// Whether its opt-in depends on image or aggregate tags that could not be read.
     #[serde(default)]
     pub tags_unread: bool,
 }
 
-/// That its tags were read leaves no trace: a release that knows no others comes to the same digest.
+/// `tags_unread` is hashed only when set, so that older releases compute the same digest.
 impl Hash for NovaInstance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         let Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread } = self;
@@ -43,7 +43,7 @@ impl Hash for NovaInstance {
     }
 }
 
-/// What an instance does, as far as its evacuation has to give it back.
+/// An instance's state in Nova, as far as it matters to an evacuation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NovaState {
     /// It runs.
@@ -56,9 +56,9 @@ pub enum NovaState {
     Moving,
     /// Its owner wants it to stay.
     OptedOut,
-    /// No tag asks to move it, and its segment moves only what one does for.
+    /// It is not tagged for evacuation, and its segment moves only tagged instances.
     NotOptedIn,
-    /// It is in ERROR, and did not run or its segment leaves such ones.
+    /// It is in ERROR, and was not running or its segment ignores such instances.
     Broken,
     /// It is paused, suspended or in rescue.
     Paused,
@@ -71,7 +71,7 @@ pub enum NovaState {
 /// How one evacuation ended.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Ending {
-    /// The instance is on this host, and does there what it did before.
+    /// The instance is on this host, in its previous power state.
     On(HostId),
     /// Nova found no host for it. This is the number of the evacuation that ended so.
     NoHost(u64),
@@ -79,9 +79,9 @@ pub enum Ending {
     Failed(u64),
     /// Nova began it on another host and failed, or never finished. The guest may run there.
     Unclear,
-    /// Nova knows of no evacuation: nobody's call arrived.
+    /// Nova has no record of the evacuation: the call never arrived.
     NeverBegan,
-    /// Nothing was begun, as the host's compute service speaks again.
+    /// Nothing was begun, because the host's compute service is up again.
     HostIsUp,
     /// The instance was deleted.
     Deleted,
@@ -90,7 +90,7 @@ pub enum Ending {
 /// Why an instance stays where it is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Stay {
-    /// Its disk is on the dead host; elsewhere it would begin anew from its image.
+    /// Its disk is on the dead host; elsewhere it would be rebuilt from its image.
     LocalDisk,
     /// It neither runs nor is stopped.
     State,
@@ -104,21 +104,21 @@ pub enum Stay {
     Failed,
     /// Nova refuses to move it, or with [`Refusal::PermitEnded`] its owner wants its disks after all; tried again.
     Refused(Refusal),
-    /// It may run on another host already. Only a person can tell.
+    /// It may run on another host already. An operator has to check.
     Unclear,
     /// It was stopped and Nova found no host for it. Nova starts what it moves after that.
     WouldStart,
     /// Its host was taken out of its segment first.
     Released,
-    /// The compute service of its host speaks again, so it may run there; tried again.
+    /// The compute service of its host is up again, so it may run there; tried again.
     HostSpeaks,
     /// Nova did not take the call, nor say why; tried again.
     NoAnswer,
     /// Its owner wants it to stay.
     OptedOut,
-    /// No tag asks to move it, and its segment moves only what one does for.
+    /// It is not tagged for evacuation, and its segment moves only tagged instances.
     NotOptedIn,
-    /// It is in ERROR, and did not run or its segment leaves such ones.
+    /// It is in ERROR, and was not running or its segment ignores such instances.
     Broken,
     /// It is paused, suspended or in rescue.
     Paused,
@@ -128,12 +128,12 @@ pub enum Stay {
     Shelved,
     /// Its segment has no reserved host, and its method allows no other; tried again.
     NoReservedHost,
-    /// Its image or its host's aggregates say whether it takes part, and cannot be read; tried again.
+    /// Its opt-in depends on image or aggregate tags that cannot be read; tried again.
     TagsUnread,
 }
 
 impl Stay {
-    /// Returns whether another try may end otherwise.
+    /// Returns whether a retry may succeed.
     pub fn may_change(self) -> bool {
         match self {
             Self::LocalDisk

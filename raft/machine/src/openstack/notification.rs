@@ -1,6 +1,6 @@
 //! Notifications: what monitors report about hosts, and what the quorum finds.
 //!
-//! A report is evidence and no more. Controllers look at the host at once, and what they see by themselves decides.
+//! A report is only a hint. Controllers probe the host at once, and decide on their own evidence.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,15 +14,15 @@ use crate::{HostId, InstanceId, RestartEnding, WallMillis};
 pub struct Notice {
     /// The host.
     pub host: HostId,
-    /// What is said to have happened.
+    /// The reported event.
     pub kind: NoticeKind,
-    /// When it happened, by the monitor's wall clock. It only tells a repetition.
+    /// When it happened, by the monitor's wall clock. Used to detect duplicates.
     pub generated: WallMillis,
     /// The details, as the monitor sent them.
     pub details: BTreeMap<String, String>,
 }
 
-/// What is said to have happened.
+/// The event that a monitor reports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum NoticeKind {
     /// The host stopped.
@@ -45,7 +45,7 @@ impl NoticeKind {
     }
 }
 
-/// What came of a notification. Each is final.
+/// The final result of a notification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Finding {
     /// The host was proven dead, and everything that was to be moved runs again.
@@ -58,7 +58,7 @@ pub enum Finding {
         /// Instances that wait for one.
         parked: u32,
     },
-    /// A quorum hears the host.
+    /// A quorum receives the host's heartbeats.
     HostLives,
     /// The host is in maintenance.
     Maintenance,
@@ -68,13 +68,13 @@ pub enum Finding {
     EvacuationDisabled,
     /// A host that started needs no recovery.
     HostStarted,
-    /// Nobody acts on notifications of this kind.
+    /// Notifications of this kind are only recorded.
     NotActedOn,
-    /// The host was neither heard nor recovered in time.
+    /// The host was neither seen alive nor recovered in time.
     Expired,
-    /// Nova knows what is to be known of the compute service whose process stopped or started.
+    /// Nova is up to date about the compute service whose process stopped or started.
     NovaKnows,
-    /// An instance is said to have crashed, and this came of it.
+    /// The result of an instance's reported crash.
     Instance { instance: InstanceId, ending: RestartEnding },
 }
 

@@ -1,4 +1,5 @@
-//! An instance of Nova that crashed on a living host: it is restarted there, and moved when it does so again and again (rule 37).
+//! Restart types: a Nova instance that crashes on a healthy host is rebooted there, and migrated if it keeps crashing
+//! (rule 37 in deploy/docs/safety.md).
 
 use std::fmt;
 
@@ -6,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterTime, InstanceId, LogIndex, Millis, WallMillis};
 
-/// How far the restart of an instance is.
+/// The progress of an instance's restart.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Restart {
     /// The instance.
@@ -15,15 +16,15 @@ pub struct Restart {
     pub moves: bool,
     /// What Nova is to be asked.
     pub remedy: Remedy,
-    /// The last thing that Nova had done to it before that, by its request's name; `None` until somebody has looked.
+    /// The request id of Nova's last action on it before the remedy; `None` until that was read.
     pub mark: Option<String>,
-    /// The entry of its last step. The next one names it, so that nobody acts on what was seen before.
+    /// The entry of its last step. The next step must name it, which rejects steps based on stale reads.
     pub last_step: LogIndex,
     /// Intents for this remedy.
     pub calls: u32,
     /// The next one waits for this.
     pub not_before: ClusterTime,
-    /// When Nova was asked to reboot it, by the leader's wall clock. It only tells a new crash from a repeated report.
+    /// When Nova was asked to reboot it, by the leader's wall clock. Distinguishes a new crash from a duplicate report.
     pub rebooted: Option<WallMillis>,
 }
 
@@ -32,7 +33,7 @@ pub struct Restart {
 pub enum Remedy {
     /// A hard reboot. Unlike a start, one that waited for a dead host is carried out only while Nova expects a reboot.
     Reboot,
-    /// A live migration, to where the scheduler likes.
+    /// A live migration to a host that the scheduler chooses.
     Migrate,
 }
 
@@ -51,7 +52,7 @@ pub enum RestartStep {
     End(RestartEnding),
 }
 
-/// What came of the report of a crash.
+/// The result of a crash report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum RestartEnding {
     /// It runs again where it was.
@@ -64,9 +65,9 @@ pub enum RestartEnding {
     NotOptedIn,
     /// It is not on the host of the report.
     Gone,
-    /// Somebody else has it in hand, or it is in a state that a reboot must not end.
+    /// Another party is acting on it, or it is in a state that a reboot must not end.
     LeftAlone,
-    /// A brake holds.
+    /// Recovery is disarmed or switched off, or the host is in maintenance.
     Held,
     /// Nova's reboot failed.
     Failed,

@@ -1,4 +1,4 @@
-//! What a segment has Nova do, beside choosing targets. Where Masakari has a rule, it has Masakari's name.
+//! Recovery rules of a Nova segment. A rule that Masakari also has keeps Masakari's name.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -9,26 +9,26 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Rules {
-    /// Whether instances are moved that no tag asks it for.
+    /// Whether untagged instances are evacuated too.
     pub evacuate_all_instances: bool,
-    /// The key of an instance's metadata that asks for it.
+    /// The metadata key that opts an instance in to evacuation.
     pub metadata_key: String,
-    /// Whether an instance's image and its host's aggregates may ask for it too. Audit trails are older than this rule.
+    /// Whether an instance's image and its host's aggregates may opt it in too. Older audit trails lack this field.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub ask_images_and_aggregates: bool,
     /// Whether instances in ERROR stay, also those that ran.
     pub ignore_instances_in_error_state: bool,
-    /// Whether a reserved host joins the aggregates of the host that it stands in for.
+    /// Whether a reserved host joins the aggregates of the host that it replaces.
     pub add_reserved_host_to_aggregate: bool,
-    /// Whether a compute service that was taken for down is put to work again, once its host is admitted.
+    /// Whether a compute service that was forced down is brought up again once its host is admitted.
     pub return_hosts: bool,
     /// Whether a compute service is disabled while a monitor says that its process has stopped.
     pub disable_stopped_compute: bool,
     /// Whether an instance is restarted when a monitor says that it crashed.
     pub restart_instances: bool,
-    /// Whether instances are restarted that no tag asks it for.
+    /// Whether untagged instances are restarted too.
     pub process_all_instances: bool,
-    /// The key of an instance's metadata that asks for it.
+    /// The metadata key that opts an instance in to restarts.
     pub restart_metadata_key: String,
     /// How often in an hour an instance is restarted before it is moved too.
     pub max_restart_attempts: u32,
@@ -53,7 +53,7 @@ impl Default for Rules {
 }
 
 impl Rules {
-    /// Returns every rule by its name, with what it says.
+    /// Returns the name and value of every rule.
     pub fn named(&self) -> [(&'static str, String); 11] {
         [
             ("evacuate_all_instances", self.evacuate_all_instances.to_string()),
@@ -76,7 +76,7 @@ impl Rules {
     }
 }
 
-/// The usual ones leave no trace: a release that knows none comes to the same digest.
+/// Default values are not hashed, so that older releases compute the same digest.
 impl Hash for Rules {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.unusual().for_each(|rule| rule.hash(state));

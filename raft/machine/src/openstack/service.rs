@@ -1,4 +1,4 @@
-//! Whether a host takes instances: it may be held in reserve, and Nova has a compute service for it that is to say the same.
+//! Host availability types: reserved hosts, and the matching state of their Nova compute services.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -7,24 +7,24 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ClusterTime, HostId, LogIndex, Millis, Outcome};
 
-/// Whether a host takes instances, and what Nova is still to be told of that.
+/// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Availability {
     /// Whether it is kept free for the instances of a host that dies.
     pub reserve: Reserve,
     /// Whether a monitor said last that its `nova-compute` has stopped.
     pub is_stopped: bool,
-    /// Whether Nova took it for down on our word, and is to take it for up again.
+    /// Whether the cluster forced it down in Nova, and has to bring it up again.
     pub returns: bool,
-    /// How far Nova was told; `None` where there is nothing to tell.
+    /// The pending update of its compute service.
     pub errand: Option<Errand>,
     /// A call about it may still reach Nova until then.
     pub quiet_from: ClusterTime,
-    /// The intent of that call, where it is one alone.
+    /// The intent of that call, if it is the only one in flight.
     pub caller: Option<LogIndex>,
 }
 
-/// A host of which nothing was said leaves no trace: a release that knows none of this comes to the same digest.
+/// The default value is not hashed, so that older releases compute the same digest.
 impl Hash for Availability {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::default() {
@@ -41,20 +41,20 @@ pub enum Reserve {
     No,
     /// It is kept free.
     Reserved,
-    /// It was kept free, and stands in for this host until that one is back.
+    /// It was reserved, and replaces this host until that one is back.
     StandsIn(HostId),
 }
 
-/// That Nova is to be told about a compute service.
+/// A pending update of a compute service in Nova.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
 pub struct Errand {
-    /// The entry that asked for it: its name.
+    /// The entry that requested it, which is also its id.
     pub since: LogIndex,
     /// Its last intent.
     pub intent: Option<LogIndex>,
-    /// Attempts that did not end it.
+    /// Failed attempts.
     pub failures: u32,
-    /// What the last of them saw.
+    /// The outcome of the last one.
     pub trouble: Option<Outcome<ServiceState>>,
     /// The next one waits for this.
     pub not_before: ClusterTime,
@@ -67,20 +67,20 @@ pub enum ServiceStep {
     Reserve,
     /// A person makes it an ordinary host.
     Unreserve,
-    /// It is fenced, and instances of Nova there need a reserved host: one stands in, or they are parked.
+    /// It is fenced and its Nova instances need a reserved host: one replaces it, or they are parked.
     Replace,
-    /// Lets the proposer tell Nova: the intent, committed before the calls. It lives as that of an evacuation does.
+    /// Lets the proposer call Nova. It is committed before the calls, and expires like an evacuation's intent.
     Intent { errand: LogIndex, life: Millis },
-    /// What came of an intent.
+    /// The result of an intent.
     Result { intent: LogIndex, outcome: Outcome<ServiceState> },
 }
 
-/// What a compute service is to be.
+/// The desired state of a compute service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Duty {
     /// Enabled.
     Works,
-    /// Enabled, also where a person disabled it as a spare; before that in the aggregates of the host that is named.
+    /// Enabled, even if an operator disabled it as a spare. It first joins the aggregates of the named host.
     StandsIn { aggregates_of: Option<HostId> },
     /// Disabled, as its host is reserved.
     Reserved,
@@ -88,20 +88,20 @@ pub enum Duty {
     Stopped,
 }
 
-/// What Nova says of a compute service after it was told.
+/// The state of a compute service after an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum ServiceState {
     /// It takes instances.
     Enabled,
     /// It takes none, as was asked.
     Disabled,
-    /// It takes none on somebody else's word, which stays.
+    /// Another party disabled it, and the cluster does not override that.
     DisabledByOthers,
     /// It has not removed what was evacuated from its host.
     NotRestarted,
-    /// Nova does not hear it.
+    /// Nova receives no reports from it.
     Silent,
-    /// Nova takes it for down, and it is for a person to say otherwise.
+    /// It is forced down, and an operator has to bring it up.
     ForcedDown,
 }
 
@@ -110,7 +110,7 @@ pub enum ServiceState {
 pub enum ServiceNews {
     /// Whether it is reserved.
     Reserve(Reserve),
-    /// Nova was told, and says this.
+    /// Its compute service was updated, and has this state.
     Told(ServiceState),
     /// It is admitted, and on probation.
     Returns,

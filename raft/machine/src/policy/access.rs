@@ -40,7 +40,8 @@ impl Tally {
             boot: boot_of(state, host),
             ..Self::default()
         };
-        // Where the settings do not take a new boot for a proof, only a power-off lets the guests of a crashed host move.
+        // Where the settings do not take a new boot for a proof, only a power-off lets the guests of a crashed host
+        // move.
         let needs_off = host.announced_stop().is_none()
             && state.lost_at(host).is_some()
             && state.cluster().is_some_and(|cluster| !cluster.settings.proofs.contains(&ProofClass::NewBootId));
@@ -78,7 +79,8 @@ impl Tally {
         self.silent < self.majority && self.silent + self.off >= self.majority
     }
 
-    /// Returns what speaks against a power-off. One voter that saw the power return is enough: the others may have missed it.
+    /// Returns what speaks against a power-off. One voter that saw the power return is enough: the others may have
+    /// missed it.
     pub(crate) fn objection(&self) -> Option<Hold> {
         if self.reads_off() {
             return None;

@@ -1,10 +1,10 @@
-//! Which hosts may run instances again.
+//! Admission policy: which hosts may run instances again.
 
 use super::report::{Decision, Reason};
 use crate::{Change, ClusterTime, Host, HostState, Millis, State, View};
 
-/// What a leader last heard of a host counts for so long. A majority hears the host, and who has heard nothing for longer
-/// has lost its own line to it.
+/// How long the leader's last heartbeat from a host can delay its admission. A majority receives the host's heartbeats,
+/// so a longer silence means that the leader's own connection is broken.
 const LAST_WORD: Millis = Millis(10_000);
 
 pub(super) fn decide(

@@ -1,15 +1,15 @@
-//! How many hosts a segment may lose before an instance finds no room: the placement of a recovery, asked beforehand.
+//! Failover capacity: how many hosts a segment can lose before an instance cannot be placed.
 
 use std::collections::BTreeMap;
 
 use super::placement::Room;
 use crate::{Destination, Host, HostId, HostState, Instance, Segment, Version};
 
-/// More losses are not tried: the storm brake closes before.
+/// More losses are not tried: the storm limit trips first.
 pub const LOSSES_MAX: usize = 8;
 
-/// Hosts whose loss alone is tried, those that take most with them first. One host with a single large instance may be
-/// too much where heavier ones are not, and a segment of thousands is not one that anybody fills to the last host.
+/// Hosts whose individual loss is simulated, largest first. One host with a single large instance may exceed the
+/// capacity where larger hosts do not, and segments of thousands are not filled to the last host.
 const ALONE_MAX: usize = 500;
 
 /// How many hosts of a segment may be lost.
@@ -21,14 +21,14 @@ pub struct Capacity {
     pub protected: usize,
     /// So many hosts may be lost at once, [`LOSSES_MAX`] at most, and every such instance finds a place.
     pub losses: usize,
-    /// The first loss that is too much, where it was found.
+    /// The first simulated loss that exceeds the capacity, if any.
     pub too_much: Option<TooMuch>,
 }
 
-/// A loss that is too much.
+/// A loss of hosts that exceeds the capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TooMuch {
-    /// The hosts, those that take most with them first.
+    /// The hosts, largest first.
     pub lost: Vec<HostId>,
     /// Instances that would be parked.
     pub parked: usize,
@@ -49,7 +49,7 @@ impl Segment {
 /// Returns how many losses a segment has memory for, of these hosts and instances of the whole cluster.
 /// [`Segment::losses_allowed`] is the other limit.
 ///
-/// Each host is tried alone; of several at once those that take most with them, as free memory and as need.
+/// Simulates the loss of each host alone, then of the largest hosts together. Size is free plus needed memory.
 pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Capacity {
     let members = hosts.iter().filter(|host| host.segment() == Some(&segment.id));
     let room = Room::among(segment, members, instances.iter());

@@ -30,7 +30,8 @@ pub enum DrainStep {
     Stays(&'static str),
 }
 
-/// Plans the drain of a host, highest priority first. `excluded` gives a reason against a target that the log does not know.
+/// Plans the drain of a host, highest priority first. `excluded` gives a reason against a target that the log does not
+/// know.
 pub fn plan_drain<'a>(
     state: &'a State,
     name: &HostId,
@@ -160,7 +161,8 @@ pub(crate) fn target_obstacle(state: &State, segment: &Segment, guest: &Instance
         if let Some(other) = user_of(state, &host.id, file, guest) {
             return Some(format!("uses {} for {}", file.path, other.name));
         }
-        // libvirt creates the copy in a pool. If the owner has none at this path either, a symbolic link may lead to one.
+        // libvirt creates the copy in a pool. If the owner has none at this path either, a symbolic link may lead to
+        // one.
         let (directory, _) = file.path.rsplit_once('/').filter(|_| file.kind == StateKind::Disk)?;
         let lacks = has_pool(state.host(&guest.owner)?, directory) && !has_pool(host, directory);
         lacks.then(|| format!("has no active storage pool at {directory}"))

@@ -1,4 +1,5 @@
-//! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these checks.
+//! Target eligibility: whether a host has what a guest needs. The planner, `doctor` and `instance show` share these
+//! checks.
 
 use std::fmt;
 

@@ -1,4 +1,4 @@
-//! Which lost hosts are fenced, and which fences a new boot has settled.
+//! Fencing policy: which lost hosts are fenced, and which fences a new boot proves.
 
 use super::access::Tally;
 use super::guard::{self, Brakes};
@@ -39,7 +39,7 @@ pub(super) fn decide(
     }
 }
 
-/// Returns why a host is up although a majority does not hear it.
+/// Returns why a host is up although a majority misses its heartbeats.
 fn why_not_lost(state: &State, host: &Host, clock: ClusterTime) -> Option<Reason> {
     if state.planned_stop(host, clock).is_some() {
         return Some(Reason::Host(Hold::PlannedStop));

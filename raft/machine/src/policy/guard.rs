@@ -1,5 +1,5 @@
-//! Brakes: what holds a fence back. The leader asks them before it proposes, and `State::apply` asks them again, so
-//! that they hold across leader changes (promise S5).
+//! Fencing limits: what holds a fence back. The leader checks them before it proposes, and `State::apply` checks them
+//! again, so that they hold across leader changes (promise S5).
 
 use std::collections::BTreeMap;
 
@@ -8,8 +8,8 @@ use super::{CALL_AGAIN, silence_that_condemns};
 use crate::state::is_readmitted_in_place;
 use crate::{ClusterTime, Hold, Host, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
 
-/// The brakes that hold every host of a segment alike. They count hosts and fences, and a decision asks for each lost host of
-/// thousands: each segment is looked at once. MUST NOT outlive the state that it was asked about.
+/// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
+/// MUST NOT outlive the state that it was computed from.
 #[derive(Debug)]
 pub(crate) struct Brakes {
     pub(super) clock: ClusterTime,
@@ -43,7 +43,7 @@ impl Brakes {
     }
 }
 
-/// Returns the first brake that holds the fence of a lost host back.
+/// Returns the first reason that holds the fence of a lost host back.
 ///
 /// A host that rebooted by itself needs no power action: its new boot is the proof, so only `disarm` holds it.
 pub(crate) fn holds(state: &State, host: &Host, brakes: &mut Brakes) -> Option<Reason> {

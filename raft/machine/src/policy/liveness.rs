@@ -1,4 +1,4 @@
-//! From one controller's evidence to its votes.
+//! Liveness policy: turns one controller's evidence into its votes.
 
 use std::collections::BTreeSet;
 
@@ -10,24 +10,24 @@ use crate::{
     State, Uncertainty, Verdict, View, Vote,
 };
 
-/// After its controllers can be reached again an agent needs this long at most until it is heard: a pause between two
-/// calls, a call that goes nowhere, and one that is answered.
+/// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
+/// one that succeeds.
 pub const CALL_AGAIN: Millis = Millis(5000);
 
-/// A host that was silent for longer when an outage began has had three times the time that its agent needs to call again.
+/// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
 const EXCUSED_MAX: Millis = CALL_AGAIN.times(3);
 
-/// A vote that condemns a host which is not lost is cast anew after this long, on the cluster's clock.
+/// A dead vote on a host that is not lost is cast again after this long, on the cluster's clock.
 pub const CAST_AGAIN: Millis = Millis(10_000);
 
-/// Heartbeats that a host misses at least before its silence condemns it.
+/// The fewest heartbeats that a host misses before it is voted dead.
 const BEATS_MISSED_MIN: u64 = 3;
 
-/// Returns this controller's verdicts on the enrolled hosts of which something can be said.
+/// Returns this controller's verdicts on the enrolled hosts for which it has one.
 ///
-/// Silence counts from `view.since` on at the earliest: a controller that just started is patient (rule 19), and so is one
-/// that most hosts were silent to until a moment ago. A host without a verdict keeps the vote that it has. Whoever watches
-/// notes in `view.outage` what [`outage`] says.
+/// Silence counts from `view.since` at the earliest, so a controller that just started waits the full threshold
+/// (rule 19 in deploy/docs/safety.md). So does one that just had an outage. A host without a verdict keeps its vote.
+/// The caller stores the result of [`outage`] in `view.outage`.
 pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
     judge_some(state, view, now, |_, _| true)
 }
@@ -43,7 +43,7 @@ pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: 
     changed_votes(state, controller, votes)
 }
 
-/// Of the hosts that are heard, judges those that are `wanted` in that boot; and all others.
+/// Judges all hosts, except those with a fresh heartbeat that are not `wanted`.
 fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, Heartbeat) -> bool) -> Vec<Vote> {
     let settings = state.settings();
     let judged = |(host, sight)| {
@@ -57,7 +57,7 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
         }
     } else if let Some(outage) = view.outage {
-        // Hosts are not heard again all at once. Those that are still to come were not silent, nobody could hear them.
+        // Hosts do not all reconnect at once. The silence of the remaining ones is still due to the outage.
         votes.retain(|vote| {
             let patience = || silence_max(state, view, &vote.host, &settings).max(CALL_AGAIN);
             let is_excused = || outage.since - last_heard(view, &vote.host) <= EXCUSED_MAX;
@@ -67,13 +67,11 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
     votes
 }
 
-/// Returns the outage of this controller's network that it is in, as far as it can tell: more hosts fell silent at once than
-/// are heard.
+/// Detects an outage of this controller's network: more hosts fell silent at once than still send heartbeats.
 ///
-/// It is asked when a controller judges, and just before a host that was late is heard again: an outage may begin after one
-/// judgement and be over before the next, and for the host that was heard first it lasted longest (found by simulation).
-/// Hosts that fell silent long before the last one are dead for reasons of their own, or a host that is slow would excuse
-/// them for ever.
+/// Call it when judging, and just before recording a late host's heartbeat: an outage may begin and end between two
+/// judgements, and it lasts longest for the host whose heartbeat came first. Hosts that fell silent long before the
+/// last one do not count, or one slow host would excuse dead ones for ever.
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     let settings = state.settings();
     let Hearing { heard, late } = Hearing::of(state, &settings, view, now);
@@ -85,23 +83,23 @@ pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     (at_once.count() > heard).then_some(Outage { since, seen: now })
 }
 
-/// Returns after how long without a heartbeat a host is late, long before its silence condemns it.
+/// Returns after how long without a heartbeat a host is late, which is long before it is voted dead.
 pub fn late_after(heartbeat_interval: Millis) -> Millis {
     Millis(heartbeat_interval.0.saturating_mul(3) / 2)
 }
 
-/// Returns when a host was heard last, or could have been.
+/// Returns the time of a host's last heartbeat, or the start of the view if that is later.
 fn last_heard(view: &View, host: &HostId) -> Millis {
     view.hosts.get(host).map_or(view.since, |sight| view.last_heard(sight))
 }
 
-/// How many hosts are heard, and when those that are late and should be heard were heard last.
+/// The number of hosts that are on time, and the last heartbeat of each host that is unexpectedly late.
 ///
-/// Late is whoever is a heartbeat and a half behind, long before silence condemns. When a network fails, the host that
-/// was heard first is silent for too long first; the others seem well then, and are not heard any more either. Since
-/// silence lasts three intervals and hosts are at most one apart, all of them are late by then (rule 21).
+/// A host is late after one and a half intervals. When a network fails, one host reaches the threshold first, while the
+/// others still seem healthy. The threshold is at least three intervals and hosts are at most one apart, so all of them
+/// are late by then (rule 21 in deploy/docs/safety.md).
 struct Hearing {
-    /// Counted no further than there are late ones: all that is asked is who is more.
+    /// Capped at the number of late hosts, since only the comparison matters.
     heard: usize,
     late: Vec<Millis>,
 }
@@ -109,8 +107,8 @@ struct Hearing {
 impl Hearing {
     fn of(state: &State, settings: &Settings, view: &View, now: Millis) -> Self {
         let late_after = late_after(settings.heartbeat_interval);
-        // A host that is off, on purpose or already dealt with is silent for a reason of its own; one that answers
-        // otherwise can be reached. Any host that is heard shows that this controller can hear.
+        // A host that is off, in maintenance or fenced is expected to be silent, and one that answers probes is
+        // reachable. A heartbeat from any host shows that this controller's network works.
         let should_be_heard = |host: &Host, sight| {
             let vote = judge_host(state, host, sight, settings, view, now);
             let has_a_reason = vote.is_some_and(|vote| match vote.verdict {
@@ -123,7 +121,7 @@ impl Hearing {
             view.of_hosts(state)
                 .filter_map(|(host, sight)| Some((host, sight, sight.heartbeat?, view.last_heard(sight))))
         };
-        // Within its slack an agent does not know yet that it is wanted more often: nobody can tell whether it can be heard.
+        // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
         let late: Vec<Millis> = silences()
             .filter(|(_, _, beat, last)| now - *last > late_after + beat.slack(settings.heartbeat_interval))
             .filter(|(host, sight, ..)| host.enrolment.is_some() && should_be_heard(host, sight))
@@ -134,15 +132,15 @@ impl Hearing {
     }
 }
 
-/// Returns the longest silence of a host that does not condemn it.
+/// Returns how long a host may be silent before it is voted dead.
 ///
-/// Settings that ask for heartbeats more often are in force before the agents know: an agent learns it with the answer
-/// to its next one, which it sends when the former settings said.
+/// A shorter heartbeat interval is in force before the agents know: each learns it from the answer to its next
+/// heartbeat, which it sends at the old interval.
 pub(super) fn silence_max(state: &State, view: &View, host: &HostId, settings: &Settings) -> Millis {
     silence_wanted(state, state.host(host), settings) + view.slack(host, settings.heartbeat_interval)
 }
 
-/// Returns the silence that condemns a host whose agent knows how often heartbeats are wanted.
+/// Returns the silence after which a host is voted dead, once its agent knows the current heartbeat interval.
 pub fn silence_that_condemns(state: &State, host: &Host) -> Millis {
     silence_wanted(state, Some(host), &state.settings())
 }
@@ -166,8 +164,8 @@ pub(crate) fn silence_min(settings: &Settings) -> Millis {
 
 /// Returns the hosts whose BMC should be asked now whether the power is off.
 ///
-/// Only hosts that are admitted, enrolled with a device, and whose heartbeats are late. One that a monitor reports dead is
-/// suspect as soon as a heartbeat is missing.
+/// Only hosts that are admitted, enrolled with a device, and whose heartbeats are late. One that a monitor reports dead
+/// is suspect as soon as a heartbeat is missing.
 pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
     let settings = state.settings();
     let reported: BTreeSet<&HostId> = state.reported_dead().collect();
@@ -197,10 +195,9 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
 
 /// Returns the votes that differ from what this controller has in the log.
 ///
-/// Not having seen a host since a restart is no news about it: a committed vote that condemns stays (rule 19). Hearing
-/// a host that the majority has lost meanwhile is news: it tells this controller from one that died before. So is a
-/// verdict that still condemns a host which others do not condemn, or that alone says of a host that it lives: a vote that
-/// nobody repeats counts no more.
+/// A committed dead vote stays if the host was merely not seen since a restart (rule 19 in deploy/docs/safety.md). An
+/// alive vote is repeated after the host becomes lost, which distinguishes this controller from one that died earlier.
+/// A minority vote, dead or alive, is repeated too, because it would otherwise expire.
 pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) -> Vec<Vote> {
     let changed = |mut vote: Vote| {
         let Some(host) = state.host(&vote.host) else { return Some(vote) };
@@ -212,7 +209,8 @@ pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) 
     votes.into_iter().filter_map(changed).collect()
 }
 
-/// Combines a verdict with what this controller had committed before its timers restarted; `None` keeps the committed vote.
+/// Combines a verdict with what this controller had committed before its timers restarted; `None` keeps the committed
+/// vote.
 fn after(state: &State, host: &Host, cast: Verdict, vote: &Vote) -> Option<Verdict> {
     let Evidence { heartbeat_age, ping_age, health_age, power, .. } = vote.evidence;
     let silent_for = [heartbeat_age, ping_age, health_age].into_iter().flatten().min();
@@ -252,7 +250,7 @@ fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdic
     }
 }
 
-/// Returns whether a verdict condemns a host that is not lost.
+/// Returns whether a verdict counts as dead for a host that is not lost.
 fn condemns_alone(host: &Host, verdict: Verdict) -> bool {
     host.up_boot().is_some_and(|admitted| match verdict {
         Verdict::Alive { boot } => boot != admitted,

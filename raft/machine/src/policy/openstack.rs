@@ -1,4 +1,4 @@
-//! Why instances of Nova are where they are. What is asked of Nova stands in the state's own work.
+//! Nova policy: proposes reserved hosts, and reports what evacuations wait for. Calls to Nova come from `State::work`.
 
 use super::report::{Decision, Reason};
 use crate::state::unclear_since;
@@ -17,7 +17,7 @@ pub(super) fn decide(state: &State, decision: &mut Decision) {
         if let Some(why) = row.trouble.clone() {
             decision.report.note(&row.host, Reason::WaitsForNova { why });
         }
-        // Whoever reads this may be about to power the host on.
+        // An operator who reads this may be about to power the host on.
         let moving = state.moving(row);
         if moving > 0 {
             decision.report.note(&row.host, Reason::InstancesMove { instances: moving });

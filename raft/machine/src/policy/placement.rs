@@ -1,15 +1,15 @@
-//! Room: how much memory each host has left, and which host takes an instance.
+//! Placement: tracks each host's free memory, and chooses the target for an instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod, Reserve, Segment, State};
 
-/// The healthy hosts of one segment with what is free on them, as planned so far.
+/// The healthy hosts of one segment with their free memory, as planned so far.
 #[derive(Clone)]
 pub(super) struct Room {
     method: RecoveryMethod,
     hosts: BTreeMap<HostId, Free>,
-    /// Those of them that are reserved, or stand in.
+    /// Those of them that are reserved, or replace a dead host.
     reserve: BTreeMap<HostId, Reserve>,
 }
 
@@ -22,13 +22,13 @@ struct Free {
 }
 
 impl Room {
-    /// Returns the room in a segment. A host without heartbeats is no target, but that is for `healthy` to say.
+    /// Returns the targets in a segment. `healthy` must exclude hosts without heartbeats.
     pub(super) fn of(state: &State, segment: &Segment, healthy: impl Fn(&Host) -> bool) -> Self {
         let members = state.hosts().filter(|host| host.segment() == Some(&segment.id) && healthy(host));
         Self::among(segment, members, state.instances())
     }
 
-    /// Returns the room on those of these hosts that take instances.
+    /// Returns the targets among these hosts.
     pub(super) fn among<'a>(
         segment: &Segment,
         members: impl Iterator<Item = &'a Host>,
@@ -69,7 +69,7 @@ impl Room {
         self.hosts.retain(|id, _| !lost.contains(&id));
     }
 
-    /// Takes room for an instance on the host with most memory left of those that the method likes best, or says why there is none.
+    /// Places an instance on the host with the most free memory in the method's best pool, or returns why it is parked.
     ///
     /// `None` means that a target exists and has as many starts in flight as allowed: ask again when one has ended.
     pub(super) fn take(&mut self, instance: &Instance, not: Option<&HostId>, starts_max: u32) -> Option<Destination> {
@@ -113,7 +113,8 @@ impl Room {
             let reserve = self.reserve.get(id).unwrap_or(&Reserve::No);
             let mut pools = self.method.pools().iter().enumerate();
             let ranked = pools.find_map(|(at, pool)| Some((at, pool.rank(reserve, &instance.owner)?)));
-            // Under every method a host that is back may have what nobody took from it (rule 41).
+            // Under every method a host that is back may take its own unplaced instances (rule 41 in
+            // deploy/docs/safety.md).
             let ranked = ranked.or_else(|| (*id == instance.owner).then_some((usize::MAX, 0)))?;
             // A host that flaps is still better than none.
             Some((self.hosts.get(id)?.is_quarantined, ranked))

@@ -1,9 +1,9 @@
-//! Controllers that run on hosts. Whoever cuts the power of such a host takes them with it, and a quorum must remain
-//! (rule 27).
+//! Quorum protection: fencing a host also kills the controllers on it, and a quorum must remain (rule 27 in
+//! deploy/docs/safety.md).
 //!
-//! None condemns the host that it runs on, and says so once the agent there is silent (see [`super::judge`]). Until then it may be
-//! anybody who still hears it. A controller knows its host by the boot that both are in: one that started in a later
-//! boot, in which no agent was heard, is not told from those elsewhere.
+//! A controller never votes its own host dead; it votes `RunsThere` once the agent is silent (see [`super::judge`]).
+//! Until then any voter that sees the host alive may be on it. A controller recognizes its host by the boot id, so one
+//! that started in a later boot, from which no agent has reported, is assumed to run elsewhere.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::guard;
 use super::report::Reason;
 use crate::{BootId, ControllerId, Host, HostId, HostState, State, Uncertainty, Verdict, View};
 
-/// The voters that answer the leader and keep their power, as far as it is decided.
+/// The voters that answer the leader and survive the fences decided so far.
 #[derive(Debug)]
 pub(super) struct Standing(BTreeSet<ControllerId>);
 
@@ -25,7 +25,8 @@ impl Standing {
         Self(standing)
     }
 
-    /// Returns why a lost host's power may not be cut: a controller that may be there is needed. Otherwise it counts as cut.
+    /// Returns why a lost host's power may not be cut: a controller that may be there is needed. Otherwise it counts as
+    /// cut.
     pub(super) fn holds(&mut self, state: &State, host: &Host) -> Option<Reason> {
         if !guard::needs_power(state, host) {
             return None;
@@ -42,10 +43,10 @@ impl Standing {
     }
 }
 
-/// Returns the host under a controller that runs in this boot, once it is lost or being fenced.
+/// Returns the host of a controller that runs in this boot, if that host is lost or being fenced.
 ///
-/// Whoever leads there hands over before anything else: the fence would end its own executor, and everybody would wait for
-/// the next leader and for the permit of the last.
+/// A leader there first transfers leadership: the fence would kill its own executor, and the cluster would wait for an
+/// election and for the old permit to expire.
 pub fn lost_under(state: &State, boot: BootId) -> Option<&HostId> {
     state.falling_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
 }
@@ -70,7 +71,7 @@ pub(super) fn boot_of(state: &State, host: &Host) -> Option<BootId> {
 
 fn may_be_on(state: &State, host: &Host, voter: ControllerId) -> bool {
     host.votes.get(&voter).is_some_and(|vote| match vote.verdict {
-        // After an order, a controller on the host says so even while it hears the agent.
+        // After an order, a controller on the host votes `RunsThere` even while it receives heartbeats.
         Verdict::Alive { boot } => {
             boot_of(state, host) == Some(boot) && host.life.order.is_none_or(|order| vote.at < order.at)
         }

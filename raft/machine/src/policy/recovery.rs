@@ -1,4 +1,4 @@
-//! Where the instances of fenced hosts go, in priority order.
+//! Recovery planner: chooses targets for the instances of fenced hosts, in priority order.
 
 mod auto;
 mod auto_priority;
@@ -69,7 +69,7 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     }
 }
 
-/// Hosts among which a target is looked for.
+/// A class of candidate targets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Pool {
     /// Those that are not kept free.
@@ -91,8 +91,8 @@ impl RecoveryMethod {
 }
 
 impl Pool {
-    /// Returns how soon a host is given an instance of `dead`, the lowest first; `None` where it is not of this pool. One reserved
-    /// host is filled before the next is used up, and the room that another dead host counts on comes last.
+    /// Returns a host's rank as a target for instances of `dead`, lowest first; `None` if it is not in this pool. One
+    /// reserved host is filled before the next is used, and the replacement of another dead host comes last.
     pub(crate) fn rank(self, reserve: &Reserve, dead: &HostId) -> Option<u8> {
         match (self, reserve) {
             (Self::Ordinary, Reserve::Reserved) | (Self::Reserved, Reserve::No) => None,
@@ -104,21 +104,21 @@ impl Pool {
     }
 }
 
-/// What hosts have listed, asked about one instance after the other.
+/// Lookup of instances in the hosts' inventories.
 struct Lists<'a> {
     state: &'a State,
-    /// Hardly any instance that moves is still listed, and only for those each host is looked at.
+    /// Few instances in recovery are still listed, and only those need a scan of all hosts.
     listed: BTreeSet<InstanceId>,
 }
 
 impl<'a> Lists<'a> {
-    /// Returns the host that an instance is to be settled on, because it runs there.
+    /// Returns the host that already runs an instance, and so becomes its owner.
     fn runs_on(&self, instance: &Instance) -> Option<&'a Host> {
         if self.listed.contains(&instance.id) { runs_since(self.state, instance) } else { None }
     }
 
-    /// Returns a host that may still run an instance, beside the one to settle it on: it is being stopped there, or has not
-    /// listed what is there now, or that host's own fence decides, or a person.
+    /// Returns any other host that may still run an instance. Recovery waits for a stop there, a new inventory, that
+    /// host's own fence, or an operator.
     fn copy_elsewhere(&self, instance: &Instance) -> Option<&'a Host> {
         if !self.listed.contains(&instance.id) {
             return None;
@@ -128,7 +128,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// `None` means that it is not the time to say: too many starts are in flight, or the pause after a refusal lasts.
+/// `None` defers the decision: too many starts are in flight, or the backoff after a refusal lasts.
 fn destination(
     lists: &Lists<'_>,
     healthy: impl Fn(&Host) -> bool,
@@ -143,7 +143,8 @@ fn destination(
     if let Some((host, boot)) = lists.runs_on(instance).and_then(|host| Some((host.id.clone(), host.up_boot()?))) {
         return Some(Destination::Host { host, boot });
     }
-    // A host that left its segment died: a person said so. Whoever puts it back says where its instances may go.
+    // An operator confirmed the death of a host without a segment. Its instances have no targets until it is in one
+    // again.
     let Some(segment) = segment else { return Some(Destination::Parked(Parking::NoHost)) };
     let segment = state.segment(segment)?;
     if !segment.evacuation_enabled {

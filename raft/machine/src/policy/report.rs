@@ -1,4 +1,4 @@
-//! Why the policy decided or held back.
+//! Policy decisions, and the reasons for holding an action back.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -36,7 +36,7 @@ pub enum Reason {
     NoFencingLevel,
     /// As many fences as allowed are in flight.
     FencesInFlight { in_flight: u32, max: u32 },
-    /// The storm brake is closed; `arm` opens it.
+    /// The storm limit has tripped; `arm` resets it.
     StormBrake,
     /// Too few hosts of the segment would stay healthy.
     MinimumHealthy { healthy: u32, hosts: u32, percent: u8 },
@@ -46,7 +46,7 @@ pub enum Reason {
     WaitsForPermits,
     /// Its instances have not all left.
     WaitsForInstances { left: u32 },
-    /// Fewer than a majority of controllers hear its present boot.
+    /// Fewer than a majority of controllers receive heartbeats of its present boot.
     WaitsForHeartbeats { heard: u32, needed: u32 },
     /// Every level was tried without a proof; a person is needed.
     NeedsHuman { token: Token },
@@ -54,19 +54,19 @@ pub enum Reason {
     ProofNotEnough { proof: Proof },
     /// A host has listed instances that are to move in a boot that is not proven over: they may still run there.
     WaitsForCopies { instances: u32, host: HostId },
-    /// Most controllers do not hear a host that is up, and too few of them can say that it is dead.
+    /// Most controllers miss the heartbeats of a host that is up, but too few of them can vote it dead.
     NobodyCanTell { host: HostId },
     /// Controllers may run on it, and without them too few would remain for a quorum.
     BreaksQuorum { remain: u32, needed: u32 },
     /// An instance found no place.
     Parked { instances: u32, why: Parking },
-    /// Nova did not say yet what it has on the host.
+    /// Nova has not listed the host's instances yet.
     WaitsForNova { why: Outcome<()> },
     /// Nova does not move instances.
     InstancesStay { instances: u32, why: Stay },
     /// Nova is to move instances, or does.
     InstancesMove { instances: u32 },
-    /// The host's compute service is not yet what it is to be.
+    /// The host's compute service has not reached its desired state.
     WaitsForService { why: Outcome<ServiceState> },
     /// The evidence, the segment or an operator speaks against a power-off.
     Host(Hold),

@@ -1,4 +1,4 @@
-//! What one controller concludes from its evidence, and what the leader proposes.
+//! Policy tests: a controller's verdicts, and the leader's proposals.
 
 mod capacity;
 mod evidence;

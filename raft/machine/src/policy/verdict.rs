@@ -59,7 +59,8 @@ impl Case<'_> {
         // A controller never votes to fence the machine it runs on; the others must form the majority.
         let runs_here = view.boot.is_some() && boot_of(state, host) == view.boot;
         if let Some(beat) = fresh(sight, settings, now) {
-            // A host that is heard is powered off only by an order or after a wrong proof. The leader must know who goes with it.
+            // A live host is powered off only by an order or after a wrong proof. The leader must know which
+            // controllers run on it.
             let is_at_stake =
                 host.life.order.is_some() || (state.protects_hosts() && state.proven_fence(host).is_some());
             let goes_with_it = runs_here && is_at_stake && view.boot == Some(beat.boot);

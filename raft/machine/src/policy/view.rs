@@ -1,4 +1,4 @@
-//! One controller's evidence: volatile, its own, never trusted alone.
+//! Local view: one controller's volatile evidence about hosts, never trusted alone.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,9 +12,9 @@ use crate::{
 pub struct View {
     /// Since when this controller watches: silence from before does not count.
     pub since: Millis,
-    /// The boot of the machine that this controller runs on, where it is known: a host in that boot is under its feet.
+    /// The boot of the machine that this controller runs on, if known. A host with that boot is its own machine.
     pub boot: Option<BootId>,
-    /// The last outage of this controller's network. Whom it did not hear for that reason it does not condemn.
+    /// The last outage of this controller's network. Hosts are not voted dead for the silence that it caused.
     pub outage: Option<Outage>,
     /// When this controller became leader and at which cluster time; `None` while it is not.
     pub leading: Option<(Millis, ClusterTime)>,
@@ -29,7 +29,7 @@ pub struct View {
 /// An outage of one controller's network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Outage {
-    /// When the last of the hosts that fell silent was heard.
+    /// The latest heartbeat among the hosts that fell silent.
     pub since: Millis,
     /// When they were last seen to be silent.
     pub seen: Millis,
@@ -61,7 +61,7 @@ pub struct Heartbeat {
     pub boot: BootId,
     /// When heartbeats of this boot began to arrive without a gap.
     pub steady_since: Millis,
-    /// Its agent sends the next one after this long, as far as it had been told by then.
+    /// The heartbeat interval that its agent was using.
     pub next_within: Millis,
     /// When it was sent, on the host's clock.
     pub sent: Millis,
@@ -74,14 +74,14 @@ impl Heartbeat {
         Announcement { boot: self.boot, sent: self.sent, stop: self.stop }
     }
 
-    /// Returns how much longer than the interval that is wanted now the next one may take: an agent learns with the answer
-    /// to a heartbeat how often they are wanted.
+    /// Returns by how much the next heartbeat may exceed the configured interval: an agent learns of a change only from
+    /// the answer to a heartbeat.
     pub fn slack(&self, heartbeat_interval: Millis) -> Millis {
         self.next_within - heartbeat_interval
     }
 }
 
-/// One look at a BMC: the same state read twice, in separate sessions.
+/// One poll of a BMC: the same state read twice, in separate sessions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PowerReading {
     /// When the first of the two readings was asked for.
@@ -113,15 +113,15 @@ impl View {
             Some(Heartbeat { at, boot, steady_since, next_within: Millis::ZERO, sent: Millis::ZERO, stop: None });
     }
 
-    /// Notes after how long the agent of a host that was just heard sends the next heartbeat; more than may be set is not
-    /// believed, or its host would never be missed.
+    /// Records the interval that the last heartbeat announced. It is capped at the largest valid setting, or the host
+    /// might never be missed.
     pub fn next_within(&mut self, host: &HostId, time: Millis) {
         if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
             beat.next_within = time.min(HEARTBEAT_INTERVAL_MAX);
         }
     }
 
-    /// Notes when the heartbeat that was just heard was sent, and whether it announces a stop.
+    /// Records when the last heartbeat was sent, and whether it announces a stop.
     pub fn announced(&mut self, host: &HostId, sent: Millis, stop: Option<StopKind>) {
         if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
             (beat.sent, beat.stop) = (sent, stop);
@@ -139,8 +139,8 @@ impl View {
         }
     }
 
-    /// Returns every host of the state with what was seen of it. Both are in the order of their names, so nothing is looked up,
-    /// and no row is read: whoever asks the sight first passes ten thousand hosts that are well without a look at them.
+    /// Returns every host with its observation. Both maps are sorted by name, so this merges them without lookups; a
+    /// caller that filters on the observation skips ten thousand healthy hosts without reading their rows.
     pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
         const UNSEEN: Sight =
             Sight { heartbeat: None, ping: None, health: None, power: None, powered_on: None, probe_failed: None };
@@ -151,7 +151,7 @@ impl View {
         })
     }
 
-    /// Returns when a host was heard last, or could have been.
+    /// Returns the time of a host's last heartbeat, or `since` if that is later.
     pub fn last_heard(&self, sight: &Sight) -> Millis {
         sight.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
     }

@@ -1,4 +1,4 @@
-//! From one committed entry to what it changes.
+//! Command dispatch: applies one committed entry, and records its events and its reply.
 
 use std::collections::BTreeSet;
 
@@ -210,7 +210,8 @@ fn with_cluster(state: &mut State, change: impl FnOnce(&mut Cluster)) -> Result<
     Ok(())
 }
 
-/// The brake closes in the log, where the next leader finds it closed; only `arm` opens it (rule 23).
+/// The trip is replicated, so that it survives a leader change; only `arm` resets it (rule 23 in
+/// deploy/docs/safety.md).
 fn close_storm_brake(state: &mut State, at: LogIndex, change: &Change) -> Vec<Event> {
     let Change::FenceDecide { host, .. } = change else { return Vec::new() };
     match state.cluster.get_mut(&()) {

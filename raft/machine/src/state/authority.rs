@@ -1,11 +1,11 @@
-//! Which certificate authority signs, once the first one was replaced, and who has still to renew under it.
+//! CA rotation state: the authority that signs, and the members that have yet to renew under it.
 //!
 //! ```text
 //!   one authority ──Begin──▶ the next signs, both are trusted ──Shown, by every member──▶ ──Retire──▶ one authority
 //! ```
 //!
-//! An agent that is shut out looks like a dead host. So nothing here shuts a member out: whoever is to be left behind is revoked
-//! or removed first, under the safeguards of that.
+//! An agent that is locked out looks like a dead host, so a rotation never locks a member out. A member that will not
+//! renew must first be revoked or removed, with the checks of those commands.
 
 use std::collections::BTreeSet;
 
@@ -17,11 +17,11 @@ use crate::{
     Actor, AuthorityStage, AuthorityStep, Event, HostId, JoinTokenId, LogIndex, Rejected, Reply, SealedAuthority,
 };
 
-/// Members that a refusal names; it is kept with its request.
+/// Members named in a rejection, which is stored with its request.
 const NAMED_MAX: usize = 8;
 
-/// Agents that are told of another authority within one heartbeat, on average. Each costs handshakes and a signature: all of a
-/// large fleet at once would keep controllers from hearing heartbeats.
+/// Agents that are asked to renew per heartbeat interval, on average. Each costs handshakes and a signature: a large
+/// fleet at once would starve the processing of heartbeats.
 const RENEWALS_PER_BEAT: u64 = 16;
 
 /// The authority that signs. A cluster that has its first one has no such record.
@@ -38,9 +38,9 @@ pub struct AuthorityRecord {
 /// A rotation that is under way.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Rotation {
-    /// The certificate by which the old authority vouches for the next, and the old one's own.
+    /// The next authority's certificate cross-signed by the old one, and the old one's own.
     pub bridge: String,
-    /// Who showed a certificate of the next one.
+    /// The members that presented a certificate of the next authority.
     pub renewed: BTreeSet<Actor>,
     /// The join tokens that name the old one, and end with it.
     pub join_tokens: Vec<JoinTokenId>,
@@ -61,9 +61,9 @@ impl State {
         controllers.chain(agents).chain(people).filter(|member| !rotation.renewed.contains(member)).collect()
     }
 
-    /// Returns the entry that the signer of an agent's certificate must have known, as the answer to one heartbeat tells it.
+    /// Returns, for the answer to one heartbeat, the entry that the agent's certificate must postdate.
     ///
-    /// Agents take turns to hear of another authority.
+    /// Renewals after a CA rotation are staggered over heartbeats.
     pub fn renewal_wanted(&self, host: &HostId, beat: u64) -> Option<LogIndex> {
         let own = self.certificates_of(&Actor::Agent(host.clone())).and_then(|row| row.renewed);
         let Some(authority) = self.authority() else { return own };

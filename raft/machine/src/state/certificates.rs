@@ -1,5 +1,5 @@
-//! Whose certificates are good. The log knows none of them: each names an entry that its signer knew, and what stands here is
-//! about all that name an earlier one.
+//! Certificate revocation and renewal. The log stores no certificates: each carries the log index that its signer knew,
+//! and a record here applies to all of a member's certificates with an earlier index.
 
 use serde::{Deserialize, Serialize};
 
@@ -18,12 +18,12 @@ pub struct Certificates {
     pub refused: Option<LogIndex>,
     /// Those whose signer did not know this entry are to be renewed at once.
     pub renewed: Option<LogIndex>,
-    /// Whether nobody has heard this agent's host again since its certificates were refused.
+    /// Whether this agent's host has been silent ever since its certificates were revoked.
     pub is_silent: bool,
 }
 
 impl Certificates {
-    /// Returns the record of a member about whom nothing is said.
+    /// Returns an empty record.
     pub fn new(of: Actor) -> Self {
         Self { of, joined: false, refused: None, renewed: None, is_silent: false }
     }
@@ -34,10 +34,10 @@ impl Certificates {
     }
 }
 
-/// Takes a person in, unless another one has the name.
+/// Registers a person, unless the name is taken.
 pub(super) fn join_person(state: &mut State, person: Actor, name: &PersonId) -> Result<Event, Rejected> {
     let known = state.certificates.get(&person).cloned();
-    // Who founded the cluster never joined, and has acted: somebody made the token that is used here.
+    // The founder never joined, but appears in the events: an operator created the token that is used here.
     let has_acted = || state.events.values().any(|kept| kept.by == person);
     let is_taken = known.as_ref().map_or_else(has_acted, |row| row.joined);
     let mut row = known.unwrap_or_else(|| Certificates::new(person.clone()));
@@ -76,7 +76,7 @@ fn check(state: &State, of: &Actor, end: CertificatesEnd) -> Result<(), Rejected
         (Actor::Controller(id), _) if state.cluster().is_none_or(|cluster| *id > cluster.last_controller) => {
             Err(Rejected::Invalid(format!("{id} never joined; 'quorumfence member list' shows who did")))
         }
-        // It would hear on, and one that votes would be missing.
+        // It would keep receiving the log, and a voter would be missing from the quorum.
         (Actor::Controller(id), CertificatesEnd::Refused) => Err(Rejected::Invalid(format!(
             "{id} is heard while it is a member; take it out with 'quorumfence member demote {id}' and 'quorumfence member \
              remove {id}'"
@@ -98,14 +98,14 @@ fn check(state: &State, of: &Actor, end: CertificatesEnd) -> Result<(), Rejected
     }
 }
 
-/// Notes that a host is heard.
+/// Records that a host is alive again.
 pub(super) fn heard(state: &mut State, host: &HostId) {
     if let Some(row) = state.certificates.get_mut(&Actor::Agent(host.clone())) {
         row.is_silent = false;
     }
 }
 
-/// Refuses to judge a host again whose agent cannot speak, or has not spoken since it could not.
+/// Refuses to resume monitoring a host whose agent is revoked, or has been silent since its revocation.
 pub(super) fn check_heard(state: &State, host: &HostId) -> Result<(), Rejected> {
     let Some(row) = state.hosts.get(host) else { return Ok(()) };
     if row.agent_joined {

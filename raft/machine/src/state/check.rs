@@ -1,4 +1,4 @@
-//! Is the state consistent with itself? Empty is the only good answer.
+//! Invariant checks: finds inconsistencies in the replicated state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -6,7 +6,7 @@ use std::fmt;
 use super::{HostState, RecoveryStage, Stage, State};
 use crate::{ControllerId, HostId, InstanceId, Token};
 
-/// One way in which a state contradicts itself.
+/// A violated invariant of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Flaw {
     /// A host's state names a fence that does not exist or is another host's.
@@ -25,7 +25,7 @@ pub enum Flaw {
     Forgotten { instance: InstanceId, host: HostId },
     /// A vote of a controller that is no voter counts.
     StrangeVote { host: HostId, controller: ControllerId },
-    /// It is the turn of a controller that is no voter to carry out a fence, or anybody's turn at one that is proven.
+    /// A fence is assigned to a non-voter, or is still assigned although it is proven.
     StrangeExecutor { token: Token, controller: ControllerId },
     /// An evacuation rests on a fence that is not proven, or is another host's (promise S2).
     EvacuationWithoutProof { host: HostId, fence: Token },

@@ -12,10 +12,10 @@ use crate::{
     Reply, RequestId, Role, Version,
 };
 
-/// Why a cluster does not fence that nobody has armed or disarmed yet.
+/// The `armed_reason` of a cluster that was never armed or disarmed.
 pub const NEVER_ARMED: &str = "a new cluster observes until it is armed";
 
-/// Why a cluster fences that armed itself.
+/// The `armed_reason` of a cluster that armed itself again.
 pub(crate) const REARMED: &str = "the time for which it was disarmed is over";
 
 /// Answered requests that are kept, so that a client's retry gets its first answer.
@@ -35,10 +35,10 @@ pub struct Cluster {
     pub armed: bool,
     /// Why it is armed or not, in the last operator's words.
     pub armed_reason: String,
-    /// The storm brake's closing; only `arm` opens it.
+    /// The entry that tripped the storm limit; only `arm` resets it.
     pub storm: Option<LogIndex>,
-    /// When fences were decided, oldest first; those that left the longest storm window that there may be go at the next
-    /// decision.
+    /// When fences were decided, oldest first; those that left the longest storm window that there may be go at the
+    /// next decision.
     pub decided: Vec<ClusterTime>,
     /// The settings.
     pub settings: Settings,
@@ -71,7 +71,7 @@ impl Rearm {
     }
 }
 
-/// Without a time it leaves no trace: a release that knows none comes to the same digest.
+/// `None` is not hashed, so that older releases compute the same digest.
 impl Hash for Rearm {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if let Some(at) = self.0 {
@@ -108,10 +108,10 @@ pub struct JoinToken {
     pub revoked: bool,
 }
 
-/// Whether a join token admits anybody.
+/// Whether a join token can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum JoinTokenState {
-    /// It does.
+    /// It can.
     Valid,
     /// An operator ended it.
     Revoked,
@@ -122,7 +122,7 @@ pub enum JoinTokenState {
 }
 
 impl JoinToken {
-    /// Returns whether it admits anybody at this time.
+    /// Returns whether it can be used at this time.
     pub fn state(&self, clock: ClusterTime) -> JoinTokenState {
         if self.revoked {
             JoinTokenState::Revoked
@@ -181,7 +181,7 @@ pub(super) fn disarm_for(state: &mut State, reason: &str, lasts: Millis) -> Effe
     Ok((Reply::Done, vec![Event::Disarmed { reason: reason.into() }, Event::RearmPlanned { after: lasts }]))
 }
 
-/// Looks at the time again: somebody may have disarmed anew since the leader did.
+/// Checks the deadline again: an operator may have extended it since the leader proposed this.
 pub(super) fn rearm(state: &mut State) -> Effect {
     let cluster = state.cluster.get_mut(&()).ok_or(Rejected::NoCluster)?;
     if !cluster.rearm.is_due(cluster.clock) {

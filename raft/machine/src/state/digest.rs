@@ -1,4 +1,4 @@
-//! A fingerprint of the state: FNV-1a over 128 bits, fed in a fixed byte order.
+//! State digest: FNV-1a over 128 bits, fed in a fixed byte order.
 //!
 //! It shows that replicas agree; it is no defence against anybody who forges a state.
 
@@ -28,8 +28,7 @@ pub(super) fn digest(state: &State) -> Digest {
         };
     }
     feed!(cluster, controllers, join_tokens, segments, hosts, instances, fences, requests, events);
-    // A state in which nothing is said about certificates has the fingerprint that earlier versions give it. So has one
-    // without notifications, or without evacuations.
+    // The following tables are hashed only if they have rows, so that older releases compute the same digest.
     if state.certificates.len() > 0 {
         feed!(certificates);
     }
@@ -58,7 +57,7 @@ pub(super) fn of(value: &impl Hash) -> Digest {
 const OFFSET: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
 const PRIME: u128 = 0x0000_0000_0100_0000_0000_0000_0000_013b;
 
-/// Feeds integers as little-endian bytes of fixed width, so that the machine's word does not show.
+/// Feeds integers as little-endian bytes of fixed width, so that the digest is the same on every architecture.
 struct Fnv(u128);
 
 impl Hasher for Fnv {

@@ -1,4 +1,4 @@
-//! What the log knows of a host from its agent.
+//! Agent facts: the replicated summary of a host's reports.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,10 +9,10 @@ use crate::{
     Added, AgentReport, BootId, HostDetails, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, SystemUuid,
 };
 
-/// Boots that are remembered: a report is not under way for longer than it takes to boot so often.
+/// Boots that are remembered. No report is delayed for as long as this many reboots take.
 const EARLIER_BOOTS_MAX: usize = 16;
 
-/// What an agent says about its host.
+/// The summary of an agent's reports about its host.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AgentFacts {
     /// The running boot.
@@ -29,19 +29,20 @@ pub struct AgentFacts {
     pub moving: BTreeSet<InstanceId>,
     /// Those of them that a live migration has brought, or is bringing.
     pub brought: BTreeSet<InstanceId>,
-    /// What the boots that were followed by another ran when they were heard last, from the admitted one on.
+    /// The instances that earlier boots, from the admitted one on, last reported as running.
     pub ran_before: BTreeSet<InstanceId>,
-    /// What a live migration was bringing to those boots then, and was not seen to run there, or not since its owner had it again.
+    /// The instances that were migrating to those boots and were not seen running there, or not since their owner had
+    /// them again.
     pub came_before: BTreeSet<InstanceId>,
-    /// Whether its disk does not keep what it refuses: it could not answer a start with no, so it is no target.
+    /// The agent cannot persist refusals, so it could not safely refuse a start and is not a recovery target.
     pub cannot_refuse: bool,
-    /// When it listed what runs there, on the host's own clock.
+    /// When the inventory was taken, on the host's own clock.
     pub listed: Millis,
-    /// The entry that the agent had been told of before it listed what runs there; `None` where the agent did not say.
+    /// The last entry that the agent knew of before it took the inventory, if reported.
     pub as_of: Option<LogIndex>,
-    /// The entry that brought the list.
+    /// The entry that committed the inventory.
     pub list_at: LogIndex,
-    /// The entry by which a quorum heard this boot again after it had been lost; 0 where none did.
+    /// The entry that made this boot up again after it was lost; 0 if there is none.
     pub heard_again_at: LogIndex,
     /// Boots that are over: those that it reported before, the last one last, and the present one once that is proven.
     pub earlier: Vec<BootId>,
@@ -51,7 +52,7 @@ pub struct AgentFacts {
 }
 
 impl AgentFacts {
-    /// Returns what is known after a report that counts.
+    /// Returns the facts after an accepted report.
     pub(super) fn after(before: Option<Self>, at: LogIndex, report: &AgentReport) -> Self {
         let here = |row: &&InstanceReport| row.state.is_here();
         let running: BTreeSet<InstanceId> = report.instances.iter().filter(here).map(|row| row.id).collect();
@@ -95,13 +96,13 @@ impl AgentFacts {
         facts
     }
 
-    /// Returns whether the list was made since the host was heard again. What was moved while nobody heard it is missing in an
-    /// older one. Only a log of old has lists that do not say how old they are, and is applied as it was.
+    /// Returns whether the inventory postdates the host's return from being lost; an older one misses migrations in
+    /// between. Inventories without `as_of` occur only in old logs, which must replay unchanged.
     pub fn is_current(&self) -> bool {
         self.as_of.is_none_or(|as_of| self.heard_again_at <= as_of)
     }
 
-    /// Returns an entry that came after every list with an instance here; `None` where no list is known that had it.
+    /// Returns an entry that postdates every inventory of this host with the instance; `None` if none had it.
     pub(super) fn listed_until(&self, instance: &InstanceId) -> Option<LogIndex> {
         let before = self.ran_before.contains(instance).then_some(self.boot_at);
         self.running.contains(instance).then_some(self.list_at).max(before)
@@ -112,8 +113,7 @@ impl AgentFacts {
         self.running.contains(instance) && !self.moving.contains(instance)
     }
 
-    /// Returns what a boot of this host and those before it, from the admitted one on, ran when they were heard last, as far
-    /// as it is known.
+    /// Returns the instances last reported as running by a boot and by its predecessors, from the admitted one on.
     pub(super) fn ran(&self, boot: BootId) -> BTreeSet<InstanceId> {
         if self.boot == boot {
             let runs = self.running.difference(&self.moving);
@@ -125,8 +125,8 @@ impl AgentFacts {
         }
     }
 
-    /// Returns what a live migration was bringing to such a boot or those before it, and was not seen to run there. It may have
-    /// arrived since.
+    /// Returns what a live migration was bringing to such a boot or those before it, and was not seen to run there. It
+    /// may have arrived since.
     pub(super) fn came(&self, boot: BootId) -> BTreeSet<InstanceId> {
         let moving = (self.boot == boot).then_some(&self.moving).into_iter().flatten();
         let before = (self.boot == boot || self.earlier.contains(&boot)).then_some(&self.came_before);
@@ -134,7 +134,8 @@ impl AgentFacts {
         moving.chain(before.into_iter().flatten()).filter(|id| !ran.contains(id)).copied().collect()
     }
 
-    /// Takes what its owner had again since the earlier boots ran it for what may have come to them once more.
+    /// Moves instances that went back to their owner from `ran_before` to `came_before`: they may have migrated here
+    /// again.
     pub(super) fn went_back_before(&mut self, was_back: impl Fn(&InstanceId) -> bool) {
         let (back, ran) = std::mem::take(&mut self.ran_before).into_iter().partition(was_back);
         self.ran_before = ran;
@@ -156,7 +157,7 @@ impl AgentFacts {
         self.keep_of_earlier_boots(|id| id != instance);
     }
 
-    /// Forgets what is over with every boot that reported.
+    /// Marks every reported boot as ended, and clears the current inventory.
     pub(super) fn all_is_over(&mut self) {
         self.ends(self.boot);
         for set in [&mut self.running, &mut self.moving, &mut self.brought] {
@@ -164,7 +165,7 @@ impl AgentFacts {
         }
     }
 
-    /// Forgets every instance: they are not the agent's to list.
+    /// Forgets every instance, because Nova manages them.
     pub(super) fn lists_nothing(&mut self) {
         for set in [&mut self.running, &mut self.moving, &mut self.brought, &mut self.ran_before, &mut self.came_before]
         {
@@ -178,8 +179,8 @@ impl AgentFacts {
         self.earlier.drain(..self.earlier.len().saturating_sub(EARLIER_BOOTS_MAX));
     }
 
-    /// Returns whether the agent has made a later list in the same boot than this one, which was late on its way: another
-    /// controller took it long ago, say.
+    /// Returns whether the stored inventory is from the same boot and newer than this report, which may have been
+    /// delayed at another controller.
     pub fn has_said_more(&self, report: &AgentReport) -> bool {
         self.boot == report.boot && report.listed < self.listed
     }

@@ -23,7 +23,8 @@ use crate::{
     OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Work,
 };
 
-/// A host that is heard in another boot gets this long to report it, which proves the old boot over without cutting power.
+/// A host whose heartbeats show another boot gets this long to report it, which proves the old boot over without
+/// cutting power.
 const REPORT_GRACE: Millis = Millis(5000);
 
 /// Proven fences that are remembered for `fence status`.
@@ -48,11 +49,12 @@ pub struct Fence {
     pub attempt: u32,
     /// Failed attempts at this level in this round.
     pub failed: u32,
-    /// Levels whose devices refused; they are not asked again until the host is enrolled anew (rule 11).
+    /// Levels whose devices refused; they are not asked again until the host is enrolled anew (rule 11 in
+    /// deploy/docs/safety.md).
     pub refused: BTreeSet<u8>,
     /// The next attempt waits for this.
     pub not_before: ClusterTime,
-    /// The voter that makes the next attempt; `None` is whoever leads.
+    /// The voter that makes the next attempt; `None` means the leader.
     pub executor: Option<ControllerId>,
     /// Every permit given, oldest first.
     pub permits: Vec<Permit>,
@@ -96,7 +98,7 @@ pub enum Proof {
         /// The new boot.
         boot: BootId,
     },
-    /// A person vouches for it.
+    /// An operator confirmed it.
     Human {
         /// Who.
         operator: String,
@@ -229,7 +231,7 @@ fn forget_oldest(state: &mut State) {
 }
 
 /// Off counts when every device of the level was read Off twice in separate sessions. Everything else is a failed
-/// attempt: neither a timeout nor an accepted order is a proof (rules 1 to 4).
+/// attempt: neither a timeout nor an accepted order is a proof (rules 1 to 4 in deploy/docs/safety.md).
 pub(super) fn result(
     state: &mut State,
     at: LogIndex,
@@ -248,7 +250,7 @@ pub(super) fn result(
     let &Permit { level, executor, read_only: Added(read_only), .. } = given.ok_or(Rejected::NoParent(permit))?;
     let is_paused = state.fence_hold(fence).is_some();
     let complete = outcomes.len() == devices(level) && !outcomes.is_empty();
-    // A refusal among doubts decides: a device that refused its password is not asked again.
+    // A refusal takes precedence over unknown outcomes: a device that refused its password is not asked again.
     let bad: Vec<Outcome<()>> = outcomes.iter().filter_map(not_off).collect();
     let doubt = bad.iter().find(|outcome| matches!(outcome, Outcome::Refused(_))).or(bad.first()).cloned();
     let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
@@ -318,8 +320,8 @@ fn open_fence(state: &mut State, token: Token) -> Result<&mut Fence, Rejected> {
     state.fences.get_mut(&token).ok_or(Rejected::NoParent(token.0))
 }
 
-/// Takes a proof that was made after an entry. A boot that came up by itself and reported before that is over, too; one that
-/// reported since may have come up after the power was read.
+/// Records a proof that was obtained after the entry `after`. A new boot that reported before that entry is over too;
+/// one that reported later may have started after the power was read.
 fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: LogIndex) -> Vec<Event> {
     let clock = state.protects_hosts().then(|| state.clock());
     let Some(fence) = state.fences.get_mut(&token) else { return Vec::new() };
@@ -366,7 +368,7 @@ pub(super) fn work(state: &State) -> Vec<Work> {
         .collect()
 }
 
-/// Gives attempts of controllers that are no voters any more back to whoever leads.
+/// Reassigns the attempts of former voters to the leader.
 pub(super) fn voters_changed(state: &mut State) {
     let Some(voters) = state.cluster().map(|cluster| cluster.voters.clone()) else { return };
     let has_left = |fence: &&Fence| fence.executor.is_some_and(|executor| !voters.contains(&executor));

@@ -46,7 +46,8 @@ impl AgentReport {
         self.details.is_some() || self.instances.iter().any(|row| row.details.is_some())
     }
 
-    /// Reduces the report to what older cluster versions store. They cannot protect a guest whose definition was left out.
+    /// Reduces the report to what older cluster versions store. They cannot protect a guest whose definition was left
+    /// out.
     pub(crate) fn strip_details(&mut self) {
         self.details = Added(None);
         for row in &mut self.instances {
@@ -64,7 +65,8 @@ impl InstanceReport {
 }
 
 impl Instance {
-    /// Returns whether a row was listed before the cluster started the instance there: it shows a definition that was replaced.
+    /// Returns whether a row was listed before the cluster started the instance there: it shows a definition that was
+    /// replaced.
     pub(crate) fn is_newer_than(&self, row: &InstanceReport, as_of: Option<LogIndex>) -> bool {
         row.details.is_some() && !row.state.is_here() && as_of < self.started_at
     }
@@ -127,7 +129,8 @@ pub(crate) fn definedness_changes(state: &State, host: &HostId, report: &AgentRe
     settled.filter(|row| row.tracking.undefined != is_gone(row)).map(|row| row.id).collect()
 }
 
-/// Compares its owner's row with the stored one, before that is replaced: the guest may run again, or wait for a deferred start.
+/// Compares its owner's row with the stored one, before that is replaced: the guest may run again, or wait for a
+/// deferred start.
 pub(super) fn listed(state: &mut State, at: LogIndex, row: &InstanceReport, newly_running: bool) -> Option<Event> {
     let details = row.details.as_ref()?;
     let known = state.instances.get_mut(&row.id)?;

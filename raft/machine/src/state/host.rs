@@ -29,7 +29,7 @@ pub struct Host {
     pub agent_joined: bool,
     /// Where it belongs and how to reach it; `None` until it is enrolled.
     pub enrolment: Option<Enrolment>,
-    /// What its agent says; `None` until it said something.
+    /// What its agent reported; `None` before the first report.
     pub agent: Option<AgentFacts>,
     /// Maintenance, when it is in it.
     pub maintenance: Option<Maintenance>,
@@ -48,7 +48,7 @@ pub struct Host {
     pub life: Added<HostLife>,
 }
 
-/// That a host is in maintenance.
+/// A host's maintenance record.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Maintenance {
     /// Why.
@@ -60,7 +60,7 @@ pub struct Maintenance {
 /// Where a host is between admission and fence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum HostState {
-    /// Never admitted: silence cannot condemn it.
+    /// Never admitted, so silence does not make it lost.
     New,
     /// Admitted with this boot.
     Up {
@@ -172,10 +172,10 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
     Ok((Reply::Done, vec![event]))
 }
 
-/// A report of another boot than the admitted one means that the admitted boot is over (rule 40): the host is lost,
-/// however healthy the new boot looks. Only the same machine can say that: an agent that was set up under this name on
-/// another one knows nothing of it (rule 12). And only a boot that lives can: its agent made the list after it had been told
-/// of the entry that took the last boot over, so it is the later one of the two.
+/// A report of another boot than the admitted one means that the admitted boot is over (rule 40 in
+/// deploy/docs/safety.md): the host is lost, however healthy the new boot looks. The report must come from the same
+/// machine, not from an agent with this name elsewhere (rule 12). It must also postdate the entry that recorded the
+/// last boot, which proves that its boot is the later one.
 pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &AgentReport) -> Effect {
     let report = &*state.claims(name, report);
     let may_be_over = state.new_boot_since(name, report.boot).is_some_and(|since| report.as_of < Some(since));
@@ -201,7 +201,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     let boot_before = before.as_ref().map(|agent| agent.boot);
     let mut facts = AgentFacts::after(before.clone(), at, report);
     if let Some(before) = before.as_ref().filter(|before| before.boot != report.boot) {
-        // What the log gave to another host since did not run there any more when the boot ended; but it may have been coming.
+        // An instance that got a new owner since had left when the boot ended, unless it was still migrating.
         let is_left = |id: &InstanceId| {
             let row = state.instances.get(id).filter(|row| row.token.0 > before.list_at);
             row.is_some_and(|row| !row.is_given_by_older_list(before.list_at))
@@ -233,10 +233,10 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
     Ok((Reply::Done, events))
 }
 
-/// Returns whether a boot is known to be over: the agent has reported another since, and this one before or it is lost or
-/// fenced.
+/// Returns whether a boot is known to be over: the agent has reported another since, and this one before or it is lost
+/// or fenced.
 ///
-/// A report of it is late. Taken for news it would turn the clock back and make the living boot look like the dead one.
+/// A report of such a boot is late. Accepting it would make the live boot look like the dead one.
 fn is_over(state: &State, name: &HostId, boot: BootId) -> bool {
     let Some(host) = state.hosts.get(name) else { return false };
     let reported_since = host.agent.as_ref().is_some_and(|agent| agent.boot != boot);
@@ -246,7 +246,7 @@ fn is_over(state: &State, name: &HostId, boot: BootId) -> bool {
 }
 
 impl State {
-    /// Returns what counts of an agent's report: where the instances are Nova's, none of them is its to claim.
+    /// Returns the part of a report that applies: instances are dropped if Nova manages them.
     pub fn claims<'a>(&self, host: &HostId, report: &'a AgentReport) -> Cow<'a, AgentReport> {
         if report.instances.is_empty() || !self.platform(host).is_nova() {
             return Cow::Borrowed(report);
@@ -254,11 +254,10 @@ impl State {
         Cow::Owned(AgentReport { instances: Vec::new(), ..report.clone() })
     }
 
-    /// Returns the entry that an agent in this boot must have been told of before it lists anything, if it is another boot
-    /// than the one that the log knows.
+    /// Returns the entry that a report of this boot must postdate, if the log has another boot.
     ///
-    /// A report may be late by any time: one controller hears a boot that lived for a second, and the others already hear the
-    /// next. A boot whose agent knows of the last one's first report is later than that one.
+    /// A report may be arbitrarily late: one controller may hold that of a short-lived boot while the others already
+    /// see the next. A boot whose agent knows of the last boot's first report is the later one.
     pub fn new_boot_since(&self, host: &HostId, boot: BootId) -> Option<LogIndex> {
         let facts = self.host(host)?.agent.as_ref()?;
         (facts.boot != boot).then_some(facts.boot_at)
@@ -305,7 +304,7 @@ pub(super) fn admit(state: &mut State, at: LogIndex, name: &HostId, boot: BootId
     recovery::remember_deaths(state, at, name);
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     host.state = HostState::Up { boot };
-    // What was said about an earlier boot says nothing about this one.
+    // Votes about an earlier boot do not apply to this one.
     host.votes.retain(|_, vote| vote.verdict == Verdict::Alive { boot });
     if let Some(facts) = &mut host.agent {
         facts.keep_of_earlier_boots(|_| false);
@@ -360,11 +359,11 @@ pub(crate) fn admission_waits_for(state: &State, host: &Host, clock: ClusterTime
     reasons
 }
 
-/// What is parked does not keep the host away: its room may be the very thing that is missing.
+/// Parked instances do not delay admission: they may be waiting for this host's memory.
 ///
-/// Total loss has its own path: with no host up there is no other home, so the instances wait for this host (rule 41).
+/// If no host is up there is no other target, so the instances wait for this host (rule 41 in deploy/docs/safety.md).
 ///
-/// What the fenced boot ran is gone with it: until the agent reports another boot, nothing of its list is left there.
+/// The inventory of the fenced boot is void: only that of a later boot can show second copies.
 fn instances_left(state: &State, host: &Host, fence: &Fence) -> Option<Reason> {
     let returned = host.agent.as_ref().filter(|agent| fence.boot != Some(agent.boot));
     let is_copy = |row| guest::is_second_copy(state, row, host) || guest::may_become_second_copy(row, host);
@@ -390,7 +389,7 @@ fn heartbeats_missing(state: &State, host: &Host, boot: BootId) -> Option<Reason
     let cluster = state.cluster()?;
     let alive = Verdict::Alive { boot };
     let counts = |voter: &ControllerId, vote: &CastVote| cluster.voters.contains(voter) && vote.verdict == alive;
-    // Whose agent is let in no more is not heard, whatever was said until then.
+    // Votes do not count once the agent's certificates are revoked.
     let heard = host.votes.iter().filter(|(voter, vote)| host.agent_joined && counts(voter, vote)).count();
     (heard < cluster.majority()).then(|| Reason::WaitsForHeartbeats {
         heard: u32::try_from(heard).unwrap_or(u32::MAX),

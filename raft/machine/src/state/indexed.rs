@@ -1,4 +1,4 @@
-//! A table with a secondary index, so that a report of one host costs no look at the rows of ten thousand others.
+//! Table with a secondary index, so that one host's report needs no scan of ten thousand rows.
 //!
 //! The index follows from the rows. It is neither stored, nor digested, nor compared.
 
@@ -14,12 +14,12 @@ pub(super) trait Grouped<G> {
     fn groups(&self) -> impl Iterator<Item = G>;
 }
 
-/// Is read as a [`Table`] is; whatever changes a row goes through here.
+/// Dereferences to a [`Table`] for reads; all writes go through this type.
 #[derive(Debug, Clone)]
 pub(super) struct Indexed<K, V, G> {
     table: Table<K, V>,
     groups: BTreeMap<G, BTreeSet<K>>,
-    /// The row that was handed out last. Nobody tells when it has changed, so it stays out of `groups` until the next one is.
+    /// The row that was last borrowed mutably. Its changes cannot be observed, so it is indexed at the next borrow.
     lent: Option<K>,
 }
 
@@ -33,7 +33,7 @@ impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
         keys.map(|key| self.table.get(key).expect("a row leaves the index before it leaves the table"))
     }
 
-    /// Returns how many rows a group has, without a look at them.
+    /// Returns how many rows a group has, without reading them.
     pub(super) fn count(&self, group: &G) -> usize {
         self.groups.get(group).map_or(0, BTreeSet::len) + usize::from(self.lent_of(group).is_some())
     }
@@ -62,7 +62,7 @@ impl<K: Ord + Clone, V: Grouped<G>, G: Ord> Indexed<K, V, G> {
         self.lent.as_ref().filter(|key| self.table.get(key).is_some_and(|row| row.groups().any(|of| of == *group)))
     }
 
-    /// Files the row that was lent before, and returns the table for a change of this one.
+    /// Indexes the row that was borrowed before, and returns the table for a change of this one.
     fn lend(&mut self, key: &K) -> &mut Table<K, V> {
         if self.lent.as_ref() == Some(key) {
             return &mut self.table;

@@ -31,9 +31,9 @@ pub struct Instance {
     pub owner: HostId,
     /// The decision that gave it to its owner.
     pub token: Token,
-    /// What its owner's agent said last.
+    /// The state that its owner reported last.
     pub state: InstanceState,
-    /// The entry that its owner's agent had been told of before it last listed it as running; `None` where it did not.
+    /// The `as_of` of its owner's last inventory that showed it running, if any.
     #[serde(default)]
     pub seen_as_of: Option<LogIndex>,
     /// The entry by which its owner's agent said that a live migration had taken it away; `None` while it has not left.
@@ -41,10 +41,10 @@ pub struct Instance {
     pub left_at: Option<LogIndex>,
     /// The entry by which its owner's agent had started it; `None` while it was only ever listed.
     pub started_at: Option<LogIndex>,
-    /// Its way to a new owner, while the old one is fenced.
+    /// Its recovery, while the old owner is fenced.
     pub recovery: Option<Recovery>,
-    /// The death that it may have died on another host than its owner, until the owner's list says whether it did. It stands
-    /// here once that host is admitted again, and with the host before.
+    /// The failure of a host other than its owner in which it may have died, until the owner's inventory decides. It is
+    /// derived from that host's record while the host is fenced, and stored here at readmission.
     #[serde(default)]
     pub may_have_died: Option<Death>,
     /// What it needs of a host, as its owner reported last.
@@ -131,8 +131,8 @@ impl Instance {
         }
     }
 
-    /// Returns whether a report of its owner that does not list it means that it has ended. A list from before its start says
-    /// nothing about it.
+    /// Returns whether its absence from its owner's report means that it has ended. An inventory from before its start
+    /// is no evidence.
     pub fn could_be_missing(&self, running_before: &BTreeSet<InstanceId>, report: &AgentReport) -> bool {
         match self.started_at.zip(report.as_of) {
             Some((started, as_of)) => started <= as_of,
@@ -140,23 +140,21 @@ impl Instance {
         }
     }
 
-    /// Returns the entry that a list must know of to say where the instance is: the log gave it to its owner, or ordered it to
-    /// its target, or its owner said that a migration took it away. What a host had before that may have come back to its owner
-    /// unseen, and left once more.
+    /// Returns the last entry that changed its location: a new owner, an assignment, or its owner's report that it
+    /// migrated away. Older inventories are stale: it may have returned to its owner unseen, and left again.
     pub(super) fn told_since(&self) -> LogIndex {
         let given = self.assignment().map_or(self.token, |assignment| assignment.token);
         given.0.max(self.left_at.unwrap_or_default())
     }
 
-    /// Returns whether a list was made since then. An older one does not say where it is. Only a log of old has lists that do not
-    /// say how old they are, and is applied as it was.
+    /// Returns whether an inventory is recent enough to locate it. Inventories without `as_of` occur only in old logs,
+    /// which must replay unchanged.
     pub fn is_told_by(&self, as_of: Option<LogIndex>) -> bool {
         as_of.is_none_or(|as_of| self.told_since() <= as_of)
     }
 
-    /// Returns its state after a report of its owner. What a migration took away has not ended, although what it left behind
-    /// is shut off, nor is it back while another brings it. That it does not run there says nothing in a list from before its
-    /// start.
+    /// Returns its state after its owner's report. A migrated instance stays `Migrated` while the definition left
+    /// behind is shut off, or while it is migrating back. An inventory from before its start cannot mark it as ended.
     pub fn state_after(&self, reported: InstanceState, as_of: Option<LogIndex>) -> InstanceState {
         let is_started_since = self.started_at.zip(as_of).is_some_and(|(started, as_of)| as_of < started);
         match reported {
@@ -172,18 +170,18 @@ impl Instance {
         }
     }
 
-    /// Returns whether its owner listed it as running after an entry was known to it: what that entry brought is older.
+    /// Returns whether its owner listed it as running in an inventory that postdates an entry.
     pub(super) fn was_seen_since(&self, at: LogIndex) -> bool {
         self.seen_as_of >= Some(at)
     }
 
-    /// Returns whether the log gave it to its owner by a list that did not know of an entry yet. It may have left by then.
+    /// Returns whether its ownership rests on an inventory that predates an entry. It may have left by then.
     pub(super) fn is_given_by_older_list(&self, at: LogIndex) -> bool {
         let is_started = self.started_at >= Some(self.token.0);
         !is_started && self.seen_as_of.is_some_and(|seen| seen < at)
     }
 
-    /// Takes a new owner.
+    /// Transfers it to a new owner.
     pub(super) fn belongs_to(&mut self, owner: HostId, token: Token) {
         self.owner = owner;
         self.token = token;
@@ -194,14 +192,13 @@ impl Instance {
         self.runs_again();
     }
 
-    /// Returns whether what a host lists of it may change who it belongs to.
+    /// Returns whether this host's inventory may change its owner.
     pub(super) fn is_open_on(&self, host: &HostId) -> bool {
         self.owner != *host || self.recovery.is_some()
     }
 
-    /// Returns whether a copy on `host` is one too many: the log gives the instance to another host, or to one that is still
-    /// to be found. What a live migration brings from a living owner is no copy but the instance: its owner lets go of it, or
-    /// it vanishes.
+    /// Returns whether a copy on `host` is a stray: the instance belongs to another host, or waits for a target. A live
+    /// migration from a healthy owner creates no stray: either the owner releases the instance, or the copy vanishes.
     pub(crate) fn is_stray_on(&self, host: &Host) -> bool {
         let is_brought = host.agent.as_ref().is_some_and(|facts| facts.brought.contains(&self.id));
         let is_the_instance = self.recovery.is_none() && is_brought;
@@ -214,7 +211,7 @@ impl Instance {
     }
 }
 
-/// What instances are found by, besides their ids.
+/// Secondary index keys of instances.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Group {
     OwnedBy(HostId),
@@ -232,7 +229,7 @@ impl Grouped<Group> for Instance {
     }
 }
 
-/// Takes over what an agent says about instances, as far as the log gives them to its host.
+/// Applies an agent's inventory, as far as the log gives the instances to its host.
 pub(super) fn inventory(
     state: &mut State,
     at: LogIndex,
@@ -260,9 +257,9 @@ pub(super) fn inventory(
     events
 }
 
-/// Settles what was moved while one of its two hosts was away, now that this one is admitted, or has listed since it was heard
-/// again: what it owned and does not run goes to the admitted host that runs it, and it gets what it runs and its owner has
-/// let go.
+/// Reconciles migrations that happened while this host was away, at its admission or its first inventory after a loss.
+/// Instances that it no longer runs go to the admitted host that does, and it gets those that it runs and their owner
+/// has released.
 pub(super) fn settle(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
     let listed = state.hosts.get(host).and_then(|row| row.agent.as_ref()).map(|facts| &facts.running);
     let owned = state.instances_of(host).map(|row| &row.id);
@@ -276,7 +273,7 @@ pub(super) fn settle(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Even
     give(state, at, moved)
 }
 
-/// Gives what this host owned and let go to the other admitted host that runs it.
+/// Transfers the instances that this host released to the admitted hosts that run them.
 ///
 /// A live migration ends with two reports. When the target's came first, nothing else follows the source's.
 fn follow_migrations(
@@ -327,7 +324,7 @@ fn one(
     standing: Standing,
 ) -> Vec<Event> {
     let Some(known) = state.instances.get(&row.id) else {
-        // What has left is for the host that has it to register.
+        // An instance that migrated away is registered by its new host.
         let is_new = standing.may_own && row.state != InstanceState::Migrated;
         let events = if is_new { register(state, at, host, row) } else { Vec::new() };
         follow_list(state, at, row, report.as_of);
@@ -354,7 +351,7 @@ fn one(
         return recovery::moved(state, at, row.id, host);
     }
     if known.owner == *host {
-        // What left it may be back, although the host is lost by now.
+        // An instance that migrated away may be back, although the host is lost by now.
         let is_lost_here = state.hosts.get(host).is_some_and(|here| state.is_lost_in(here, report.boot));
         let is_back = is_lost_here && known.left_at.is_some() && row.state == InstanceState::Running;
         if (standing.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
@@ -386,8 +383,8 @@ fn one(
 }
 
 impl State {
-    /// Returns whether an owner has listed what it has without an instance, or is proven off. Of one that is lost its last word
-    /// counts, that a migration took the instance away: whoever lists it since has it.
+    /// Returns whether an owner's inventory lacks an instance, or the owner is proven off. For a lost owner, its last
+    /// report that the instance migrated away counts: the host that lists it afterwards has it.
     pub fn has_let_go(&self, owner: &HostId, id: InstanceId) -> bool {
         self.hosts.get(owner).is_some_and(|owner| match owner.state {
             HostState::Up { .. } if !owner.agent.as_ref().is_none_or(AgentFacts::is_current) => false,
@@ -438,8 +435,8 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
     instance.state = instance.state_after(row.state, as_of);
 }
 
-/// Remembers since when its owner lists an instance as running, or as gone. What a migration brings back may vanish with its
-/// source.
+/// Records when its owner last listed an instance as running, or first as migrated. An instance that is still migrating
+/// back may vanish with its source.
 fn follow_list(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) {
     let Some(instance) = state.instances.get_mut(&row.id) else { return };
     if row.state == InstanceState::Running {
@@ -448,9 +445,9 @@ fn follow_list(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Opt
     instance.left_at = instance.left_at.or(Some(at)).filter(|_| instance.state == InstanceState::Migrated);
 }
 
-/// A list from before a start says nothing about it. So only that can go missing which an earlier report of this host
-/// showed running or crashed (a start leaves an instance running, so one that is crashed was shown so since), or which
-/// was started before the list was asked for. It has ended, or died with the host that it was moved to.
+/// Marks missing instances as stopped: they ended, or died with a migration's target. An inventory from before a start
+/// is no evidence, so this covers only instances that were started before it, or that an earlier report showed running
+/// or crashed (a crash is always reported after the start).
 fn end_missing(state: &mut State, host: &HostId, report: &AgentReport, running_before: &BTreeSet<InstanceId>) {
     let reported: BTreeSet<InstanceId> = report.instances.iter().map(|row| row.id).collect();
     let missing: Vec<InstanceId> = state

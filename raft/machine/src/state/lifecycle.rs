@@ -95,7 +95,7 @@ pub(super) fn step(state: &mut State, at: LogIndex, by: &Actor, name: &HostId, s
     Ok((Reply::Done, events))
 }
 
-/// Counts a loss that nobody planned, and quarantines a host that has too many.
+/// Counts an unplanned loss, and quarantines a host that has too many.
 pub(super) fn lost(state: &mut State, name: &HostId) -> Option<Event> {
     let (clock, counts) = (state.clock(), state.protects_hosts() && state.is_armed_for(name));
     let host = state.hosts.get_mut(name)?;

@@ -17,11 +17,11 @@ use crate::{
     Move, Outcome, Parking, Refusal, Rejected, Reply, StartWork, StopWork, Stray, Token, Work,
 };
 
-/// Opens the recovery of everything that a fenced host ran or was about to run, and of what other hands had moved there, if
-/// its owner can never tell any more. What it had let go and another host runs goes to that host.
+/// Opens the recovery of every instance that a fenced host ran or was about to run, including those migrated there
+/// whose owner can no longer report. An instance that it had released goes to the host that runs it.
 ///
-/// An assignment to it ends here, also when there is no successor: a kept target would be tried again after its
-/// reboot, which is a second copy (rule 39).
+/// An assignment to it ends here, also when there is no successor: a kept target would be tried again after its reboot,
+/// which is a second copy (rule 39 in deploy/docs/safety.md).
 pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token) -> Vec<Event> {
     evacuation::open(state, host, token);
     guest::owner_died(state, host);
@@ -54,8 +54,8 @@ pub(super) fn wait(state: &mut State, id: InstanceId, fence: Token) {
     instance.drop_power_request();
 }
 
-/// Returns the hosts that must list again what they listed before the log gave it to another one, before another host did,
-/// or before they were cut off; each with that entry.
+/// Returns the hosts with a stale inventory, each with the entry that a new one must postdate: a change of owner,
+/// another host's inventory, or their own return from being lost.
 pub(super) fn told_of_old(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
     state.hosts.values().flat_map(|host| {
         host.agent.iter().flat_map(|facts| {
@@ -68,8 +68,8 @@ pub(super) fn told_of_old(state: &State) -> impl Iterator<Item = (&HostId, LogIn
     })
 }
 
-/// Returns the entry that a host must know of to say whether an instance is there since; `None` where its list says so, or
-/// another one's does.
+/// Returns the entry that a host's inventory must postdate to locate an instance; `None` if this or another host's
+/// inventory already does.
 fn list_wanted(state: &State, host: &Host, facts: &AgentFacts, row: &Instance) -> Option<LogIndex> {
     if !row.is_told_by(facts.as_of) {
         return Some(row.told_since());
@@ -83,7 +83,7 @@ fn list_wanted(state: &State, host: &Host, facts: &AgentFacts, row: &Instance) -
 }
 
 impl State {
-    /// Returns whether a list says where an instance is since the log gave it to its owner, and the last one did not.
+    /// Returns whether a report is recent enough to locate an instance, while the stored inventory is not.
     pub fn is_told_anew(&self, host: &HostId, report: &AgentReport) -> bool {
         let facts = self.hosts.get(host).and_then(|row| row.agent.as_ref());
         let wanted = |id: &InstanceId, last: &AgentFacts| {
@@ -97,8 +97,8 @@ impl State {
         })
     }
 
-    /// Returns whether a list of a host that has an instance was made after every other host's that had it. The older one
-    /// tells of the time before it was moved. What its owner listed says nothing: it had it before all others.
+    /// Returns whether a host's inventory postdates every other one with the instance; older ones predate its
+    /// migration. The owner's inventory is ignored, since the owner had it first.
     pub fn is_last_to_list(&self, host: &Host, row: &Instance, as_of: Option<LogIndex>) -> bool {
         as_of.is_none_or(|as_of| listed_elsewhere_until(self, host, row) <= as_of)
     }
@@ -201,7 +201,8 @@ fn check_move(state: &State, token: Token, step: &Move) -> Result<(), Rejected> 
             if target.up_boot() != Some(*boot) {
                 return Err(Rejected::WrongBoot(host.clone()));
             }
-            // Nothing starts on a host in maintenance, or on one that nobody would miss. What a live migration brought there is there already.
+            // Nothing starts on a host that is in maintenance or not enrolled. An instance that migrated there runs
+            // already.
             let runs_on = state.instances.get(&step.instance).and_then(|row| runs_since(state, row));
             match runs_on {
                 _ if !is_free_for(state, step.instance, host) => Err(Rejected::NoAssignment(step.instance)),
@@ -214,11 +215,10 @@ fn check_move(state: &State, token: Token, step: &Move) -> Result<(), Rejected> 
     }
 }
 
-/// Returns the admitted host that an instance runs on, as its agent said after the log gave it to its owner.
+/// Returns the admitted host that runs an instance, by an inventory that postdates its last change of location.
 ///
-/// A live migration can finish while its source is being fenced. Then the instance is there, and only there it may go. Where
-/// several hosts listed it the last list counts, if it is known which one that is, and none that its owner followed with one of
-/// its own.
+/// A live migration can finish while its source is being fenced; its target is then the only valid destination. Of
+/// several inventories the latest counts, if their order is known and the owner has not listed the instance since.
 pub(crate) fn runs_since<'a>(state: &'a State, row: &Instance) -> Option<&'a Host> {
     state.hosts.values().find(|host| {
         lists_running(host, row.id).is_some_and(|agent| {
@@ -233,7 +233,7 @@ fn lists_running(host: &Host, id: InstanceId) -> Option<&AgentFacts> {
     host.agent.as_ref().filter(runs)
 }
 
-/// Returns an entry that came after every list with an instance of another host than this one and its owner.
+/// Returns an entry that postdates every inventory with the instance, except those of this host and of its owner.
 fn listed_elsewhere_until(state: &State, host: &Host, row: &Instance) -> LogIndex {
     let others = state.hosts.values().filter(|other| other.id != host.id && other.id != row.owner);
     let listed = others.filter_map(|other| other.agent.as_ref()?.listed_until(&row.id));
@@ -243,7 +243,7 @@ fn listed_elsewhere_until(state: &State, host: &Host, row: &Instance) -> LogInde
 
 /// Returns the hosts that an instance may still run on, as their agents listed it in a boot that is not proven over.
 ///
-/// Beside what is up, a host that came back by itself with it, or one that is lost: a successor would be a second copy.
+/// That includes lost hosts and hosts that rebooted with it: a start elsewhere would be a second copy.
 pub(crate) fn may_run_on(state: &State, id: InstanceId) -> impl Iterator<Item = &Host> {
     state.hosts.values().filter(move |host| may_run(state, host, id))
 }
@@ -274,7 +274,7 @@ fn is_over(state: &State, host: &Host, boot: BootId) -> bool {
     }
 }
 
-/// Returns whether a host is proven off, so that it cannot tell anything.
+/// Returns whether a host is proven off, so that it cannot report.
 fn is_proven_off(state: &State, host: &HostId) -> bool {
     state.hosts.get(host).is_some_and(|host| matches!(host.state, HostState::Fenced { .. }))
 }
@@ -306,7 +306,7 @@ pub(super) fn result(
     Ok((Reply::Done, events))
 }
 
-/// Settles an instance that was ordered to one host on another, which it was moved to since.
+/// Completes the recovery of an instance that has migrated from its assigned host to another.
 pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId) -> Vec<Event> {
     let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
     let Some(recovery) = instance.recovery.take() else { return Vec::new() };
@@ -321,7 +321,7 @@ pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId
     events
 }
 
-/// Settles an instance on its assigned host.
+/// Completes the recovery of an instance on its assigned host.
 pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: Token) -> Vec<Event> {
     let target = state.instance(&id).and_then(Instance::assignment);
     let left_behind = target.and_then(|target| guest::state_left_behind(state, id, &target.host));
@@ -374,7 +374,7 @@ pub(super) fn refused(
     }]
 }
 
-/// What a fence set out to move, once nothing of it is on its way any more.
+/// The totals of a finished recovery.
 pub(super) struct Moved {
     started: u32,
     parked: u32,
@@ -389,14 +389,14 @@ impl Moved {
     }
 }
 
-/// Says once that nothing of a fence is on its way any more.
+/// Returns the `RecoveryFinished` event of a fence, if none of its instances is pending.
 pub(super) fn finished(state: &State, fence: Token) -> Option<Event> {
     let row = state.fences.get(&fence)?;
     let Moved { started, parked } = moved_by(state, row)?;
     Some(Event::RecoveryFinished { host: row.host.clone(), token: fence, started, parked })
 }
 
-/// Returns what a proven fence moved; `None` while something is on its way.
+/// Returns the recovery totals of a proven fence; `None` while an instance is pending.
 pub(super) fn moved_by(state: &State, fence: &Fence) -> Option<Moved> {
     let mut parked = evacuation::parked(state, &fence.token)?;
     for recovery in state.instances_in_recovery().filter_map(|instance| instance.recovery.as_ref()) {
@@ -431,7 +431,7 @@ pub(super) fn work(state: &State) -> Vec<Work> {
     starts.chain(strays(state).map(Work::Stop)).collect()
 }
 
-/// A copy is stray on a host that came back in another boot, or survived its fence, while the log gives the instance to somebody else.
+/// A copy is stray on a host that rebooted or survived its fence, if the log gives the instance to another host.
 fn strays(state: &State) -> impl Iterator<Item = StopWork> {
     state.hosts_in_question().flat_map(move |host| {
         let returned = match host.state {

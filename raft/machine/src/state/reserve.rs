@@ -13,7 +13,7 @@ use super::openstack::service;
 use super::{EvacuationStage, State};
 use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceNews};
 
-/// Takes a person's word, which also ends what a monitor said. Nova is told again where it is said again.
+/// Applies an operator's choice, which overrides a monitor's report. Repeating it updates Nova again.
 pub(super) fn set(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Effect {
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     if host.enrolment.is_none() {
@@ -23,14 +23,14 @@ pub(super) fn set(state: &mut State, at: LogIndex, name: &HostId, reserve: Reser
     Ok((Reply::Done, mark(state, at, name, reserve).into_iter().collect()))
 }
 
-/// Lets a host stand in for a dead one, if it is reserved. One that gets its own instances back stands in for nobody.
+/// Makes a reserved host the replacement of a dead one. A host that gets its own instances back replaces none.
 pub(super) fn consume(state: &mut State, at: LogIndex, name: &HostId, dead: &HostId) -> Option<Event> {
     state.hosts.get(name).filter(|host| host.service.reserve == Reserve::Reserved)?;
     let is_back = state.hosts.get(dead)?.up_boot().is_some();
     mark(state, at, name, if is_back { Reserve::No } else { Reserve::StandsIn(dead.clone()) })
 }
 
-/// Ends the standing in for a host that is back, or has left its segment.
+/// Releases the replacements of a host that is back, or has left its segment.
 pub(super) fn give_back(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     let others = state.hosts.group(&Group::StandsInFor(name.clone()));
     let (used, unused): (Vec<HostId>, Vec<HostId>) =
@@ -48,7 +48,7 @@ pub(super) fn give_back(state: &mut State, at: LogIndex, name: &HostId) -> Vec<E
     events
 }
 
-/// Forgets what was wanted of a host that has left its segment, but not the calls that may still arrive. Nova is told nothing more.
+/// Resets the availability of a host that left its segment, except the wait for late calls. Nova is not updated.
 pub(super) fn released(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     if let Some(host) = state.hosts.get_mut(name) {
         host.service = Availability { quiet_from: host.service.quiet_from, ..Availability::default() };

@@ -14,7 +14,7 @@ use crate::{
 /// A page of text fits in; more is a wrong file.
 const LABEL_BYTES_MAX: usize = 4096;
 
-/// Nova takes no longer key of metadata.
+/// Nova's limit for a metadata key.
 const KEY_BYTES_MAX: usize = 255;
 
 /// With their back-off, more do not fit into the hour in which they count.
@@ -149,7 +149,7 @@ pub(super) fn change_recovery(
     Ok((Reply::Done, vec![Event::RecoveryChanged { segment: id.clone(), method, rules }]))
 }
 
-/// Hosts are not let go by the way: with each of them its fencing levels would be gone.
+/// Hosts are never released implicitly, because they would lose their fencing levels.
 pub(super) fn delete(state: &mut State, id: &SegmentId) -> Effect {
     let hosts = state.hosts.values().filter(|host| host.segment() == Some(id)).count();
     if hosts > 0 {
@@ -187,8 +187,8 @@ pub(super) fn place(state: &mut State, name: &HostId, segment: &SegmentId, label
     Ok((Reply::Done, vec![Event::HostEnrolled { host: name.clone(), levels: Vec::new() }]))
 }
 
-/// Lets go of what an agent claimed before its host came to a segment whose instances are Nova's. What is under way ends first, under
-/// whoever began it.
+/// Drops the instances that an agent registered before its host joined a Nova segment. Recoveries in progress must
+/// first finish on the old platform.
 pub(super) fn change_platform(state: &mut State, name: &HostId, segment: &SegmentId) -> Result<(), Rejected> {
     let is_novas = state.segments.get(segment).is_some_and(|segment| segment.platform.is_nova());
     if state.platform(name).is_nova() == is_novas {
@@ -210,9 +210,9 @@ pub(super) fn change_platform(state: &mut State, name: &HostId, segment: &Segmen
     Ok(())
 }
 
-/// What is under way with a host needs its segment and its fencing levels: it ends before the host goes. Maintenance ends with it:
-/// nothing is started on a host without a segment, and whoever puts it into one says anew. Only a host whose agent cannot speak keeps
-/// it, as it would look dead.
+/// Takes a host out of its segment, once no fence or recovery needs its enrolment. Maintenance ends too, since nothing
+/// is started on a host without a segment. Only a host whose agent was revoked stays in maintenance, as it would look
+/// dead.
 pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect {
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     if host.enrolment.is_none() {
@@ -260,7 +260,8 @@ pub(super) fn is_needed(state: &State, host: &Host) -> bool {
     is_lost || is_awaited || evacuation::is_under_way(state, &host.id) || state.instances.values().any(moves)
 }
 
-/// Returns a lost host beside one that is fenced or in maintenance. Minimum-healthy counts the latter before cluster version 4.
+/// Returns a lost host beside one that is fenced or in maintenance. Minimum-healthy counts the latter before cluster
+/// version 4.
 fn lost_beside<'a>(state: &'a State, host: &Host) -> Option<&'a HostId> {
     let is_lost = |other: &&Host| other.segment() == host.segment() && matches!(other.state, HostState::Lost { .. });
     let is_unhealthy = matches!(host.state, HostState::Fenced { .. }) || host.maintenance.is_some();

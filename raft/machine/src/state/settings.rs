@@ -1,4 +1,4 @@
-//! Cluster-wide policy. It lives in the log, so controllers cannot disagree about it.
+//! Cluster-wide settings. They are replicated, so controllers cannot disagree about them.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::ProofClass;
 use crate::{Millis, Rejected};
 
-/// What an operator is told when settings are refused.
+/// The hint that follows a rejection of settings.
 pub const SETTINGS_FORMAT_HELP: &str = "'quorumfence status -o json' shows the settings in force";
 
 /// The longest time between two heartbeats.
@@ -38,7 +38,7 @@ pub struct Settings {
     pub late_delivery: Millis,
     /// Fences in flight at once.
     pub fences_in_flight_max: u32,
-    /// Fences decided within the storm window before the brake closes.
+    /// Fences decided within the storm window before the storm limit trips.
     pub storm_fences_max: u32,
     /// The storm window.
     pub storm_window: Millis,
@@ -72,7 +72,7 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// Returns the `fast` profile: detection in about a second, at five times the heartbeats and less patience with a
+    /// Returns the `fast` profile: detection in about a second, at five times the heartbeats and less tolerance for a
     /// slow network.
     pub fn fast() -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! A map that remembers which of its rows changed, so that only those are written to disk.
+//! Table: a map that tracks its changed rows, so that only those are written to disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeBounds;

@@ -1,4 +1,4 @@
-//! One table per subject: what each command does, and what each rule refuses.
+//! State tests, one module per subject: what each command does, and what each rule refuses.
 #![expect(clippy::wildcard_enum_match_arm, reason = "a test names the one variant that it wants")]
 
 mod authority;

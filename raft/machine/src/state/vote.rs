@@ -5,7 +5,7 @@ use super::{CastVote, Cluster, Host, HostState, State, certificates, instance, l
 use crate::policy::CAST_AGAIN;
 use crate::{BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
 
-/// How long a vote condemns: three times as long as until it is cast anew.
+/// How long a dead vote counts: three refresh intervals.
 pub(in crate::state) const CONDEMNS_FOR: Millis = Millis(3 * CAST_AGAIN.0);
 
 pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, votes: &[Vote]) -> Effect {
@@ -52,11 +52,11 @@ fn count_cast(state: &State, host: &HostId, counts: impl Fn(&CastVote) -> bool) 
     host.votes.iter().filter(|(voter, vote)| cluster.voters.contains(voter) && counts(vote)).count()
 }
 
-/// Returns how many current voters condemn the boot that the host was admitted in: they see it dead, or hear another
-/// boot, which means the same for everything that ran in the old one (rule 40).
+/// Returns how many current voters vote the admitted boot dead. Heartbeats of another boot count too, since they mean
+/// the same for everything that ran in the old one (rule 40 in deploy/docs/safety.md).
 ///
-/// A boot that was fenced before came earlier. Whoever heard it last knows nothing of the admitted one. A vote that is not
-/// cast anew in time is that of a controller which died since, perhaps long ago: nobody can say what it would see now.
+/// A vote for a boot that was fenced earlier is no evidence about the admitted one. Neither is a vote that was not
+/// refreshed in time: its controller has died, perhaps long ago.
 fn condemning(state: &State, name: &HostId) -> usize {
     let admitted = state.hosts.get(name).and_then(Host::admitted_boot);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
@@ -74,7 +74,7 @@ fn condemning(state: &State, name: &HostId) -> usize {
     })
 }
 
-/// Returns whether some voter hears the host in a later boot.
+/// Returns whether some voter receives heartbeats of a later boot.
 pub(super) fn another_boot_is_heard(state: &State, host: &HostId, boot: BootId) -> bool {
     let is_later = |verdict| match verdict {
         Verdict::Alive { boot: heard } => heard != boot && !state.is_fenced_boot(host, heard),
@@ -83,10 +83,10 @@ pub(super) fn another_boot_is_heard(state: &State, host: &HostId, boot: BootId) 
     count(state, host, is_later) > 0
 }
 
-/// Returns whether a fenced host lives again, as its agent reports or a voter says that hears it: in a boot that is not known to be
-/// over. Where a majority finds it off since, that boot has ended too.
+/// Returns whether a fenced host is running again, by its agent's report or an alive vote, in a boot that is not known
+/// to be over. If a majority has read it Off since, that boot has ended too.
 ///
-/// A vote that hears it is cast anew only while others doubt that. Until they do, it counts however old it is.
+/// An alive vote is refreshed only while other voters disagree, so until then it never expires.
 pub(super) fn is_back(state: &State, name: &HostId) -> bool {
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let agent = state.hosts.get(name).and_then(|host| host.agent.as_ref());
@@ -105,10 +105,11 @@ pub(super) fn is_back(state: &State, name: &HostId) -> bool {
     is_seen && count_cast(state, name, is_off) < majority
 }
 
-/// A lost host becomes up again only while nothing is decided, and only in the boot that was lost (rules 40 and 42).
+/// A lost host becomes up again only while nothing is decided, and only in the boot that was lost (rules 40 and 42 in
+/// deploy/docs/safety.md).
 ///
-/// That is a verdict too, so a majority must hear that boot (rule 21), and say so since (rule 42): neither a controller
-/// that cannot tell any more nor one that died before makes a dead host live.
+/// A majority must vote that boot alive (rule 21 in deploy/docs/safety.md), and do so after the loss (rule 42): neither
+/// an inconclusive vote nor that of a controller which died earlier revives a dead host.
 pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     let condemned = condemning(state, name);
     let Some((majority, voters)) = state.cluster().map(|cluster| (cluster.majority(), cluster.voters.len())) else {
@@ -145,7 +146,7 @@ pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Even
     certificates::heard(state, name);
     lifecycle::returned(state, at, name);
     let mut events = vec![Event::HostRegained { host: name.clone() }];
-    // With a list that says how old it is nothing is settled yet: the next one does. A log of old is applied as it was.
+    // An inventory with `as_of` is stale now, and the next one reconciles. Old logs without it must replay unchanged.
     events.extend(instance::settle(state, at, name));
     events
 }

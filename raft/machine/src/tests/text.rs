@@ -1,4 +1,4 @@
-//! The words that people read, and the names that they write.
+//! Tests of display texts and of identifier parsing.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Chance that one seed decides.
+//! Seeded random number generator.
 
 /// A stream of random numbers (SplitMix64, as in `chaos/src/chance.rs`).
 #[derive(Debug)]

@@ -1,4 +1,4 @@
-//! What agents and controllers do: lists, votes, decisions and the work that follows from them.
+//! Model of agents and controllers: inventories, votes, decisions and the resulting work.
 
 use quorumfence_machine::{
     BootId, Change, ClusterTime, ControllerId, Doubt, Evidence, FenceWork, InstanceState, Millis, OffSeen, Outcome,

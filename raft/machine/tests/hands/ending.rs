@@ -1,4 +1,4 @@
-//! The end of every story: nothing goes wrong any more, so the instance runs again and the log falls silent.
+//! Convergence phase: faults stop, so the instance must run again and the log must stop growing.
 
 use quorumfence_machine::{Change, HostId, Millis, Reason, decide};
 

@@ -1,4 +1,4 @@
-//! Worlds that are guilty: each promise can be seen to break.
+//! Checker tests: a violation of each promise is detected.
 
 use quorumfence_machine::{Record, State};
 

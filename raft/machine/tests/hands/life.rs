@@ -1,4 +1,4 @@
-//! Ordinary life around one instance, as a seed has it.
+//! Scenario generator: random steps around one instance, from a seed.
 
 use std::collections::VecDeque;
 

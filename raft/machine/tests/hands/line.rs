@@ -1,4 +1,4 @@
-//! What the controllers keep of one agent's lists, by the rules of `node/core/src/controller/local_state.rs`.
+//! Model of an agent session: the reports that controllers hold, as in `node/core/src/controller/local_state.rs`.
 
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{AgentReport, HostId, LogIndex, Millis, State};
@@ -8,7 +8,7 @@ use crate::chance::Chance;
 /// Lists of one host that are on their way into the log at once.
 const PROPOSED_MAX: usize = 3;
 
-/// An agent's line to the controllers.
+/// An agent's session with the controllers.
 #[derive(Debug, Default)]
 pub(crate) struct Line {
     /// The newest list, while the state does not hold what it says.
@@ -20,7 +20,7 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Takes what an agent says.
+    /// Receives a report.
     pub(crate) fn hear(&mut self, state: &State, host: &HostId, report: AgentReport) {
         self.break_off();
         if differs(state, host, &report) {
@@ -31,12 +31,12 @@ impl Line {
         }
     }
 
-    /// Forgets what was said on a line that is over. What was proposed is still committed.
+    /// Forgets the reports of a closed session. Those that were proposed are still committed.
     pub(crate) fn break_off(&mut self) {
         (self.news, self.settled) = (None, None);
     }
 
-    /// Looks again after an entry what is news, with the entry that the host's agent is asked to know of.
+    /// Compares the held report with the state after an entry. `asked` is the entry that an inventory must postdate.
     pub(crate) fn sort(&mut self, state: &State, host: &HostId, asked: Option<LogIndex>) {
         if let Some(report) = self.news.take_if(|report| !differs(state, host, report)) {
             let listed = listed_in(state, host, report.boot);
@@ -56,7 +56,7 @@ impl Line {
         }
     }
 
-    /// Proposes what is news, once.
+    /// Proposes the pending report, once.
     pub(crate) fn propose(&mut self) {
         let is_new = |report: &&AgentReport| self.proposed.len() < PROPOSED_MAX && !self.proposed.contains(report);
         if let Some(report) = self.news.as_ref().filter(is_new) {

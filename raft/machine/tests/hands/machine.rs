@@ -1,4 +1,4 @@
-//! A host as it is, whoever knows it, and what its agent lists (`node/core/src/agent/inventory.rs`).
+//! Model of a host: its true state, and its agent's inventory (`node/core/src/agent/inventory.rs`).
 
 use quorumfence_machine::{
     AgentReport, BootId, HostId, InstanceId, InstanceReport, InstanceState, LogIndex, Millis, Token,

@@ -1,9 +1,9 @@
-//! Ordinary life around one instance: people move it from host to host by hand, and hosts lose power, boot, are cut off and get
-//! stuck, while the log hears of it late and in another order.
+//! Randomized test of manual migrations: operators move one instance between hosts that lose power, boot, are cut off
+//! and stall, while reports reach the log late and out of order.
 //!
-//! Random stories are played against [`State::apply`], [`decide`] and [`State::work`], and judged by what is true: it never runs
-//! twice (S1), it is started only when the boot that had it last is proven over (S2), in the end it runs again or waits with a
-//! reason (L2), and then the log is silent (L3).
+//! Random scenarios run against [`State::apply`], [`decide`] and [`State::work`], and are checked against the true
+//! state: the instance never runs twice (S1), it is started only when the boot that had it last is proven over (S2), in
+//! the end it runs again or waits with a reason (L2), and then the log is silent (L3).
 //!
 //! | file | what | as in |
 //! | --- | --- | --- |
@@ -18,7 +18,7 @@
 //! orders that come late are the simulation's matter.
 //! Nobody shuts the instance down: what is then started once more is a known limit (`chaos/README.md`).
 //!
-//! `HANDS_SEED=7` plays one story and tells it; `HANDS_SEEDS=1000..50000` plays others than usual.
+//! `HANDS_SEED=7` runs one scenario and prints it; `HANDS_SEEDS=1000..50000` runs another range of seeds.
 
 mod chance;
 mod cluster;

@@ -1,4 +1,4 @@
-//! What people do by hand, and what befalls hosts.
+//! Faults and operator actions: migrations, power cuts, partitions and stalls.
 
 use quorumfence_machine::{Change, Millis};
 

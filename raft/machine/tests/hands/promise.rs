@@ -1,4 +1,4 @@
-//! What every story is judged by.
+//! Promises that every scenario is checked against.
 
 use std::fmt;
 

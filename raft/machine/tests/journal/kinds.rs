@@ -1,4 +1,4 @@
-//! Every kind of change, event, reason and rejection: none may be without an entry in a journal.
+//! Coverage check: every kind of change, event, reason and rejection must occur in a journal.
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;

@@ -1,9 +1,10 @@
 //! Journals: logs of real runs, applied entry by entry. A new version gives the same answers to an old log and changes
-//! the same rows (promise S8, rule 48). Digests are pinned once, by the store that 0.1.0 wrote (`node/tests/cli/released.rs`).
+//! the same rows (promise S8, rule 48 in deploy/docs/safety.md). Digests are pinned once, by the store that 0.1.0 wrote
+//! (`node/tests/cli/released.rs`).
 //!
-//! `NAME.log` is what the log of a run said, written by `quorumfence-chaos run --journal`, or by hand. It stays as it is.
-//! `NAME.expect` is what the machine makes of it: the answer to each entry, its events, the rows that changed, the work
-//! that is due, and what a leader would then decide. `QUORUMFENCE_BLESS=1` writes it anew; then it wants to be read.
+//! `NAME.log` is the log of a run, written by `quorumfence-chaos run --journal` or by hand. It never changes.
+//! `NAME.expect` is the expected result: the answer to each entry, its events, the rows that changed, the work that is
+//! due, and what a leader would then decide. `QUORUMFENCE_BLESS=1` regenerates it; review the difference.
 #![expect(clippy::disallowed_methods, reason = "the journals are files, and only the machine itself may read none")]
 
 mod entry;

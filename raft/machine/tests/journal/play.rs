@@ -1,4 +1,4 @@
-//! One journal applied entry by entry, and what people read about it.
+//! Journal replay: applies one journal entry by entry, and renders the result as text.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;

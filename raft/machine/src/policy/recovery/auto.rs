@@ -1,4 +1,4 @@
-//! `auto`: instances go to the ordinary hosts. The reserve is not touched, whatever finds no place.
+//! `auto`: instances go to the ordinary hosts. Reserved hosts are never used.
 
 use super::Pool;
 

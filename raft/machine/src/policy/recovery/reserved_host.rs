@@ -1,4 +1,5 @@
-//! `reserved_host`: instances go to reserved hosts. What finds no place there is parked, however much room the others have.
+//! `reserved_host`: instances go to reserved hosts. What finds no place there is parked, however much room the others
+//! have.
 
 use super::Pool;
 

@@ -1,4 +1,4 @@
-//! How many losses a segment bears.
+//! Failover capacity tests.
 
 use crate::state::tests_rig::{Rig, host};
 use crate::{Capacity, Change, Host, Instance, Segment, TooMuch, capacity};

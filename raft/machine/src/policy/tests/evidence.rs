@@ -1,4 +1,4 @@
-//! What a controller may conclude from what it heard, and what of it is news.
+//! Liveness tests: verdicts from evidence, and which of them are proposed.
 
 use super::{NOW, alive, verdicts, view, vote};
 use crate::state::tests_rig::{Rig, boot, host};

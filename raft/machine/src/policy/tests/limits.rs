@@ -1,4 +1,4 @@
-//! What holds a fence or an admission back, to the last host, percent and millisecond.
+//! Boundary tests of the limits on fences and admissions.
 
 use super::{NOW, alive, view};
 use crate::state::tests_rig::{Rig, boot, host};

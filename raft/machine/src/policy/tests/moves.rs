@@ -1,4 +1,4 @@
-//! Where instances go: order of priority, room, and who may start how many.
+//! Placement tests: priority order, free memory, and the limit on concurrent starts.
 
 use super::{NOW, alive, view};
 use crate::state::tests_rig::{OFF, Rig, boot, host, instance};

@@ -1,4 +1,4 @@
-//! Hosts with controllers on them.
+//! Quorum protection tests: hosts that run controllers.
 
 use std::collections::BTreeSet;
 

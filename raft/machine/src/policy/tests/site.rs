@@ -1,4 +1,4 @@
-//! A site of ten thousand hosts, from the evidence of three controllers to the brakes.
+//! Scale tests: ten thousand hosts, from the evidence of three controllers to the fencing limits.
 
 use super::NOW;
 use crate::state::tests_rig::{Rig, boot, operator};

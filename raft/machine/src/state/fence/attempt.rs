@@ -1,8 +1,8 @@
-//! What a failed attempt changes: who tries next, when, and at which level.
+//! Fence retries: the executor, time and level of the attempt after a failed one.
 //!
-//! A controller's line to a BMC may be broken while another's is not. So an attempt that ends in doubt is followed by one
-//! of the next voter, and each slow round over all levels is the next voter's. Every level begins with whoever leads, who
-//! is nearest to the log.
+//! One controller's route to a BMC may be broken while another's works. So after an unknown outcome the next voter
+//! tries, and the slow rounds over all levels rotate through the voters. Every level begins with the leader, which
+//! commits fastest.
 
 use std::collections::BTreeSet;
 use std::ops::Bound;
@@ -13,9 +13,9 @@ use crate::{ControllerId, Outcome, Refusal};
 
 /// An attempt that did not prove its host off.
 pub(super) struct Failed<'a> {
-    /// What the event says of it.
+    /// The outcome to record in the event.
     pub(super) why: &'a Outcome<()>,
-    /// Whether some device did not answer, or nobody had the time to ask it.
+    /// Whether some device did not answer, or the permit ended before it was asked.
     pub(super) in_doubt: bool,
     /// Who made it.
     pub(super) executor: ControllerId,
@@ -44,7 +44,7 @@ impl Fence {
     /// Moves on after a failed attempt. Returns whether a person has become needed.
     pub(super) fn attempt_failed(&mut self, failed: Failed<'_>, levels: usize, cluster: &Cluster) -> bool {
         let Cluster { clock, settings, voters, .. } = cluster;
-        // Who stood in for a voter that is away tried in its turn.
+        // An attempt that was taken over from an absent voter counts as that voter's.
         let next = voter_after(voters, self.executor.unwrap_or(failed.executor));
         let is_working = self.stage == Stage::Working;
         self.attempt += 1;
@@ -79,8 +79,8 @@ impl Fence {
         (self.level.saturating_add(1)..small(levels)).find(|level| !self.refused.contains(level))
     }
 
-    /// Starts over when the host is enrolled anew. Returns whether a person has become needed: without a level nobody
-    /// else can prove anything.
+    /// Starts over when the host is enrolled again. Returns whether an operator has become needed, because no level is
+    /// left.
     pub(in crate::state) fn levels_changed(&mut self, levels: usize) -> bool {
         let was_working = match self.stage {
             Stage::Working => true,

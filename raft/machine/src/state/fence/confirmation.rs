@@ -1,4 +1,4 @@
-//! A person's word that a host is dead, and who would have to contradict it.
+//! Manual confirmation that a host is dead (`host confirm-dead`), and the votes that block it.
 
 use super::super::apply::Effect;
 use super::super::vote::CONDEMNS_FOR;
@@ -9,27 +9,27 @@ use crate::{
     Token, Uncertainty, Verdict,
 };
 
-/// A controller that hears a host repeats so within this time after the host was lost: it votes several times a second,
-/// and makes a proposal again that was not applied after two seconds.
+/// A controller that sees a lost host alive repeats its vote within this time: it votes several times a second, and
+/// retries a proposal after two seconds.
 const REPEAT_GRACE: Millis = Millis(5000);
 
-/// What a person says, and knows.
+/// An operator's confirmation.
 pub(in crate::state) struct Word<'a> {
     /// Who.
     pub(in crate::state) by: &'a Actor,
     /// Why the person is sure.
     pub(in crate::state) reason: &'a str,
-    /// The boot that the host had reported last when the person looked.
+    /// The host's last reported boot, as the operator saw it.
     pub(in crate::state) boot: Option<BootId>,
 }
 
-/// A person's word is taken only about a host that the quorum has lost and that no voter hears.
+/// Accepts a confirmation only for a host that the quorum has lost and that no voter sees alive.
 ///
-/// It is about the boot that the person knew of. While no quorum took the word, the host may have come up in another one.
+/// It applies to the boot that the operator saw: the host may have rebooted while the command waited for a quorum.
 ///
-/// A voter hears it when it voted alive after the host was lost. A vote from before may be a dead controller's last
-/// word: a living one repeats it as soon as it learns of the loss, and gets `REPEAT_GRACE` to do so. While most voters
-/// cannot tell, a living one repeats it too, more slowly.
+/// An alive vote counts if it was cast after the host was lost. An earlier one may be from a dead controller: a live
+/// one repeats its vote as soon as it learns of the loss, and gets `REPEAT_GRACE` to do so. While most votes are
+/// inconclusive, a live controller repeats it too, more slowly.
 pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &HostId, word: Word<'_>) -> Effect {
     let Actor::Operator(operator) = word.by else {
         return Err(Rejected::Invalid("only an operator can confirm that a host is dead".into()));
@@ -53,10 +53,11 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
             None => return Ok((Reply::Done, Vec::new())),
         },
         HostState::Up { .. } if host.enrolment.is_none() => return Err(unwatched(host)),
-        // After a power cut of everything no controller has seen it yet; and while most hosts are silent, as when a feed
-        // fails with the BMCs on it, each takes itself for cut off. No majority can call it lost then. A person may.
+        // After a site-wide power cut no controller has seen the host yet; and while most hosts are silent, as when a
+        // feed fails with its BMCs, each controller assumes that it is cut off. Only an operator can declare it dead
+        // then.
         HostState::Up { boot } if unclear_since(state, host).is_some() => Some((boot, at)),
-        // Silence never condemns what was not admitted, and what it listed when it was heard last may wait for its word.
+        // A host that was never admitted cannot become lost, but recoveries may be waiting for its next inventory.
         HostState::New => match listed_while_new(state, host)? {
             Some(boot) => Some((boot, at)),
             None => return Err(Rejected::HostLives(name.clone())),
@@ -88,7 +89,7 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
     Ok((Reply::Fence(token), events))
 }
 
-/// Takes the confirmation about a host that was heard after its fence, once a majority has no sign of life from it.
+/// Accepts the confirmation for a host that survived its fence, once a majority has no sign of life from it.
 fn confirm_again(state: &mut State, host: Host) -> Effect {
     if silent_since(state, &host).is_none() {
         return Err(Rejected::Invalid(format!(
@@ -105,7 +106,7 @@ fn returned(state: &State, host: &Host, token: Token) -> Option<BootId> {
     host.agent.as_ref().map(|agent| agent.boot).filter(|boot| Some(*boot) != fenced)
 }
 
-/// Returns the boot that a host reported which was never admitted, and which a majority does not hear.
+/// Returns the reported boot of a host that was never admitted, if it is silent to a majority.
 fn listed_while_new(state: &State, host: &Host) -> Result<Option<BootId>, Rejected> {
     let Some(agent) = &host.agent else { return Ok(None) };
     if host.enrolment.is_none() {
@@ -127,7 +128,7 @@ fn who_hears(state: &State, host: &Host) -> Vec<ControllerId> {
         let loss = state.events.values().find(|row| row.at >= *lost_at);
         loss.is_some_and(|loss| clock.since(loss.clock) >= REPEAT_GRACE)
     });
-    // What was said about a boot that is proven over says nothing about the one that came after it.
+    // Votes about a boot that is proven over do not apply to the next boot.
     let is_over = |boot| matches!(host.state, HostState::Fenced { .. }) && state.is_fenced_boot(&host.id, boot);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let is_old = |at: ClusterTime| clock.since(at) > CONDEMNS_FOR;
@@ -142,8 +143,8 @@ fn who_hears(state: &State, host: &Host) -> Vec<ControllerId> {
     host.votes.iter().filter(|(_, vote)| hears(vote)).map(|(voter, _)| *voter).collect()
 }
 
-/// Returns since when a majority of voters does not hear a host that is up, came back or was never admitted: they see it dead,
-/// never saw it since they started, or are cut off from most hosts.
+/// Returns since when a host that is up, came back or was never admitted has been silent to a majority of voters: they
+/// see it dead, never saw it since they started, or are cut off from most hosts.
 pub(crate) fn unclear_since(state: &State, host: &Host) -> Option<ClusterTime> {
     let is_in_question = match host.state {
         HostState::Up { .. } | HostState::New => true,

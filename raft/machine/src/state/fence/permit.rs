@@ -11,10 +11,10 @@ use crate::{Added, ClusterTime, ControllerId, Event, LogIndex, Millis, Rejected,
 /// Permits remembered per fence; the oldest go first.
 const PERMITS_MAX: usize = 64;
 
-/// Leave to act, for one executor and a bounded time.
+/// Permission to act, for one executor and a bounded time.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Permit {
-    /// The entry that gave it; its name.
+    /// The entry that granted it, which is also its id.
     pub at: LogIndex,
     /// Who may act.
     pub executor: ControllerId,
@@ -78,7 +78,7 @@ impl Fence {
 
     pub(in crate::state) fn add_permit(&mut self, permit: Permit) -> Event {
         if self.permits.len() >= PERMITS_MAX {
-            // What it may still cause is waited for with the next one.
+            // The next permit inherits the wait for the evicted one's late orders.
             let oldest = self.permits.remove(0);
             if let Some(next) = self.permits.first_mut() {
                 let quiet = oldest.ends.after(oldest.late_delivery);

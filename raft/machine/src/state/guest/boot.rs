@@ -1,4 +1,4 @@
-//! What becomes of a host's guests when one of its boots ends and the next is admitted.
+//! Guest restarts after a host's reboot and readmission.
 
 use std::sync::Arc;
 
@@ -7,8 +7,8 @@ use crate::state::openstack::evacuation;
 use crate::state::{Cluster, Host, Instance, State, recovery};
 use crate::{Event, GuestAction, HostId, InstanceId, InstanceState, LogIndex, Refusal};
 
-/// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or no fence
-/// may be decided.
+/// Returns whether a host that rebooted is admitted without a fence and keeps its guests: it announced the reboot, or
+/// no fence may be decided.
 pub(crate) fn is_readmitted_in_place(state: &State, host: &Host) -> bool {
     let takes_requests = host.agent.as_ref().is_some_and(|agent| agent.details.is_some());
     let is_held = host.enrolment.is_none() || !state.is_armed_for(&host.id);
@@ -22,7 +22,8 @@ pub(crate) fn is_readmitted_in_place(state: &State, host: &Host) -> bool {
     keeps_guests && !needs_power(state, host)
 }
 
-/// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, one that was to stop is not.
+/// Resolves the open requests of a host that was just fenced: a guest that was to start is recovered, one that was to
+/// stop is not.
 pub(in crate::state) fn owner_died(state: &mut State, host: &HostId) {
     let open = state.instances_of(host).filter_map(|row| Some((row.id, row.requested_power()?)));
     for (id, is_to_run) in open.collect::<Vec<_>>() {

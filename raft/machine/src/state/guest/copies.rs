@@ -3,7 +3,8 @@
 use crate::state::{Host, Instance, State, may_run_on, recovery};
 use crate::{BootId, Event, GuestEvent, HostId, InstanceId, InstanceState};
 
-/// Returns whether the copy on a returning host must be stopped. The only copy never is, nor that of an unprotected guest (S10).
+/// Returns whether the copy on a returning host must be stopped. The only copy never is, nor that of an unprotected
+/// guest (S10).
 pub(in crate::state) fn is_second_copy(state: &State, row: &Instance, host: &Host) -> bool {
     let is_stray = row.is_stray_on(host);
     if !is_stray || !state.guards_guests() {
@@ -16,8 +17,8 @@ pub(in crate::state) fn is_second_copy(state: &State, row: &Instance, host: &Hos
     row.ha_enabled && (row.assignment().is_some() || runs_on_owner || runs_on_another)
 }
 
-/// Returns whether a returning host lists another host's guest as paused on its way in. libvirt shows a start that hangs like a
-/// live migration, so admission waits until it is known which of the two it is.
+/// Returns whether a returning host lists another host's guest as paused on its way in. libvirt shows a start that
+/// hangs like a live migration, so admission waits until it is known which of the two it is.
 pub(in crate::state) fn may_become_second_copy(row: &Instance, host: &Host) -> bool {
     let is_arriving =
         host.agent.as_ref().is_some_and(|agent| agent.details.is_some() && agent.moving.contains(&row.id));

@@ -41,7 +41,8 @@ impl State {
         }
     }
 
-    /// Returns what the agent of a host reads about one guest. Unlike [`Self::custody`] it considers what other hosts list.
+    /// Returns what the agent of a host reads about one guest. Unlike [`Self::custody`] it considers what other hosts
+    /// list.
     pub fn guest_record(&self, name: &HostId, id: InstanceId) -> Option<GuestRecord> {
         let host = self.host(name)?;
         let (boot, row) = (host.agent.as_ref()?.boot, self.instance(&id));
@@ -72,7 +73,8 @@ impl State {
         })
     }
 
-    /// Returns whether a guest may have died on a host that it was migrated to, so that this host's fence would recover it.
+    /// Returns whether a guest may have died on a host that it was migrated to, so that this host's fence would recover
+    /// it.
     fn may_be_recovered(&self, id: InstanceId) -> bool {
         let lost = self.hosts_in_question().filter(|host| self.lost_at(host).is_some());
         let mut facts = lost.filter_map(|host| host.agent.as_ref());

@@ -34,7 +34,8 @@ pub(super) fn clock(state: &State) -> ClusterTime {
     state.cluster().map(|cluster| cluster.clock).unwrap_or_default()
 }
 
-/// Checks a requested migration against the state, which may have changed since it was planned. Returns it as it is stored.
+/// Checks a requested migration against the state, which may have changed since it was planned. Returns it as it is
+/// stored.
 pub(super) fn accept(state: &State, row: &Instance, asked: &Migration) -> Result<Migration, Rejected> {
     Migration::check_uri(&asked.uri).map_err(Rejected::Invalid)?;
     if asked.timeout == Millis::ZERO || asked.timeout > Migration::TIMEOUT_MAX {

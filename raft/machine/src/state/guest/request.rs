@@ -86,7 +86,8 @@ fn unassigned(state: &State, id: InstanceId) -> Result<&Instance, Rejected> {
     }
 }
 
-/// Applies a request to a guest that is proven down. A change of its tag counts at once, and is written when it has a host again.
+/// Applies a request to a guest that is proven down. A change of its tag counts at once, and is written when it has a
+/// host again.
 fn request_without_host(state: &mut State, at: LogIndex, id: InstanceId, action: &GuestAction, fence: Token) -> Effect {
     let row = state.instances.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
     let (name, host) = (&row.name, &row.owner);

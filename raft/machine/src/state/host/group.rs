@@ -1,4 +1,4 @@
-//! What hosts are found by, besides their names: a leader decides ten times a second, and about few of ten thousand.
+//! Secondary index of hosts: the leader decides ten times a second, about a few of ten thousand hosts.
 
 use super::{Host, HostState};
 use crate::state::State;
@@ -13,7 +13,7 @@ pub(in crate::state) enum Group {
     Falling,
     /// Proven unable to run.
     Fenced,
-    /// Nova is to be told something about it.
+    /// Its compute service has a pending update.
     WithErrand,
     /// Taken from the reserve in place of this host.
     StandsInFor(HostId),
@@ -49,7 +49,7 @@ impl State {
         self.hosts.group(&Group::Falling)
     }
 
-    /// Returns the hosts about which Nova is to be told something, by name.
+    /// Returns the hosts whose compute service has a pending update, by name.
     pub(crate) fn hosts_with_errands(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::WithErrand)
     }

@@ -105,7 +105,7 @@ pub(super) fn withdraw(state: &mut State, at: LogIndex, mut host: Host) -> Vec<E
         let Some((boot, lost_at)) = state.fence(&token).and_then(|fence| Some((fence.boot?, fence.lost_at))) else {
             return Vec::new();
         };
-        // A fence that is kept says that its boot is over.
+        // A retained fence would mark its boot as over.
         state.fences.remove(&token);
         host.state = HostState::Lost { boot, at: lost_at };
     }
@@ -116,7 +116,7 @@ pub(super) fn withdraw(state: &mut State, at: LogIndex, mut host: Host) -> Vec<E
 fn end_order(state: &mut State, at: LogIndex, mut host: Host, what: HostEvent) -> Vec<Event> {
     let name = host.id.clone();
     let was_up = host.life.order.take().is_some_and(|order| order.was_up);
-    // A cancelled host stays lost until it is heard, or its silence would fence it a moment later.
+    // A cancelled host stays lost until it is voted alive, or its silence would fence it a moment later.
     let is_up = was_up && !host.life.cancelled;
     let mut events = store(state, host, what);
     if is_up {

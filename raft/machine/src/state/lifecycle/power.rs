@@ -1,7 +1,7 @@
 //! Power jobs: powering a host on, and powering a fenced host off again.
 //!
-//! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on wait
-//! for late orders as they do after any fence.
+//! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on
+//! wait for late orders as they do after any fence.
 
 use super::store;
 use crate::state::apply::Effect;
@@ -98,7 +98,7 @@ pub(super) fn open(state: &mut State, at: LogIndex, name: &HostId, power: Power,
     Some(host.event(HostEvent::PowerRequested(power)))
 }
 
-/// Has a fenced host powered off again if a majority hears the boot that was fenced.
+/// Has a fenced host powered off again if a majority receives heartbeats of the fenced boot.
 pub(in crate::state) fn check_proof(state: &mut State, at: LogIndex, name: &HostId) -> Option<Vec<Event>> {
     let host = state.host(name).filter(|_| state.protects_hosts())?;
     let fence = state.proven_fence(host).filter(|fence| fence.control.heard_again.is_none())?;

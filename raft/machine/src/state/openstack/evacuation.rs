@@ -1,13 +1,13 @@
 //! Evacuations: what Nova has on a fenced host, and how it is moved.
 //!
 //! ```text
-//! proof ─▶ intent: take the host for down ─▶ EvacuationPlan ─▶ for each instance: intent ─▶ one call ─▶ EvacuationResult
+//! proof ─▶ intent: force the service down ─▶ EvacuationPlan ─▶ for each instance: intent ─▶ one call ─▶ EvacuationResult
 //!                                                                            └─ a crash ─▶ read back, no call ─┘
 //! ```
 //!
-//! Nova carries out every call, also two for one instance, and then both fail. So a call needs an intent, an instance has one at a
-//! time, and the next one waits until no call of the last can arrive any more (promise S9). What may run on another host already is
-//! left to a person.
+//! Nova carries out every call, and two concurrent ones for one instance both fail. So a call needs an intent, an
+//! instance has one intent at a time, and the next waits until no earlier call can arrive (promise S9). An instance
+//! that may already run on another host is left to an operator.
 
 mod force_down;
 mod route;
@@ -33,17 +33,17 @@ use crate::{
     Reason, RecoveryMethod, Rejected, Reply, Stay, Token,
 };
 
-/// A pause is doubled so often at most.
+/// The most doublings of a backoff.
 const DOUBLINGS_MAX: u32 = 4;
 
-/// A call may lie with Nova for so long before it acts: for longer than balancers, its database and its message bus wait.
+/// How long Nova may take to act on a call: longer than the timeouts of load balancers, its database and message bus.
 pub(in crate::state) const LATE_CALL: Millis = Millis(300_000);
 
-/// A balancer may have sent a call twice, as nginx does whose first server breaks off. This long after one was answered the other one
-/// has been carried out too, or is given up.
+/// A load balancer may duplicate a call, as nginx does when its first upstream disconnects. This long after the answer
+/// the duplicate has been carried out or dropped.
 const TWIN_CALL: Millis = Millis(60_000);
 
-/// What is under way for longer hangs, and is not counted among those in flight: eight of them would stop all others.
+/// An evacuation that takes longer is stuck and not counted as in flight: eight of them would block all others.
 const SLOW_AFTER: Millis = Millis(120_000);
 
 /// The evacuation of one fenced host whose instances are Nova's. It is there until the host is admitted again.
@@ -53,17 +53,17 @@ pub struct Evacuation {
     pub fence: Token,
     /// The host.
     pub host: HostId,
-    /// The entry that brought the plan; `None` until Nova has said what is there.
+    /// The entry that committed the plan; `None` until Nova has listed the instances.
     pub planned_at: Option<LogIndex>,
-    /// How often Nova did not say.
+    /// Failed attempts to list them.
     pub failures: u32,
-    /// Why it did not the last time.
+    /// Why the last one failed.
     pub trouble: Option<Outcome<()>>,
-    /// It is not asked again before this. Once it has said, and where instances may wait for a reserve or for tags: when it did.
+    /// The earliest next attempt. After the plan, if instances may wait for a reserved host or tags: the plan's time.
     pub not_before: ClusterTime,
-    /// Nova may still be told until then that the host is down.
+    /// A force-down call may still reach Nova until then.
     pub quiet_from: ClusterTime,
-    /// Whose call may tell it, where it is one alone.
+    /// The intent of that call, if it is the only one in flight.
     pub teller: Teller,
     /// What is to be moved, or stays.
     pub evacuees: BTreeMap<InstanceId, Evacuee>,
@@ -72,19 +72,19 @@ pub struct Evacuation {
 /// One instance of a fenced host.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Evacuee {
-    /// What Nova said of it before anything was done.
+    /// Nova's record of it before the evacuation.
     pub instance: NovaInstance,
     /// How far it is.
     pub stage: EvacuationStage,
-    /// Evacuations that ended without a new home.
+    /// Failed evacuations.
     pub failures: u32,
     /// The next intent waits for this.
     pub not_before: ClusterTime,
-    /// A call that was let go may still reach Nova until then.
+    /// A permitted call may still reach Nova until then.
     pub quiet_from: ClusterTime,
-    /// Why it stays, as the history says. What is tried in vain again and again is told once.
+    /// The last reason for staying that was recorded as an event, so that repeated failures are recorded once.
     pub told: Option<Stay>,
-    /// Where it is sent, and where it was sent in vain.
+    /// Its current target, and the targets that failed.
     #[serde(default)]
     pub route: Route,
     /// Whether its tags were read after the plan, and ask to move it.
@@ -92,7 +92,7 @@ pub struct Evacuee {
     pub is_wanted: bool,
 }
 
-/// What needed no second reading leaves no trace: a release that knows none comes to the same digest.
+/// `is_wanted` is hashed only when set, so that older releases compute the same digest.
 impl Hash for Evacuee {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { instance, stage, failures, not_before, quiet_from, told, route, is_wanted } = self;
@@ -106,7 +106,7 @@ impl Hash for Evacuee {
 /// How far an instance's evacuation is.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum EvacuationStage {
-    /// Nobody has asked Nova, or it is to be asked again.
+    /// It waits for its first attempt, or for a retry.
     Waiting,
     /// This intent is committed, and its outcome is not.
     Begun(LogIndex),
@@ -117,7 +117,8 @@ pub enum EvacuationStage {
 }
 
 impl Evacuee {
-    /// Returns what would become of an instance if its host were fenced now, in a segment whose instances are of that platform.
+    /// Returns what would become of an instance if its host were fenced now, in a segment whose instances are of that
+    /// platform.
     pub fn of(instance: &NovaInstance, platform: Platform) -> Self {
         let is_lost = instance.has_local_disk && platform != Platform::NovaSharedDisks;
         let stage = match instance.state {
@@ -157,7 +158,7 @@ impl Evacuee {
         }
     }
 
-    /// Returns whether its evacuation was begun, and takes longer than one does.
+    /// Returns whether its evacuation has begun and is overdue.
     fn hangs(&self, clock: ClusterTime) -> bool {
         self.intent().is_some() && clock.after(LATE_CALL) >= self.quiet_from.after(SLOW_AFTER)
     }
@@ -167,8 +168,8 @@ impl Evacuee {
         self.stage == EvacuationStage::Waiting || self.stays().is_some_and(Stay::may_change)
     }
 
-    /// Takes that it has no new home. What a person has to look at is parked, and so is what Nova has no room for and what failed too
-    /// often, to be tried again slowly. Returns whether that is news.
+    /// Records a failed attempt. The instance is parked if it needs an operator, finds no host or failed too often;
+    /// retries are slow from then on. Returns whether to emit an event.
     fn failed(&mut self, why: Stay, settings: &Settings, clock: ClusterTime) -> bool {
         self.failures += 1;
         let may_pass = matches!(why, Stay::Failed | Stay::Refused(_) | Stay::NoAnswer | Stay::TagsUnread);
@@ -236,7 +237,8 @@ fn forget(state: &mut State, host: &HostId) {
     }
 }
 
-/// Ends the evacuation of a host that is admitted again, or leaves its segment. What was not moved is for people to start.
+/// Ends the evacuation of a host that is admitted again, or leaves its segment. What was not moved is for people to
+/// start.
 pub(in crate::state) fn close(state: &mut State, host: &HostId, why: Stay) -> Vec<Event> {
     let mut events = Vec::new();
     for row in state.evacuations.values().filter(|row| row.host == *host) {
@@ -259,7 +261,7 @@ pub(in crate::state) fn is_under_way(state: &State, host: &HostId) -> bool {
     state.evacuations.values().any(|row| row.host == *host && is_moving(state, row))
 }
 
-/// Returns how many instances of a fence stay, once nothing is on its way any more. What nobody asked to move is not missed.
+/// Returns how many instances of a fence stay, once none is moving. Those that did not opt in are not counted.
 pub(in crate::state) fn parked(state: &State, fence: &Token) -> Option<u32> {
     let Some(row) = state.evacuations.get(fence) else { return Some(0) };
     let is_home = |row: &&Evacuee| !matches!(row.stage, EvacuationStage::Evacuated(_));
@@ -280,8 +282,8 @@ fn is_moving(state: &State, row: &Evacuation) -> bool {
     is_begun || (may_begin(state, row) && (row.planned_at.is_none() || waits()))
 }
 
-/// Returns what an evacuation lets the admission of its host wait for: Nova may be moving instances, or be about to. What it had on a
-/// host that boots again by itself is asked for once, so that somebody can say what is off.
+/// Returns why an evacuation delays its host's admission: Nova may be moving instances, or be about to. The instances
+/// of a host that rebooted by itself are listed once, so that operators learn which are off.
 pub(in crate::state) fn awaited(state: &State, host: &HostId, clock: ClusterTime) -> Option<Reason> {
     let row = state.evacuations.values().find(|row| row.host == *host)?;
     let begun = row.evacuees.values().filter(|evacuee| evacuee.intent().is_some()).count();
@@ -325,7 +327,7 @@ pub(in crate::state) fn plan(
             events.extend(recovery::finished(state, token));
             return Ok((Reply::Done, events));
         }
-        // What is refused wants a person, and a login that is tried often may be locked.
+        // A refusal needs an operator, and repeated logins may lock the account.
         Outcome::Refused(refusal) => (Outcome::Refused(*refusal), settings.human_retry_pause),
         Outcome::Unknown(doubt) => (Outcome::Unknown(*doubt), settings.retry_pause),
     };
@@ -335,8 +337,7 @@ pub(in crate::state) fn plan(
     Ok((Reply::Done, Vec::new()))
 }
 
-/// Lets one call go: to take the host for down, or for an instance that is among the next and for which no earlier call can arrive any
-/// more.
+/// Permits one call: to force the host down, or to evacuate a scheduled instance for which no earlier call can arrive.
 pub(in crate::state) fn intend(
     state: &mut State,
     at: LogIndex,
@@ -365,7 +366,7 @@ pub(in crate::state) fn intend(
     evacuee.route.to = to;
     evacuee.stage = EvacuationStage::Begun(at);
     evacuee.quiet_from = clock.after(life).after(LATE_CALL);
-    // Another try is not told again.
+    // A retry emits no event.
     let is_first = evacuee.not_before == ClusterTime::default();
     let begun = Event::EvacuationBegun { instance: id, host: row.host.clone(), token };
     Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
@@ -378,7 +379,7 @@ pub(in crate::state) fn check_life(state: &State, life: Millis) -> Result<(), Re
     Ok(())
 }
 
-/// What became of one intent, and who says so.
+/// The result of one intent.
 pub(in crate::state) struct Told<'a> {
     pub(in crate::state) instance: InstanceId,
     pub(in crate::state) intent: LogIndex,
@@ -399,12 +400,12 @@ pub(in crate::state) fn result(state: &mut State, token: Token, told: Told<'_>) 
         evacuee.quiet_from = ClusterTime::default();
     }
     let why = match outcome {
-        // Nobody knows, so the intent stays open and is read back.
+        // The intent stays open, and its result is read back from Nova.
         Outcome::Unknown(_) => return Ok((Reply::Done, Vec::new())),
         Outcome::Observed(Ending::NeverBegan) if clock < evacuee.quiet_from => {
             return Err(Rejected::Held(Reason::WaitsForPermits));
         }
-        // Nobody could ask Nova. That says nothing of the instance, and what was parked stays so.
+        // The call was never sent. That is no failure of the instance, and a parked one stays parked.
         Outcome::Observed(Ending::NeverBegan) if is_settled => {
             evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
             evacuee.not_before = clock.after(doubled(settings.retry_pause, DOUBLINGS_MAX));
@@ -464,7 +465,7 @@ impl State {
         u32::try_from(row.evacuees.values().filter(moves).count()).unwrap_or(u32::MAX)
     }
 
-    /// Returns how many instances stay on a fenced host, by reason. On one that lives again nobody moves what waits.
+    /// Returns how many instances stay on a fenced host, by reason. Waiting ones are not moved once the host is back.
     pub(crate) fn staying(&self, row: &Evacuation) -> BTreeMap<Stay, u32> {
         let is_back = may_look(self, row) && vote::is_back(self, &row.host);
         let why = |evacuee: &Evacuee| match evacuee.stays() {
@@ -489,7 +490,7 @@ fn has_reserve(state: &State, row: &Evacuation) -> bool {
     state.segment_of(&row.host).is_some_and(|segment| segment.method != RecoveryMethod::Auto)
 }
 
-/// Returns whether Nova may be asked what a host has.
+/// Returns whether Nova may be asked to list a host's instances.
 fn may_look(state: &State, row: &Evacuation) -> bool {
     let host = state.hosts.get(&row.host);
     let is_fenced = host.is_some_and(|host| host.state == HostState::Fenced { token: row.fence });

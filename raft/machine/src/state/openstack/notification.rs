@@ -1,7 +1,7 @@
 //! Notifications: a monitor's report, and what the quorum finds by itself.
 //!
-//! No report fences or evacuates anything. Whatever a leader needs to settle it stands in the state, so every leader
-//! settles what an earlier one took in.
+//! No report fences or evacuates anything. All that is needed to settle one is replicated, so a new leader settles
+//! those that its predecessor accepted.
 
 use std::hash::{Hash, Hasher};
 
@@ -17,34 +17,34 @@ use crate::{
     Token, Verdict, WallMillis,
 };
 
-/// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those about hosts, those
-/// with a restart and the others are counted apart: monitors send many of the last.
+/// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those
+/// about hosts, those with a restart and the others are counted apart: monitors send many of the last.
 const SETTLED_MAX: usize = 1000;
 
-/// Reports that differ by less than this and say the same are one: each monitor of a cluster sends its own.
+/// Equal reports within this many milliseconds are duplicates: each monitor of a cluster sends its own.
 const REPEATED_WITHIN: u64 = 180_000;
 
-/// A notification that nothing came of is given up after so long. Until then a person may open a brake, say.
+/// An open notification expires after this long, which leaves an operator time to reset a limit, for example.
 const LIFE_MAX: Millis = Millis(86_400_000);
 
-/// A monitor's report, and what came of it.
+/// A monitor's report, and its result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notification {
-    /// The entry that took it in: its name.
+    /// The entry that created it, which is also its id.
     pub at: LogIndex,
     /// What was reported.
     pub notice: Notice,
-    /// When it was taken in, by the leader's wall clock.
+    /// When it was accepted, by the leader's wall clock.
     pub wall: WallMillis,
     /// The same on the cluster's clock.
     pub clock: ClusterTime,
-    /// What came of it; `None` while that is open.
+    /// Its result; `None` while it is open.
     pub settled: Option<Settled>,
     /// The restart that it asked for.
     pub restart: Option<Restart>,
 }
 
-/// That there is no restart leaves no trace: a release that knows none comes to the same digest.
+/// `restart` is hashed only when present, so that older releases compute the same digest.
 impl Hash for Notification {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let Self { at, notice, wall, clock, settled, restart } = self;
@@ -53,18 +53,18 @@ impl Hash for Notification {
     }
 }
 
-/// What came of a notification.
+/// The result of a notification.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Settled {
     /// What was found.
     pub finding: Finding,
     /// The fence of the host that it was about, if there was one.
     pub fence: Option<Token>,
-    /// When it was written down, by the leader's wall clock.
+    /// When it was settled, by the leader's wall clock.
     pub wall: WallMillis,
 }
 
-/// By what notifications are looked up. When a rack fails, thousands arrive, and none may cost a look at all that are settled.
+/// Secondary index keys of notifications. When a rack fails thousands arrive, and none may scan the settled ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
     Open,
@@ -73,7 +73,7 @@ pub(in crate::state) enum Group {
         is_about_a_host: bool,
         has_restart: bool,
     },
-    /// Those that say the same of the same host, at whatever time, and any that share their fingerprint.
+    /// Those with the same digest of host, kind and details, whatever their time.
     Saying(Digest),
     Restarting(InstanceId),
 }
@@ -115,12 +115,12 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
         None => write_down(state, at, wall),
     });
     forget_oldest(state, clock);
-    // What nobody acts on would push fences out of the history.
+    // Events for ignored reports would push fences out of the history.
     events.retain(|event| is_acted_on || restart::is_news(event) || notice.kind.is_about_a_host());
     Ok((Reply::Done, events))
 }
 
-/// Of what is open one report about a host or a crash is enough, however many monitors there are. A crash after a reboot is another one.
+/// One open report per host failure or crash is enough, however many monitors there are. A crash after a reboot is new.
 fn repeats(row: &Notification, notice: &Notice, crashed: Option<InstanceId>) -> bool {
     let (earlier, later) = (row.notice.generated, notice.generated);
     let restart = row.restart.as_ref().filter(|restart| Some(restart.instance) == crashed);
@@ -200,9 +200,10 @@ impl State {
         self.open_notifications().filter(|row| row.notice.kind == NoticeKind::HostStopped).map(|row| &row.notice.host)
     }
 
-    /// Returns what came of an open notification; `None` while that is not certain.
+    /// Returns the result of an open notification; `None` while that is not certain.
     ///
-    /// The report itself proves nothing. A host lives if it is still heard after twice the time that silence takes to show in the votes.
+    /// The report itself proves nothing. A host is alive if it is still voted so after twice the time that silence
+    /// takes to show in the votes.
     pub(crate) fn finding(&self, row: &Notification, clock: ClusterTime) -> Option<Finding> {
         let age = clock.since(row.clock);
         let expired = (age >= LIFE_MAX).then_some(Finding::Expired);
@@ -244,7 +245,7 @@ impl State {
         if self.protects_hosts() { silence_min(&self.settings()) } else { silence_that_condemns(self, host) }
     }
 
-    /// Returns whether a majority hears a host in the boot in which it is up.
+    /// Returns whether a majority votes a host alive in its admitted boot.
     fn is_heard(&self, host: &Host) -> bool {
         let alive = host.up_boot().map(|boot| Verdict::Alive { boot });
         self.cluster().is_some_and(|cluster| {

@@ -4,8 +4,8 @@
 //! report ─▶ mark ─▶ back-off ─▶ intent ─▶ reboot ─▶ runs ─ crashed too often ─▶ intent ─▶ migration ─▶ end
 //! ```
 //!
-//! A call whose answer is lost is not repeated while it may still arrive: what Nova did after the mark tells whether it has.
-//! Nothing here starts an instance anywhere but where Nova has it, and no fence waits for any of it.
+//! A call whose answer is lost is not repeated while it may still arrive; Nova's actions after the mark show whether it
+//! has. An instance is only started where Nova has it, and no fence waits for a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use crate::{
     Reply, Restart, RestartEnding, RestartStep, RestartWork, Rules, WallMillis, Work,
 };
 
-/// What masakari-monitors say of a crash, as `event` and `vir_domain_event`. They also tell of every shutdown.
+/// The `event` and `vir_domain_event` with which masakari-monitors report a crash. They also report every shutdown.
 const CRASHES: [(&str, &str); 3] =
     [("LIFECYCLE", "STOPPED_FAILED"), ("QEMU_GUEST_AGENT_ERROR", "STOPPED_FAILED"), ("IO_ERROR", "IO_ERROR_REPORT")];
 
@@ -32,17 +32,17 @@ const DOUBLINGS_MAX: u32 = 4;
 /// Between a call that was not taken and the next one. A refused login is tried again after a minute.
 const CALL_AGAIN: Millis = Millis(30_000);
 
-/// The last call for one remedy that is not taken.
+/// Calls for one remedy before it is given up.
 const CALLS_MAX: u32 = 5;
 
-/// Nobody expects a reboot for an older report.
+/// A reboot for an older report would surprise the guest's user.
 const LIFE_MAX: Millis = Millis(1_800_000);
 
 /// Restarts that are worked on at once, and that wait: when storage fails, every instance is reported.
 const WORKED_ON_MAX: usize = 16;
 const OPEN_MAX: usize = 500;
 
-/// Of one host. Where its `nova-compute` died with the guests, their reboots hang.
+/// Concurrent restarts on one host. If its `nova-compute` died with the guests, their reboots hang.
 const ON_ONE_HOST_MAX: usize = 4;
 
 /// Returns the instance of which a report says that it crashed.
@@ -71,7 +71,7 @@ pub(in crate::state) fn begin(state: &State, at: LogIndex, clock: ClusterTime, n
     })
 }
 
-/// Returns why a restart that is asked for just now is not begun. An instance has its attempts, one with a move, and its attempts again.
+/// Returns why a new restart is refused. An instance gets its attempts, one with a migration, and its attempts again.
 pub(in crate::state) fn excess(state: &State, row: &Notification) -> Option<Finding> {
     let instance = row.restart.as_ref()?.instance;
     let attempts = state.segment_of(&row.notice.host)?.rules.max_restart_attempts;
@@ -114,7 +114,7 @@ impl State {
     }
 }
 
-/// Returns the rules for restarts on a host, unless a brake holds. One that is lost may be heard again, so its restarts wait.
+/// Returns the restart rules of a host, unless restarts are held back. A lost host may return, so its restarts wait.
 fn rules_in_force<'a>(state: &'a State, name: &HostId) -> Option<&'a Rules> {
     let (host, segment) = (state.host(name)?, state.segment_of(name)?);
     let is_on = state.cluster()?.armed
@@ -186,7 +186,7 @@ pub(in crate::state) fn step(
     Ok((reply, event.into_iter().filter(is_news).collect()))
 }
 
-/// Returns whether the history tells of it. A guest whose disk fails is reported without end, and would push fences out.
+/// Returns whether an event is kept. A guest whose disk fails is reported endlessly, and would push fences out.
 pub(in crate::state) fn is_news(event: &Event) -> bool {
     use RestartEnding::{Gone, Held, LeftAlone, NotOptedIn, TooMany, TooOld};
     let Event::NotificationSettled { finding: Finding::Instance { ending, .. }, .. } = event else { return false };

@@ -1,11 +1,11 @@
-//! Compute services of hosts that are up: Nova is told when one is reserved, stands in, returns, or its process stops.
+//! Compute service updates: keeps Nova in step when a host is reserved, replaces one, returns, or its process stops.
 //!
 //! ```text
-//! errand ─▶ intent ─▶ read, change what differs ─▶ result ─ not yet ─▶ pause ─▶ intent ...
+//! update ─▶ intent ─▶ read, change what differs ─▶ result ─ not yet ─▶ pause ─▶ intent ...
 //! ```
 //!
-//! Such a call may be repeated, so a new leader just asks for another intent. But a late one would undo the next errand, which
-//! therefore waits until none can arrive. Nothing here takes a host for down, and no fence waits for any of it.
+//! These calls are idempotent, so a new leader just asks for another intent. But a late call would undo the next
+//! update, which therefore waits until none can arrive. Nothing here forces a host down or delays a fence.
 
 use super::evacuation::{self, LATE_CALL};
 use crate::state::apply::Effect;
@@ -15,10 +15,10 @@ use crate::{
     Reserve, Segment, ServiceNews, ServiceState, ServiceStep, ServiceWork, Stay, Work,
 };
 
-/// A host that is admitted again stays up for so long before Nova is told: what killed it often does so again at once.
+/// A readmitted host must stay up this long before it returns to Nova: a fault often recurs at once.
 const PROBATION: Millis = Millis(60_000);
 
-/// A pause is doubled so often at most: a person who starts `nova-compute` waits for about a minute.
+/// The most doublings of a backoff: an operator who starts `nova-compute` waits for about a minute.
 const DOUBLINGS_MAX: u32 = 6;
 
 impl State {
@@ -29,7 +29,7 @@ impl State {
 }
 
 impl Host {
-    /// Returns whether it is up, and nobody works on it.
+    /// Returns whether it is up and not in maintenance.
     pub(in crate::state) fn is_at_hand(&self) -> bool {
         self.up_boot().is_some() && self.maintenance.is_none()
     }
@@ -45,7 +45,7 @@ pub(in crate::state) fn step(state: &mut State, at: LogIndex, name: &HostId, ste
     }
 }
 
-/// Has Nova told what a host's compute service is to be, in place of whatever it was to be told. A probation goes on.
+/// Schedules an update of a host's compute service, replacing any pending one. A probation continues.
 pub(in crate::state) fn send(state: &mut State, at: LogIndex, name: &HostId) {
     if !state.platform(name).is_nova() {
         return;
@@ -55,10 +55,11 @@ pub(in crate::state) fn send(state: &mut State, at: LogIndex, name: &HostId) {
     service.errand = Some(Errand { since: at, not_before: probation.unwrap_or_default(), ..Errand::default() });
 }
 
-/// Begins the return of a host that is admitted, while its evacuation is still known. Admission has waited for every call of that.
+/// Begins the return of a host that is admitted, while its evacuation is still known. Admission has waited for every
+/// call of that.
 pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
     let mut events = reserve::give_back(state, at, name);
-    // What a monitor said was of another boot.
+    // A monitor's earlier report was about another boot.
     started(state, at, name);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let is_wanted = state.segment_of(name).is_some_and(|segment| segment.rules.return_hosts);
@@ -81,7 +82,7 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId)
     events
 }
 
-/// Returns whether a report is about a `nova-compute` that Nova is to be told of.
+/// Returns whether a report is about a `nova-compute` whose service has to be updated.
 pub(in crate::state) fn acts_on(state: &State, notice: &Notice) -> bool {
     is_of_compute(notice)
         && state.is_armed_for(&notice.host)
@@ -89,7 +90,7 @@ pub(in crate::state) fn acts_on(state: &State, notice: &Notice) -> bool {
         && state.segment_of(&notice.host).is_some_and(|segment| segment.rules.disable_stopped_compute)
 }
 
-/// Takes a monitor's report, and returns whether Nova is told because of it. Only what a report disabled does one enable.
+/// Applies a monitor's report, and returns whether it causes an update. A report enables only what a report disabled.
 pub(in crate::state) fn reported(state: &mut State, at: LogIndex, notice: &Notice) -> bool {
     let is_stopped = notice.details.get("event").is_some_and(|event| event.eq_ignore_ascii_case("stopped"));
     if !is_stopped {
@@ -105,8 +106,8 @@ pub(in crate::state) fn reported(state: &mut State, at: LogIndex, notice: &Notic
     true
 }
 
-/// Ends the pause of a return that waits for `nova-compute`, and returns whether there was one. Nova is asked as it would have been
-/// later, so a false report costs one question, and no probation ends sooner.
+/// Cuts short the backoff of a return that waits for `nova-compute`, and returns whether there was one. A false report
+/// costs one extra query, and never shortens a probation.
 fn hasten(state: &mut State, name: &HostId) -> bool {
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let waits = |errand: &Errand| {
@@ -123,7 +124,8 @@ fn hasten(state: &mut State, name: &HostId) -> bool {
     }
     let errand = state.hosts.get_mut(name).and_then(|host| host.service.errand.as_mut());
     if let Some(errand) = errand {
-        // It may be a moment yet until Nova hears it, so the next pauses are short. As a reserve it stays passed over.
+        // Nova may need a moment to see the service, so the next backoffs are short. As a reserved host it stays
+        // skipped.
         (errand.not_before, errand.failures) = (clock, errand.failures.min(evacuation::ENABLE_FAILURES_MAX));
     }
     true
@@ -134,7 +136,7 @@ fn is_of_compute(notice: &Notice) -> bool {
     (notice.kind, program) == (NoticeKind::Process, Some("nova-compute"))
 }
 
-/// Ends that a host's process is taken for stopped, whatever brake holds by now. Returns whether it was.
+/// Clears a host's `is_stopped` flag, even while recovery is held back. Returns whether it was set.
 fn started(state: &mut State, at: LogIndex, name: &HostId) -> bool {
     let was_stopped = state.hosts.get_mut(name).is_some_and(|host| std::mem::take(&mut host.service.is_stopped));
     if was_stopped {
@@ -169,7 +171,7 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
     };
     let ends = |seen: ServiceState| match seen {
         ServiceState::Enabled | ServiceState::Disabled => true,
-        // Instances are sent to a host that stands in as soon as its errand has ended.
+        // Instances are sent to a replacement host as soon as its update has ended.
         ServiceState::DisabledByOthers => !matches!(service.reserve, Reserve::StandsIn(_)),
         ServiceState::NotRestarted | ServiceState::Silent | ServiceState::ForcedDown => false,
     };
@@ -185,7 +187,7 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
     Ok((Reply::Done, Vec::new()))
 }
 
-/// Returns what Nova is to be told.
+/// Returns the pending updates of compute services.
 pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
     state.hosts_with_errands().filter_map(|host| work_of(state, host)).map(Work::Service)
 }

@@ -1,10 +1,10 @@
-//! What may have died with a host that did not own it.
+//! Migration claims: instances that may have died on a host that did not own them.
 //!
-//! Other hands moved an instance there, and its owner has not said yet that it let it go. A migration that was under way may
-//! also have failed, or gone back. Only the owner's list tells, when it was made after the host was proven dead. Where the
-//! host had listed the instance as still on its way, the list must say that a migration took it away: it may have ended before
-//! it ever arrived. Nor does that say where to: the migration may have failed with the dead host, and the next one have gone
-//! elsewhere. So every host that may run anything must have listed since, without the instance.
+//! An instance was migrated there, and its owner has not reported releasing it. The migration may also have failed or
+//! been reversed, so only an inventory that the owner took after the proof decides. If the dead host listed the
+//! instance as still arriving, that inventory must show it as migrated: it may have ended before it arrived. Even then
+//! the target is unknown, since a second migration may have gone elsewhere. So every host that may run anything must
+//! have sent a newer inventory without the instance.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,8 +16,8 @@ use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIn
 /// Stands for the fence of a boot that ended without one: its host rebooted and was admitted again while disarmed.
 const UNFENCED: Token = Token(LogIndex(0));
 
-/// That an instance ran on a host which is proven dead, while the log still gives it to another one: it was moved there, or
-/// was never more than on its way. The other host's list tells, if it was made since.
+/// A dead host listed an instance that the log gives to another host: it had migrated there, or was about to. The
+/// owner's next inventory decides.
 struct Claim<'a> {
     id: InstanceId,
     owner: &'a HostId,
@@ -28,8 +28,8 @@ struct Claim<'a> {
     on_its_way: bool,
 }
 
-/// Returns the claims that nothing has settled, one of each instance. Of several deaths the last one counts that is not only about
-/// what was on its way, and all are proven before anything is settled.
+/// Returns the open claims, one per instance. Of several, the latest in which the instance had arrived wins, and it
+/// carries the latest proof of them all.
 fn claims(state: &State) -> impl Iterator<Item = Claim<'_>> {
     let mut joined: BTreeMap<InstanceId, Claim<'_>> = BTreeMap::new();
     let of_admitted = state.instances.group(&Group::MayHaveDied).filter_map(|row| {
@@ -61,7 +61,7 @@ fn of_boots<'a>(
         let facts = host.agent.as_ref();
         let ran = facts.into_iter().flat_map(move |facts| facts.ran(boot)).map(|id| (id, false));
         let came = facts.into_iter().flat_map(move |facts| facts.came(boot)).map(|id| (id, true));
-        // What came there after the fence was over with the boot that followed.
+        // An instance that arrived after the fence ended only with the next boot.
         let next = facts.filter(|facts| facts.boot != boot).map(|facts| facts.boot_at);
         let over_at = proven_at.max(next.unwrap_or_default());
         let rows = ran.chain(came).filter_map(move |(id, on_its_way)| Some((state.instances.get(&id)?, on_its_way)));
@@ -70,12 +70,12 @@ fn of_boots<'a>(
             Some(facts) => facts.boot_at,
             None => LogIndex::default(),
         };
-        // What the log gave to its owner since was not there any more, unless an old list did.
+        // An instance that got its owner later had already left, unless that ownership rests on an older inventory.
         let rows = rows.filter(move |(row, on_its_way)| {
             let had_until = if *on_its_way { proven_at } else { proven_at.min(listed_at(row)) };
             row.token.0 <= had_until || row.is_given_by_older_list(had_until)
         });
-        // Its owner has had it since that list was made: it had come back, and would have gone there once more.
+        // Its owner has listed it since, so it could only have been there after another migration.
         let was_back = move |row: &Instance| row.was_seen_since(listed_at(row));
         rows.filter_map(move |(row, on_its_way)| Claim::of(row, &host.id, fence, over_at, on_its_way || was_back(row)))
     })
@@ -92,7 +92,7 @@ fn dead_boot<'a>(state: &'a State, host: &'a Host) -> Option<(&'a Host, Token, B
 impl<'a> Claim<'a> {
     /// Returns the claim while nothing has settled it.
     fn of(row: &'a Instance, dead: &'a HostId, fence: Token, proven_at: LogIndex, on_its_way: bool) -> Option<Self> {
-        // What has left its owner may have been on its way back when that one died.
+        // An instance that left its owner may have been migrating back when the owner died.
         let may_be_claimed = row.owner != *dead || row.state == InstanceState::Migrated;
         let is_open = may_be_claimed && row.ha_enabled && row.recovery.is_none();
         is_open.then_some(Self { id: row.id, owner: &row.owner, dead, fence, proven_at, on_its_way })
@@ -105,8 +105,8 @@ impl<'a> Claim<'a> {
         Self { proven_at, ..kept }
     }
 
-    /// Returns how it ends, now that its owner has let the instance go and no other host has it; `None` while a host that has
-    /// not listed since may have it. `news` is a list that need not be in the state yet.
+    /// Resolves the claim, given that the owner has released the instance and no other host lists it; `None` while a
+    /// host with a stale inventory may have it. `incoming` is a report that need not be in the state yet.
     fn ends(&self, state: &State, is_migrated: bool, news: Option<(&HostId, &AgentReport)>) -> Option<Ending> {
         let (id, dead, fence) = (self.id, self.dead.clone(), self.fence);
         match (self.on_its_way, is_migrated) {
@@ -116,14 +116,14 @@ impl<'a> Claim<'a> {
         }
     }
 
-    /// Returns the entry that a list must know of to say that the instance did not go to its host when it left its owner.
+    /// Returns the entry that an inventory must postdate to rule its host out as the migration's target.
     fn left_at(&self, state: &State) -> LogIndex {
         let left_at = state.instances.get(&self.id).and_then(|row| row.left_at);
         left_at.unwrap_or_default().max(self.proven_at)
     }
 
-    /// Returns the hosts that may have what left its owner for the dead one, because it went elsewhere: those that have not
-    /// listed since it left, or were lost since, in a boot that is not proven over.
+    /// Returns the hosts that the instance may have migrated to instead: those that are lost or have sent no inventory
+    /// since it left, in a boot that is not proven over.
     fn wants_lists_of<'s>(
         &self,
         state: &'s State,
@@ -141,13 +141,13 @@ impl<'a> Claim<'a> {
         })
     }
 
-    /// Returns whether its owner is up, or not enrolled yet, so that its list will tell.
+    /// Returns whether its owner can be asked for an inventory: it is up, or not enrolled yet.
     fn is_asked(&self, state: &State) -> bool {
         let owner = state.hosts.get(self.owner);
         owner.is_some_and(|owner| owner.up_boot().is_some() || owner.state == HostState::New)
     }
 
-    /// Returns whether what a boot of its owner lists tells: the owner is up in it, or not enrolled yet.
+    /// Returns whether an inventory from this boot of its owner counts: the owner is up in it, or not enrolled yet.
     fn is_heard(&self, state: &State, boot: BootId) -> bool {
         state.hosts.get(self.owner).is_some_and(|owner| match owner.state {
             HostState::New => true,
@@ -156,7 +156,7 @@ impl<'a> Claim<'a> {
         })
     }
 
-    /// Returns whether its owner has said what it can say: it was listed since the proof, or is proven off.
+    /// Returns whether its owner has sent an inventory since the proof, or is proven off.
     fn has_been_told(&self, state: &State) -> bool {
         let owner = state.hosts.get(self.owner);
         let facts = owner.and_then(|owner| owner.agent.as_ref()).filter(|facts| facts.is_current());
@@ -164,8 +164,8 @@ impl<'a> Claim<'a> {
         super::is_proven_off(state, self.owner) || listed.is_some_and(|facts| self.is_heard(state, facts.boot))
     }
 
-    /// Returns how it ends as all lists say together; `None` while one is missing, or another host than its owner may run the
-    /// instance. Until the owner is off, the lists of others tell only of what was on its way.
+    /// Resolves the claim from all inventories; `None` while one is missing, or a host other than its owner may run the
+    /// instance. Until the owner is off, other hosts' inventories decide only about migrating instances.
     fn is_settled(&self, state: &State, news: Option<(&HostId, &AgentReport)>) -> Option<Ending> {
         let is_owners = news.is_some_and(|(host, report)| host == self.owner && self.is_heard(state, report.boot));
         let tells_later = self.is_told_by_others(state) || super::is_proven_off(state, self.owner);
@@ -173,7 +173,7 @@ impl<'a> Claim<'a> {
         let row = state.instances.get(&self.id).filter(|_| tells)?;
         let told = |other: &&Host| news.is_none_or(|(host, _)| other.id != *host);
         if let Some(other) = runs_since(state, row).filter(told) {
-            // It may have left that host for the dead one after an older list, and the next list tells.
+            // It may have left that host for the dead one after an older inventory; the next one decides.
             let has_told =
                 other.agent.as_ref().is_none_or(|facts| facts.as_of.is_none_or(|as_of| as_of >= self.proven_at));
             return has_told.then(|| Ending::Moved { id: self.id, to: other.id.clone() });
@@ -185,28 +185,28 @@ impl<'a> Claim<'a> {
         self.ends(state, is_migrated(state, self.id) || listed == Some(InstanceState::Migrated), news)
     }
 
-    /// Returns whether a migration took it from its owner, and no list was made since that says where to. The dead host had it
-    /// before, and it may have come back to its owner and left once more.
+    /// Returns whether it migrated away from its owner to an unknown target. The dead host had it before, but it may
+    /// have returned to its owner and left again.
     fn may_have_gone_elsewhere(&self, state: &State) -> bool {
         is_migrated(state, self.id)
     }
 
-    /// Returns whether lists of others than its owner tell, too: it was on its way, or left its owner.
+    /// Returns whether other hosts' inventories matter too: it was migrating, or has left its owner.
     fn is_told_by_others(&self, state: &State) -> bool {
         self.on_its_way || self.may_have_gone_elsewhere(state)
     }
 
-    /// Returns whether a list tells: it was made after the proof.
+    /// Returns whether a report was made after the proof.
     fn is_told_by(&self, report: &AgentReport) -> bool {
         report.as_of >= Some(self.proven_at)
     }
 }
 
-/// Keeps what may have died with a host beyond its admission, until the owner of each has told.
+/// Preserves a host's open claims across its admission, until each owner has reported.
 pub(in crate::state) fn remember_deaths(state: &mut State, at: LogIndex, host: &HostId) {
     let rebooted =
         state.host(host).and_then(|row| Some((row, UNFENCED, row.admitted_boot()?, row.agent.as_ref()?.boot_at)));
-    // No lists were asked for before this entry, and only a new list settles a claim.
+    // No inventories were requested before this entry, and only a new one resolves a claim.
     let unfenced = of_boots(state, rebooted.into_iter()).map(|claim| Claim { proven_at: at, ..claim });
     let of_host = of_fenced(state).filter(|claim| claim.dead == host).chain(unfenced);
     let death = |claim: Claim<'_>| {
@@ -224,8 +224,8 @@ pub(in crate::state) fn remember_deaths(state: &mut State, at: LogIndex, host: &
     }
 }
 
-/// Settles what may have died with other hosts, as their owner's list tells: what the owner has is alive, and what it does not
-/// have died there, unless it runs on a third one.
+/// Resolves claims by a report: an instance that its owner has is alive, and any other died with the dead host, unless
+/// it runs on a third.
 pub(in crate::state) fn settle_deaths(
     state: &mut State,
     at: LogIndex,
@@ -268,8 +268,8 @@ fn end_claims(state: &mut State, at: LogIndex, endings: Vec<Ending>) -> Vec<Even
     events
 }
 
-/// Returns the claims that a list settles, and how. Of what its owner does not have none while a third host may run it, as far
-/// as its last list says. A definition that is shut off is what a migration leaves behind.
+/// Returns the claims that a report resolves, and how. A claim stays open while the owner lacks the instance and a
+/// third host may run it. A definition that is shut off is what a migration leaves behind.
 fn told_by<'a>(state: &'a State, host: &HostId, report: &AgentReport) -> impl Iterator<Item = (Claim<'a>, Ending)> {
     let is_up = state.hosts.get(host).is_some_and(|row| row.up_boot() == Some(report.boot));
     claims(state).filter(|claim| claim.is_told_by(report)).filter_map(move |claim| {
@@ -277,7 +277,7 @@ fn told_by<'a>(state: &'a State, host: &HostId, report: &AgentReport) -> impl It
         let ending = match listed(report, claim.id) {
             Some(InstanceState::Running) if is_owners || is_up => Some(Ending::Lives { id: claim.id }),
             Some(InstanceState::Crashed) if is_owners => Some(Ending::Lives { id: claim.id }),
-            // A migration that comes from the dead host vanishes with it; what a host runs that is not admitted is alive.
+            // A migration from the dead host vanishes with it; an instance that runs on an unadmitted host is alive.
             Some(InstanceState::Moving | InstanceState::Running) => None,
             Some(InstanceState::Crashed | InstanceState::Stopped | InstanceState::Migrated) | None => {
                 claim.is_settled(state, Some((host, report)))
@@ -287,7 +287,7 @@ fn told_by<'a>(state: &'a State, host: &HostId, report: &AgentReport) -> impl It
     })
 }
 
-/// Returns the state in which a list has an instance.
+/// Returns an instance's state in a report.
 fn listed(report: &AgentReport, id: InstanceId) -> Option<InstanceState> {
     report.instances.iter().find(|row| row.id == id).map(|row| row.state)
 }
@@ -297,7 +297,7 @@ fn is_migrated(state: &State, id: InstanceId) -> bool {
     state.instances.get(&id).is_some_and(|row| row.state == InstanceState::Migrated)
 }
 
-/// Forgets all deaths that an instance may have died: what settles one of them was said after the last.
+/// Drops all claims on an instance: the report that resolves one postdates them all.
 fn forget_deaths(state: &mut State, id: InstanceId) {
     let dead = of_fenced(state).filter(|claim| claim.id == id);
     let dead: Vec<(HostId, Token)> = dead.map(|claim| (claim.dead.clone(), claim.fence)).collect();
@@ -313,8 +313,8 @@ fn forget_deaths(state: &mut State, id: InstanceId) {
     }
 }
 
-/// Returns the hosts that must say whether they have what a dead host ran too, each with the entry that proved it dead: its
-/// owner, and who listed it before.
+/// Returns the hosts whose inventories open claims need, each with the entry to postdate: the instance's owner, and the
+/// hosts that listed it before.
 pub(in crate::state) fn to_be_listed(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
     claims(state).flat_map(move |claim| {
         let has_told = claim.is_told_by_others(state) && claim.has_been_told(state);
@@ -328,8 +328,8 @@ pub(in crate::state) fn to_be_listed(state: &State) -> impl Iterator<Item = (&Ho
     })
 }
 
-/// Ends what a fence settles that has just been proven: what waited for this host's list, or for no other. What died with this
-/// host as its owner is recovered with all that it ran.
+/// Resolves the claims that only waited for a host that was just fenced. An instance that died with this host as its
+/// owner is recovered with the host's other instances.
 pub(in crate::state) fn end_with(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Event> {
     let died_here = |claim: &Claim<'_>| {
         let row = state.instances.get(&claim.id);
@@ -340,7 +340,7 @@ pub(in crate::state) fn end_with(state: &mut State, at: LogIndex, host: &HostId)
     end_claims(state, at, settled)
 }
 
-/// Keeps of what a fenced host ran only what no list has settled: another fence of it follows.
+/// Before a host is fenced again, drops the instances of its earlier boots that have no open claim.
 pub(in crate::state) fn keep_unsettled(state: &mut State, host: &HostId) {
     let unsettled: BTreeSet<InstanceId> =
         of_fenced(state).filter(|claim| claim.dead == host).map(|claim| claim.id).collect();
@@ -351,8 +351,7 @@ pub(in crate::state) fn keep_unsettled(state: &mut State, host: &HostId) {
 }
 
 impl State {
-    /// Returns whether a list tells of an instance whether it died with another host which ran it too, or is one of those that
-    /// must tell together.
+    /// Returns whether a report resolves a claim, or is one of several that a claim waits for.
     pub fn tells_of_a_death(&self, host: &HostId, report: &AgentReport) -> bool {
         let is_one_of_many = |claim: Claim<'_>| {
             let wants = |news| claim.wants_lists_of(self, news).any(|wanted| wanted.id == *host);
@@ -362,8 +361,8 @@ impl State {
     }
 }
 
-/// Returns what may have died with a host, as (that host, the one whose list is waited for): its owner, or once that one has
-/// told, who listed it too.
+/// Returns each open claim as (dead host, host whose inventory is awaited): first the owner, then any other host that
+/// may have the instance.
 pub(crate) fn waits_for_lists(state: &State) -> impl Iterator<Item = (&HostId, &HostId)> {
     claims(state).map(move |claim| {
         let facts = state.hosts.get(claim.owner).and_then(|owner| owner.agent.as_ref());

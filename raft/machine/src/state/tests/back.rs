@@ -1,4 +1,4 @@
-//! Instances that were on their way back, or onwards, when a host died.
+//! Tests of instances that were migrating back, or onwards, when a host died.
 
 use super::migrated::{answer, left_as, list, owner, report};
 use super::rig::{OFF, Rig, boot, host, instance};

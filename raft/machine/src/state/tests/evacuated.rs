@@ -1,5 +1,5 @@
-//! Leaders that stall, die and follow each other while Nova moves an instance: it never gets a call for one that is being moved, or
-//! was (promise S9).
+//! Randomized evacuation test: while leaders stall and fail over, Nova never gets a call for an instance that is being
+//! moved or was moved (promise S9).
 
 use super::evacuation::{cloud, planned, running};
 use super::rig::{Rig, boot, host, instance};

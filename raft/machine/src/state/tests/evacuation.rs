@@ -1,4 +1,4 @@
-//! Hosts whose instances are Nova's: who may ask it for what, and when.
+//! Evacuation tests: which Nova calls are permitted, and when.
 
 use super::rig::{Rig, boot, host, instance};
 use crate::{

@@ -1,4 +1,4 @@
-//! Whose turn it is to carry out a fence: a broken line between one controller and one BMC stops nothing.
+//! Executor rotation tests: a broken route between one controller and one BMC stops no fence.
 
 use std::collections::BTreeSet;
 

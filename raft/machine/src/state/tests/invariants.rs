@@ -1,4 +1,4 @@
-//! A state that contradicts itself is found, in whichever row the contradiction stands.
+//! Invariant check tests: a violation is found in every kind of row.
 
 use super::rig::{Rig, boot, host, instance};
 use crate::state::{Assignment, Flaw, Record, RecordKey, Recovery, RecoveryStage, Stage};

@@ -1,4 +1,4 @@
-//! Everything that is remembered has an end, and the oldest goes first.
+//! Retention tests: every table is bounded, and evicts its oldest rows first.
 
 use super::rig::{Rig, boot, host, operator};
 use crate::state::{EVENTS_MAX, REQUESTS_MAX, State};

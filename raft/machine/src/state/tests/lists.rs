@@ -1,4 +1,4 @@
-//! Agents' lists of what runs: their order, and what they say about starts.
+//! Inventory tests: the order of reports, and their effect on starts.
 
 use std::collections::BTreeMap;
 

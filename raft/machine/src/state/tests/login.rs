@@ -1,4 +1,4 @@
-//! Another account for a fencing device.
+//! Tests of changing a fencing device's credentials.
 
 use super::rig::{Rig, host};
 use crate::{Change, Device, Outcome, Refusal, Rejected, Work};

@@ -1,4 +1,4 @@
-//! What a live migration took away, and nobody listed as running since.
+//! Tests of instances that migrated away and that no host has listed as running since.
 
 use super::recovery::{plan, to};
 use super::rig::{Rig, boot, host, instance};

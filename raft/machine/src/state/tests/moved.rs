@@ -1,4 +1,4 @@
-//! What other hands moved between hosts, while one of them was away.
+//! Tests of external migrations while one of the two hosts was away.
 
 use super::recovery::{plan, to};
 use super::rig::{OFF, Rig, boot, host, instance, operator};

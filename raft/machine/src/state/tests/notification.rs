@@ -1,4 +1,4 @@
-//! What monitors report, and what the quorum finds.
+//! Notification tests: monitors' reports and their results.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,5 @@
-//! Whatever the log says: no panic, a consistent state, work that does not depend on when it is asked for, and equal
-//! digests for equal logs.
+//! Property tests over arbitrary logs: no panic, a consistent state, work that does not depend on when it is computed,
+//! and equal digests for equal logs.
 
 use std::collections::BTreeSet;
 

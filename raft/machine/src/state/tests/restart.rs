@@ -1,4 +1,4 @@
-//! Instances that crash on living hosts.
+//! Restart tests: Nova instances that crash on healthy hosts.
 
 use super::evacuation::cloud;
 use super::rig::{Rig, boot, host, instance};

@@ -1,4 +1,4 @@
-//! Hosts that come back: which boot is the later one, and what the fence before still holds.
+//! Tests of returning hosts: the order of boots, and what the previous fence still holds back.
 
 use super::recovery::{plan, to};
 use super::rig::{Rig, boot, host, operator};

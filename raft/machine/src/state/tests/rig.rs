@@ -1,4 +1,4 @@
-//! A cluster of three voters and three hosts, driven command by command. Every step checks the state's consistency.
+//! Test fixture: three voters and three hosts, driven command by command. Every step checks the state's invariants.
 
 use std::collections::BTreeSet;
 

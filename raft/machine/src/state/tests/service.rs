@@ -1,4 +1,4 @@
-//! Rules of a segment, and what Nova is told of compute services.
+//! Tests of segment rules and compute service updates.
 
 use super::evacuation::{cloud, enrol, planned, reasons, running};
 use super::rig::{Rig, boot, host};

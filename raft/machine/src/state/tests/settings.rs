@@ -1,4 +1,4 @@
-//! What may be set, and what a change of settings leaves as it was.
+//! Settings tests: valid ranges, and what a change leaves untouched.
 
 use std::collections::BTreeSet;
 

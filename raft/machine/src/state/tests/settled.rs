@@ -1,4 +1,4 @@
-//! When it is settled what became of an instance that was on its way to a host that died.
+//! Claim resolution tests: instances that were migrating to a host when it died.
 
 use super::migrated::{answer, left_as, list, owner, report};
 use super::rig::{OFF, Rig, boot, host, instance};

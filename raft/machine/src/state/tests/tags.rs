@@ -1,4 +1,4 @@
-//! Instances of Nova of which nobody could read whether they take part.
+//! Tests of Nova instances whose opt-in tags could not be read.
 
 use super::evacuation::{asked, cloud, intend, planned, running};
 use super::rig::{Rig, host, instance};

@@ -1,4 +1,4 @@
-//! Lists that are older than what the log says, and what nobody can tell.
+//! Tests of stale inventories and inconclusive votes.
 
 use super::recovery::{plan, to};
 use super::rig::{OFF, Rig, boot, host, instance};

@@ -1,4 +1,4 @@
-//! Whose call may still tell Nova that a host is down.
+//! Force-down tracking: the intent whose call may still mark a host as down in Nova.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::LogIndex;
 
-/// The one intent to have a host taken for down whose call may still arrive; nobody where there are several, or none.
+/// The only force-down intent whose call may still arrive; `None` if there are several, or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Teller(pub Option<LogIndex>);
 
@@ -17,8 +17,7 @@ impl Teller {
     }
 }
 
-/// It leaves no trace, as digests are older than it. Replicas that differ in it differ in what comes of it: until when calls may
-/// arrive.
+/// Not hashed, so that older releases compute the same digest. A divergence shows in `Evacuation::quiet_from`.
 impl Hash for Teller {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }

@@ -1,7 +1,7 @@
-//! Where Nova is to move an instance: where its scheduler likes, or to a reserved host, as the segment's method says.
+//! Evacuation targets: Nova's scheduler or a reserved host, according to the segment's recovery method.
 //!
-//! Only Nova knows where there is room, so an instance tries one way after the other, each under an intent of its own. It goes on to
-//! the next only when the last is known to have done nothing.
+//! Only Nova knows the free capacity, so an instance tries the candidates in order, each under its own intent. It moves
+//! on only when the last attempt is known to have had no effect.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -13,19 +13,19 @@ use crate::policy::Pool;
 use crate::state::{recovery, reserve};
 use crate::{Event, Host, HostId, LogIndex, Refusal, Reserve, State, Stay};
 
-/// A reserved host is passed over once Nova was asked so often in vain to enable it, until it does.
+/// A reserved host is skipped after this many failed attempts to enable it, until one succeeds.
 pub(in crate::state) const ENABLE_FAILURES_MAX: u32 = 3;
 
-/// Where an instance is sent. `None` is wherever Nova's scheduler likes.
+/// Where an instance is sent. `None` leaves the choice to Nova's scheduler.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Route {
-    /// Where its last intent sends it, unless that was in vain.
+    /// The target of its last intent, unless that failed.
     pub to: Option<HostId>,
     /// Where it found no place in this round.
     pub tried: BTreeSet<Option<HostId>>,
 }
 
-/// What the scheduler places leaves no trace: a release that knows no other way comes to the same digest.
+/// The default route is not hashed, so that older releases compute the same digest.
 impl Hash for Route {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::default() {
@@ -35,10 +35,10 @@ impl Hash for Route {
 }
 
 impl Route {
-    /// Takes that an instance was not moved, and returns whether another way is to be tried at once. After the last one a new round
+    /// Records a failed attempt, and returns whether to try the next candidate at once. After the last a new round
     /// begins.
     pub(super) fn goes_on(&mut self, why: Stay, ways: &BTreeSet<Option<HostId>>) -> bool {
-        // The last is what Nova says of a host that it does not know.
+        // `Unsupported` is Nova's answer for an unknown host.
         if !matches!(why, Stay::NoHost | Stay::Failed | Stay::Refused(Refusal::Unsupported)) {
             return false;
         }
@@ -51,7 +51,7 @@ impl Route {
     }
 }
 
-/// The ways off one dead host, the best first: a reserved host, or `None` for the scheduler's choice.
+/// The candidate targets for one dead host, best first: a reserved host, or `None` for the scheduler's choice.
 pub(super) struct Ways<'a>(Vec<Option<&'a Host>>);
 
 impl<'a> Ways<'a> {
@@ -87,18 +87,18 @@ impl<'a> Ways<'a> {
         *untried.or(self.0.first())?
     }
 
-    /// Returns whether an instance can be sent on its next way: a reserved host has to stand in first, and Nova to have enabled it.
+    /// Returns whether an instance's next candidate is ready: a reserved host must be activated, and enabled in Nova.
     pub(super) fn is_open(&self, evacuee: &Evacuee) -> bool {
         let is_ready = |host: &Host| host.service.reserve != Reserve::Reserved && host.service.errand.is_none();
         !self.0.is_empty() && self.target(evacuee).is_none_or(is_ready)
     }
 }
 
-/// What an evacuation cannot go on without.
+/// The step that an evacuation is blocked on.
 enum Need {
-    /// That this reserved host stands in.
+    /// Activate this reserved host.
     StandIn(HostId),
-    /// That what waits is parked: there is no way.
+    /// Park the waiting instances: there is no candidate.
     Parking,
 }
 
@@ -117,13 +117,13 @@ fn need(state: &State, row: &Evacuation) -> Option<Need> {
 }
 
 impl State {
-    /// Returns whether an evacuation waits for a word on the reserve.
+    /// Returns whether an evacuation waits for a decision about reserved hosts.
     pub(crate) fn needs_reserve(&self, row: &Evacuation) -> bool {
         need(self, row).is_some()
     }
 }
 
-/// Gives the evacuation of a host what it needs of the reserve at this entry, whatever it needed when that was proposed.
+/// Takes the step that a host's evacuation needs at this entry, which may differ from when it was proposed.
 pub(in crate::state) fn replace(state: &mut State, at: LogIndex, dead: &HostId) -> Vec<Event> {
     let Some(row) = state.evacuations.values().find(|row| row.host == *dead) else { return Vec::new() };
     let (token, why) = (row.fence, Stay::NoReservedHost);

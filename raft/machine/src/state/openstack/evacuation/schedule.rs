@@ -1,4 +1,4 @@
-//! Whose turn it is to be asked for.
+//! Evacuation scheduler: which Nova calls are due, within the concurrency limit.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,10 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Evacuation, Evacuee, Ways, has_reserve, may_begin, may_look, tags};
 use crate::{ClusterTime, EvacuateWork, Millis, NovaState, State, SurveyWork, Token, Work};
 
-/// Evacuations in flight at once, over all hosts. Nova carries them out one after the other on each target, so more only wait there.
+/// Evacuations in flight at once, over all hosts. Nova carries them out one after the other on each target, so more
+/// only wait there.
 const IN_FLIGHT_MAX: usize = 8;
 
-/// No machine boots and starts its guests within this time. Whoever waited longer for a reserved host or for tags first listens for the dead one.
+/// No machine boots and starts its guests within this time. After a longer wait for a reserved host or for tags, the
+/// executor first checks that the host is still dead.
 const PLAN_IS_FRESH: Millis = Millis(30_000);
 
 /// Returns what Nova is to be asked now.
@@ -48,7 +50,7 @@ pub(crate) fn work(state: &State) -> Vec<Work> {
     surveys.chain(tags::work(state)).chain(evacuations).collect()
 }
 
-/// Returns the instances whose turn it is: those that were begun, and as many others as there is room for, one of each server group.
+/// Returns the scheduled instances: those in flight, and others up to the limit, one per server group.
 pub(super) fn next(state: &State) -> impl Iterator<Item = (&Evacuation, &Evacuee)> {
     let all = || state.evacuations.values().flat_map(|row| row.evacuees.values().map(move |evacuee| (row, evacuee)));
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);

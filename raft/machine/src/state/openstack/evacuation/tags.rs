@@ -1,7 +1,7 @@
-//! Instances of which the survey could not read whether they take part.
+//! Tag retries for instances whose opt-in the survey could not read.
 //!
-//! What could not be read is neither a yes nor a no. Such an instance gets no intent, and takes nobody's place among those in flight,
-//! until its tags were read by themselves.
+//! An unreadable tag is neither a yes nor a no. Such an instance gets no intent and no concurrency slot until a
+//! separate read succeeds.
 
 use std::cmp::Reverse;
 
@@ -26,7 +26,7 @@ impl Evacuee {
         self.is_due() && !self.waits_for_tags()
     }
 
-    /// Returns whether it would be moved, if only somebody knew what its tags say.
+    /// Returns whether only its unread tags keep it from being moved.
     fn waits_for_tags(&self) -> bool {
         self.instance.tags_unread && !self.is_wanted && self.is_due()
     }
@@ -44,7 +44,7 @@ pub(super) fn work(state: &State) -> impl Iterator<Item = Work> {
     })
 }
 
-/// Takes what an instance's tags say. After a yes it is as one of the plan that was never tried; a no is for good.
+/// Applies the result of a tag read. After a yes the instance is scheduled as if new; a no is final.
 pub(in crate::state) fn tags_read(
     state: &mut State,
     token: Token,
