@@ -20,7 +20,7 @@ const OPEN_ORDERS_MAX: usize = 1024;
 
 /// How long a quorum read of an instance's holder is valid, counted from the request. A process that stalled for longer
 /// must read again: the instance may have come and gone since (rule 18 in deploy/docs/safety.md).
-const WORD_LIFE: Millis = Millis(5000);
+const QUORUM_READ_TTL: Millis = Millis(5000);
 
 /// One host's agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,8 +29,8 @@ pub struct Agent {
     boot: BootId,
     admitted: bool,
     newest: BTreeMap<InstanceId, Token>,
-    closed: BTreeMap<InstanceId, (Token, Closed)>,
-    open: BTreeMap<InstanceId, Open>,
+    closed: BTreeMap<InstanceId, (Token, StartResult)>,
+    open: BTreeMap<InstanceId, OpenOrder>,
     /// The latest inventory. Nothing is started while it is `None`.
     listed: Option<Listed>,
     acknowledged: BTreeMap<ControllerId, Millis>,
@@ -40,7 +40,7 @@ pub struct Agent {
 
 /// An order that is being carried out.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Open {
+struct OpenOrder {
     order: Order,
     from: BTreeSet<ControllerId>,
     /// When it came.
@@ -48,12 +48,12 @@ struct Open {
     /// When the quorum read that authorizes it was requested.
     asked: Option<Millis>,
     /// Whether it was dispatched to the hypervisor.
-    is_given: bool,
+    is_dispatched: bool,
 }
 
 /// The final result of a start. A repeated order gets the same answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Closed {
+enum StartResult {
     Refused(Refusal),
     /// It ran here. If it does not any more it has ended or was moved on, and is not started a second time under one
     /// token (S1).
@@ -244,10 +244,10 @@ impl Agent {
     /// They MUST be persisted before they are answered: after a refusal another host starts the instance, and a started
     /// instance may be migrated away. Without them a restarted agent would carry out a late copy of the order.
     pub fn refusals(&self) -> Vec<Refused> {
-        let refused = |(instance, (token, closed)): (&InstanceId, &(Token, Closed))| {
+        let refused = |(instance, (token, closed)): (&InstanceId, &(Token, StartResult))| {
             let refusal = match closed {
-                Closed::Refused(refusal) => Some(*refusal),
-                Closed::Started => None,
+                StartResult::Refused(refusal) => Some(*refusal),
+                StartResult::Started => None,
             };
             Refused { instance: *instance, token: *token, refusal }
         };
@@ -258,7 +258,7 @@ impl Agent {
     pub fn recall(&mut self, refusals: impl IntoIterator<Item = Refused>) {
         for Refused { instance, token, refusal } in refusals {
             self.newest.insert(instance, token);
-            self.closed.insert(instance, (token, refusal.map_or(Closed::Started, Closed::Refused)));
+            self.closed.insert(instance, (token, refusal.map_or(StartResult::Started, StartResult::Refused)));
         }
     }
 
@@ -271,10 +271,10 @@ impl Agent {
                 self.controllers = controllers;
                 Vec::new()
             }
-            Input::Order { from, order } => self.ordered(from, order, now),
+            Input::Order { from, order } => self.on_order(from, order, now),
             Input::Holder { instance, asked, holding } => self.holder(instance, asked, holding),
             Input::Listed(listed) => self.listed(listed),
-            Input::Hypervisor { instance, token, outcome } => self.carried(instance, token, outcome),
+            Input::Hypervisor { instance, token, outcome } => self.on_hypervisor_result(instance, token, outcome),
         }
     }
 
@@ -303,8 +303,8 @@ impl Agent {
     pub fn give(&mut self, instance: &InstanceId, token: Token, now: Millis) -> Option<Millis> {
         let open = self.open.get_mut(instance).filter(|open| open.order.token == token)?;
         let age = now - open.asked?;
-        open.is_given = age <= WORD_LIFE;
-        open.is_given.then(|| WORD_LIFE - age)
+        open.is_dispatched = age <= QUORUM_READ_TTL;
+        open.is_dispatched.then(|| QUORUM_READ_TTL - age)
     }
 
     fn acknowledged(&mut self, from: ControllerId, sent: Millis, admitted: Option<BootId>) -> Vec<Output> {
@@ -318,7 +318,7 @@ impl Agent {
         vec![Output::Admitted(is_admitted)]
     }
 
-    fn ordered(&mut self, from: ControllerId, order: Order, now: Millis) -> Vec<Output> {
+    fn on_order(&mut self, from: ControllerId, order: Order, now: Millis) -> Vec<Output> {
         let instance = order.instance;
         if order.boot != self.boot {
             return vec![answer(from, &order, Outcome::Refused(Refusal::WrongBoot))];
@@ -343,15 +343,17 @@ impl Agent {
         if (is_start && self.listed.is_none()) || self.open.len() >= OPEN_ORDERS_MAX {
             return vec![answer(from, &order, Outcome::Unknown(Doubt::Busy))];
         }
-        if let Some(outcome) = self.listed.as_ref().and_then(|listed| listed.ends(&order)) {
+        if let Some(outcome) = self.listed.as_ref().and_then(|listed| listed.outcome_for(&order)) {
             return vec![answer(from, &order, outcome)];
         }
         self.newest.insert(instance, order.token);
         // The result of an older token need not be persisted. The leader orders only what is committed, so the log no
         // longer assigns the instance under that token, and every process reads the log before it acts.
         self.closed.remove(&instance);
-        self.open
-            .insert(instance, Open { order, from: BTreeSet::from([from]), since: now, asked: None, is_given: false });
+        self.open.insert(
+            instance,
+            OpenOrder { order, from: BTreeSet::from([from]), since: now, asked: None, is_dispatched: false },
+        );
         vec![Output::AskHolder { instance }]
     }
 
@@ -360,9 +362,9 @@ impl Agent {
     /// new quorum read.
     fn listed(&mut self, listed: Listed) -> Vec<Output> {
         let ended = self.open.values().filter_map(|open| {
-            let outcome = listed.ends(&open.order)?;
+            let outcome = listed.outcome_for(&open.order)?;
             let is_done = matches!(outcome, Outcome::Observed(_));
-            (is_done || !open.is_given).then_some((open.order.instance, outcome))
+            (is_done || !open.is_dispatched).then_some((open.order.instance, outcome))
         });
         let ended: Vec<_> = ended.collect();
         self.listed = Some(listed);
@@ -397,7 +399,12 @@ impl Agent {
         }
     }
 
-    fn carried(&mut self, instance: InstanceId, token: Token, outcome: Outcome<InstanceState>) -> Vec<Output> {
+    fn on_hypervisor_result(
+        &mut self,
+        instance: InstanceId,
+        token: Token,
+        outcome: Outcome<InstanceState>,
+    ) -> Vec<Output> {
         match self.open.get(&instance) {
             Some(open) if open.order.token == token => self.close(instance, outcome),
             Some(_) | None => Vec::new(),
@@ -409,14 +416,14 @@ impl Agent {
     /// again and the hypervisor says. A stop that is not wanted now may be wanted later.
     fn close(&mut self, instance: InstanceId, outcome: Outcome<InstanceState>) -> Vec<Output> {
         let Some(open) = self.open.remove(&instance) else { return Vec::new() };
-        if let (Some(closed), Action::Start { .. }) = (Closed::by(&outcome), &open.order.action) {
+        if let (Some(closed), Action::Start { .. }) = (StartResult::by(&outcome), &open.order.action) {
             self.closed.insert(instance, (open.order.token, closed));
         }
         open.from.iter().map(|to| answer(*to, &open.order, outcome.clone())).collect()
     }
 }
 
-impl Closed {
+impl StartResult {
     fn by(outcome: &Outcome<InstanceState>) -> Option<Self> {
         match outcome {
             Outcome::Refused(refusal) => Some(Self::Refused(*refusal)),
@@ -442,7 +449,7 @@ impl Listed {
     ///
     /// Any other instance that is present is not started either: that would create a second copy if it were migrated
     /// away while this process stalls (S1). A later inventory decides.
-    fn ends(&self, order: &Order) -> Option<Outcome<InstanceState>> {
+    fn outcome_for(&self, order: &Order) -> Option<Outcome<InstanceState>> {
         let is_done = self.running.contains(&order.instance) && order.token.0 <= self.as_of;
         let is_start = matches!(order.action, Action::Start { .. });
         (is_start && self.has(&order.instance)).then_some(if is_done {

@@ -12,13 +12,13 @@ use crate::{
 pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
     let Some(host) = state.host(id) else { return false };
     let report = &*state.storable(report);
-    let report = &*state.claims(id, report);
+    let report = &*state.applicable_report(id, report);
     let machine = host.agent.as_ref().and_then(|facts| facts.system_uuid);
     if host.state != HostState::New && contradict(machine, report.system_uuid) {
         // The machine refuses the whole report, each time.
         return false;
     }
-    if host.agent.as_ref().is_some_and(|facts| facts.has_said_more(report) || facts.earlier.contains(&report.boot)) {
+    if host.agent.as_ref().is_some_and(|facts| facts.is_newer_than(report) || facts.earlier.contains(&report.boot)) {
         return false;
     }
     if let Some(since) = state.new_boot_since(id, report.boot) {
@@ -45,9 +45,9 @@ pub fn differs(state: &State, id: &HostId, report: &AgentReport) -> bool {
         HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
     };
     report.instances.iter().any(|row| row_differs(state, host, report, row, may_own))
-        || state.is_told_anew(id, report)
+        || state.refreshes_inventory(id, report)
         || (may_own && some_are_missing(state, id, &running, report))
-        || state.tells_of_a_death(id, report)
+        || state.advances_claim(id, report)
         || (may_own && !definedness_changes(state, id, report).is_empty())
         || (may_own && answers_a_request(state, id, report))
 }
@@ -71,14 +71,14 @@ fn row_differs(state: &State, host: &Host, report: &AgentReport, row: &InstanceR
     let Some(known) = state.instance(&row.id) else { return may_own && row.state != InstanceState::Migrated };
     let is_running = row.state == InstanceState::Running;
     if known.assignment().is_some_and(|to| to.host == host.id && to.boot == report.boot) {
-        return is_running && known.is_told_by(report.as_of);
+        return is_running && known.is_located_by(report.as_of);
     }
     if known.owner == host.id {
         return may_own && known.recovery.is_none() && !agrees(known, row, report.as_of);
     }
     let may_move = is_running && known.recovery.is_none() && host.up_boot() == Some(report.boot);
-    let is_last = known.is_told_by(report.as_of) && state.is_last_to_list(host, known, report.as_of);
-    may_move && is_last && is_current(host, report) && state.has_let_go(&known.owner, row.id)
+    let is_last = known.is_located_by(report.as_of) && state.is_last_to_list(host, known, report.as_of);
+    may_move && is_last && is_current(host, report) && state.has_released(&known.owner, row.id)
 }
 
 /// Returns whether a report was made after its host last came back from being lost.

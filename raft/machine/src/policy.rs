@@ -27,15 +27,15 @@ pub(crate) use drain::{copied_files, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned};
 pub(crate) use liveness::silence_min;
 pub use liveness::{
-    CALL_AGAIN, CAST_AGAIN, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
+    CALL_AGAIN, VOTE_REFRESH, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
 };
 pub use quorum::{lost_under, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};
 pub use view::{Heartbeat, Outage, PowerReading, Sight, View};
 
-use self::guard::Brakes;
-use self::quorum::Standing;
+use self::guard::LimitCache;
+use self::quorum::SurvivingVoters;
 use crate::{Change, Millis, State};
 
 /// Decides what the leader proposes, and reports why the rest is held back.
@@ -48,9 +48,9 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     if cluster.rearm.is_due(clock) {
         decision.propose(Change::Rearm);
     }
-    let (mut brakes, mut standing) = (Brakes::at(clock), Standing::of(state, view));
+    let (mut cache, mut survivors) = (LimitCache::at(clock), SurvivingVoters::of(state, view));
     for host in state.hosts_in_question() {
-        fencing::decide(state, host, &mut brakes, &mut standing, &mut decision);
+        fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
         lifecycle::decide(state, host, clock, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
     }

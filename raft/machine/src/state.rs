@@ -48,7 +48,7 @@ pub(crate) use host::admission_waits_for;
 pub use host::{CastVote, Host, HostState, Maintenance};
 use indexed::Indexed;
 pub use instance::{Assignment, Death, Instance, Recovery, RecoveryStage};
-pub(crate) use recovery::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
+pub(crate) use recovery::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
 
@@ -208,7 +208,7 @@ impl State {
                 *last = started.max(*last);
             }
         }
-        for (host, since) in recovery::to_be_listed(self).chain(recovery::told_of_old(self)) {
+        for (host, since) in recovery::inventories_to_request(self).chain(recovery::stale_inventories(self)) {
             let last = hosts.entry(host.clone()).or_insert(since);
             *last = since.max(*last);
         }

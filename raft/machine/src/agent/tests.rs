@@ -34,7 +34,7 @@ fn holding(agent: &mut Agent, holding: Holding) -> Vec<Output> {
     agent.handle(Input::Holder { instance: VM, asked: NOW, holding: Outcome::Observed(holding) }, NOW)
 }
 
-fn said(agent: &mut Agent, index: u64, outcome: Outcome<InstanceState>) -> Vec<Output> {
+fn hypervisor_result(agent: &mut Agent, index: u64, outcome: Outcome<InstanceState>) -> Vec<Output> {
     agent.handle(Input::Hypervisor { instance: VM, token: token(index), outcome }, NOW)
 }
 
@@ -50,7 +50,7 @@ fn a_start_is_carried_out_after_the_log_gave_the_instance_to_this_host() {
     let order = start(7);
     assert_eq!(ordered(&mut agent, &order), [Output::AskHolder { instance: VM }]);
     assert_eq!(holder(&mut agent, "host1", 7, Some(ME)), [Output::Carry { order: order.clone() }]);
-    assert_eq!(said(&mut agent, 7, RUNS), answers(&order, RUNS));
+    assert_eq!(hypervisor_result(&mut agent, 7, RUNS), answers(&order, RUNS));
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn an_order_that_comes_twice_is_carried_out_once_and_answered_to_both() {
     assert_eq!(agent.handle(Input::Order { from: second, order: order.clone() }, NOW), []);
     holder(&mut agent, "host1", 7, Some(ME));
     let both = vec![answer(LEADER, &order, RUNS), answer(second, &order, RUNS)];
-    assert_eq!(said(&mut agent, 7, RUNS), both);
+    assert_eq!(hypervisor_result(&mut agent, 7, RUNS), both);
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn a_refusal_outlives_the_agent_that_gave_it() {
     holder(&mut first, "host1", 7, Some(ME));
     assert_eq!(first.refusals(), [], "nothing is refused yet");
     let refused = answers(&order, Outcome::Refused(Refusal::Hypervisor));
-    assert_eq!(said(&mut first, 7, Outcome::Refused(Refusal::Hypervisor)), refused);
+    assert_eq!(hypervisor_result(&mut first, 7, Outcome::Refused(Refusal::Hypervisor)), refused);
     assert_eq!(first.refusals(), [Refused { instance: VM, token: token(7), refusal: Some(Refusal::Hypervisor) }]);
 
     let mut second = agent();
@@ -176,7 +176,7 @@ fn a_refusal_is_forgotten_once_the_log_gave_the_instance_anew() {
     let (old, new) = (start(7), start(9));
     ordered(&mut agent, &old);
     holder(&mut agent, "host1", 7, Some(ME));
-    said(&mut agent, 7, Outcome::Refused(Refusal::Hypervisor));
+    hypervisor_result(&mut agent, 7, Outcome::Refused(Refusal::Hypervisor));
     assert_eq!(agent.refusals(), [Refused { instance: VM, token: token(7), refusal: Some(Refusal::Hypervisor) }]);
     ordered(&mut agent, &new);
     assert_eq!(agent.refusals(), []);
@@ -218,11 +218,11 @@ fn what_the_hypervisor_says_about_an_older_order_answers_no_newer_one() {
     let mut agent = agent();
     let order = start(7);
     ordered(&mut agent, &order);
-    assert_eq!(said(&mut agent, 6, RUNS), []);
+    assert_eq!(hypervisor_result(&mut agent, 6, RUNS), []);
     holder(&mut agent, "host1", 7, Some(ME));
-    assert_eq!(said(&mut agent, 8, RUNS), []);
-    assert_eq!(said(&mut agent, 7, RUNS), answers(&order, RUNS));
-    assert_eq!(said(&mut agent, 7, RUNS), [], "an order is answered once");
+    assert_eq!(hypervisor_result(&mut agent, 8, RUNS), []);
+    assert_eq!(hypervisor_result(&mut agent, 7, RUNS), answers(&order, RUNS));
+    assert_eq!(hypervisor_result(&mut agent, 7, RUNS), [], "an order is answered once");
 }
 
 #[test]
@@ -278,14 +278,14 @@ fn listed(agent: &mut Agent, as_of: u64, running: &[InstanceId]) -> Vec<Output> 
 #[test]
 fn an_order_is_begun_only_while_the_logs_word_is_fresh() {
     let mut agent = agent();
-    let late = NOW + WORD_LIFE + Millis(1);
+    let late = NOW + QUORUM_READ_TTL + Millis(1);
     ordered(&mut agent, &start(7));
     assert_eq!(agent.give(&VM, token(7), NOW), None, "the log has not been asked");
     holder(&mut agent, "host1", 7, Some(ME));
-    let begins = [(7, NOW), (7, NOW + WORD_LIFE), (7, late), (6, NOW), (8, NOW)];
-    let left = [Some(WORD_LIFE), Some(Millis::ZERO), None, None, None];
+    let begins = [(7, NOW), (7, NOW + QUORUM_READ_TTL), (7, late), (6, NOW), (8, NOW)];
+    let left = [Some(QUORUM_READ_TTL), Some(Millis::ZERO), None, None, None];
     assert_eq!(begins.map(|(at, now)| agent.give(&VM, token(at), now)), left);
-    said(&mut agent, 7, RUNS);
+    hypervisor_result(&mut agent, 7, RUNS);
     assert_eq!(agent.give(&VM, token(7), NOW), None, "it is done");
 }
 
@@ -301,7 +301,7 @@ fn a_start_that_is_seen_to_be_done_does_not_begin_any_more() {
         assert_eq!(listed(&mut agent, 7, &[VM]), answers(&order, RUNS));
         assert_eq!(agent.give(&VM, token(7), NOW), None);
         assert_eq!(holder(&mut agent, "host1", 7, Some(ME)), []);
-        assert_eq!(said(&mut agent, 7, Outcome::Refused(Refusal::Hypervisor)), [], "it was answered");
+        assert_eq!(hypervisor_result(&mut agent, 7, Outcome::Refused(Refusal::Hypervisor)), [], "it was answered");
     }
 }
 
@@ -327,7 +327,8 @@ fn what_is_here_is_not_started_and_neither_is_anything_before_the_first_list() {
 
 #[test]
 fn what_has_run_here_under_a_token_is_not_started_again_under_it() {
-    let ends: [fn(&mut Agent) -> Vec<Output>; 2] = [|agent| listed(agent, 7, &[VM]), |agent| said(agent, 7, RUNS)];
+    let ends: [fn(&mut Agent) -> Vec<Output>; 2] =
+        [|agent| listed(agent, 7, &[VM]), |agent| hypervisor_result(agent, 7, RUNS)];
     for end in ends {
         let mut agent = agent();
         ordered(&mut agent, &start(7));
@@ -353,7 +354,7 @@ fn a_copy_that_runs_is_stopped_all_the_same() {
     let stray = Stray { host: "host1".parse().expect("a name"), boot: ME };
     let outputs = holding(&mut agent, Holding { holder: None, strays: vec![stray], guest: Default::default() });
     assert_eq!(outputs, [Output::Carry { order }]);
-    assert_eq!(agent.give(&VM, token(7), NOW), Some(WORD_LIFE));
+    assert_eq!(agent.give(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
 }
 
 #[test]
@@ -362,7 +363,7 @@ fn what_was_asked_for_an_earlier_order_is_no_answer_to_a_later_one() {
     let order = start(7);
     ordered(&mut agent, &order);
     assert_eq!(
-        said(&mut agent, 7, Outcome::Unknown(Doubt::Timeout)),
+        hypervisor_result(&mut agent, 7, Outcome::Unknown(Doubt::Timeout)),
         answers(&order, Outcome::Unknown(Doubt::Timeout))
     );
     let later = NOW + Millis(1);
@@ -381,13 +382,13 @@ fn a_start_that_the_hypervisor_has_is_refused_however_late_and_however_it_is_lis
     let order = start(7);
     ordered(&mut agent, &order);
     holder(&mut agent, "host1", 7, Some(ME));
-    assert_eq!(agent.give(&VM, token(7), NOW), Some(WORD_LIFE));
+    assert_eq!(agent.give(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
     let starting = Listed { as_of: LogIndex(7), running: BTreeSet::new(), moving: [VM].into() };
     assert_eq!(agent.handle(Input::Listed(starting), NOW), [], "libvirt lists what it starts as paused");
     assert_eq!(ordered(&mut agent, &order), [], "the leader asks again");
     assert_eq!(listed(&mut agent, 7, &[]), [], "it has not left: it never ran");
     let refused = Outcome::Refused(Refusal::Hypervisor);
-    assert_eq!(said(&mut agent, 7, refused.clone()), answers(&order, refused));
+    assert_eq!(hypervisor_result(&mut agent, 7, refused.clone()), answers(&order, refused));
 }
 
 #[test]

@@ -47,7 +47,7 @@ fn commit(rig: &mut Rig, number: u8, report: AgentReport) {
 }
 
 /// A cluster in which host 1 reported `known`; returns whether `next` says something else.
-fn says_more(known: &AgentReport, next: &AgentReport) -> bool {
+fn changes_state(known: &AgentReport, next: &AgentReport) -> bool {
     let mut rig = cluster();
     commit(&mut rig, 1, known.clone());
     differs(&rig.state, &host(1), next)
@@ -63,7 +63,7 @@ fn first_report_of_a_host_says_something() {
 #[test]
 fn same_report_says_nothing() {
     let known = report(1, vec![instance(1, Running), instance(2, Stopped)]);
-    assert!(!says_more(&known, &known));
+    assert!(!changes_state(&known, &known));
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn every_changed_field_says_something() {
         with(InstanceReport { ha_enabled: false, ..instance(2, Stopped) }),
         with(InstanceReport { definition: "<domain id='2'/>".into(), ..instance(2, Stopped) }),
     ];
-    let said: Vec<bool> = changed.iter().map(|next| says_more(&known, next)).collect();
+    let said: Vec<bool> = changed.iter().map(|next| changes_state(&known, next)).collect();
     // A boot that has not been told of the last one may be over. A stopped instance that is gone changes nothing: it is
     // stopped either way.
     assert_eq!(said, [true, false, true, true, false, true, true, true, true]);
@@ -90,7 +90,7 @@ fn every_changed_field_says_something() {
 #[test]
 fn a_list_as_of_another_entry_says_nothing_new() {
     let known = report(1, vec![instance(1, Running)]);
-    assert!(!says_more(&known, &AgentReport { as_of: Some(LogIndex(9)), ..known.clone() }));
+    assert!(!changes_state(&known, &AgentReport { as_of: Some(LogIndex(9)), ..known.clone() }));
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_list_from_after_the_log_gave_an_instance_away_says_something() {
 #[test]
 fn running_instance_that_is_gone_says_something() {
     let known = report(1, vec![instance(1, Running)]);
-    assert!(says_more(&known, &report(1, Vec::new())));
+    assert!(changes_state(&known, &report(1, Vec::new())));
 }
 
 #[test]
@@ -133,11 +133,11 @@ fn report_from_another_machine_says_nothing() {
     commit(&mut rig, 1, from(Some(1)));
     rig.vote(1, 1, Verdict::Alive { boot: boot(1) });
     rig.ok(Change::HostAdmit { host: host(1), boot: boot(1) });
-    let says_more = |machine: Option<u8>, next_boot: u8| {
+    let changes_state = |machine: Option<u8>, next_boot: u8| {
         let as_of = rig.state.new_boot_since(&host(1), boot(next_boot));
         differs(&rig.state, &host(1), &AgentReport { boot: boot(next_boot), as_of, ..from(machine) })
     };
-    assert!(says_more(Some(1), 2), "the host rebooted");
-    assert!(!says_more(Some(2), 2), "what another machine says is refused, so it is not proposed again and again");
-    assert!(!says_more(None, 1), "an agent that cannot read its machine's name says nothing new");
+    assert!(changes_state(Some(1), 2), "the host rebooted");
+    assert!(!changes_state(Some(2), 2), "what another machine says is refused, so it is not proposed again and again");
+    assert!(!changes_state(None, 1), "an agent that cannot read its machine's name says nothing new");
 }

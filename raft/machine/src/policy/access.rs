@@ -22,7 +22,7 @@ pub(crate) enum Access {
 
 /// The current votes on one host, counted.
 #[derive(Debug, Default)]
-pub(crate) struct Tally {
+pub(crate) struct VoteCount {
     majority: usize,
     boot: Option<BootId>,
     /// Voters that have no sign of life.
@@ -33,9 +33,9 @@ pub(crate) struct Tally {
     objections: BTreeMap<Hold, usize>,
 }
 
-impl Tally {
+impl VoteCount {
     pub(crate) fn of(state: &State, host: &Host, clock: ClusterTime) -> Self {
-        let mut tally = Self {
+        let mut votes = Self {
             majority: state.cluster().map_or(usize::MAX, Cluster::majority),
             boot: boot_of(state, host),
             ..Self::default()
@@ -47,7 +47,7 @@ impl Tally {
             && state.cluster().is_some_and(|cluster| !cluster.settings.proofs.contains(&ProofClass::NewBootId));
         for vote in host.votes.values() {
             let objection = match vote.verdict {
-                Verdict::Alive { boot } if needs_off && Some(boot) != tally.boot => None,
+                Verdict::Alive { boot } if needs_off && Some(boot) != votes.boot => None,
                 Verdict::Alive { .. } => Some(Hold::Heard),
                 Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere) => Some(Hold::Answers),
                 Verdict::CannotTell(Uncertainty::Waiting) => Some(Hold::Waiting),
@@ -61,12 +61,12 @@ impl Tally {
                 | Verdict::PoweredOff => None,
             };
             match objection {
-                Some(hold) => *tally.objections.entry(hold).or_default() += 1,
-                None if vote.verdict == Verdict::PoweredOff => tally.off += 1,
-                None => tally.silent += 1,
+                Some(hold) => *votes.objections.entry(hold).or_default() += 1,
+                None if vote.verdict == Verdict::PoweredOff => votes.off += 1,
+                None => votes.silent += 1,
             }
         }
-        tally
+        votes
     }
 
     /// Returns whether a majority receives the host's heartbeats, of whichever boot.
@@ -95,11 +95,11 @@ impl Tally {
 
     /// Returns since when a majority has had no heartbeat of the admitted boot.
     pub(crate) fn missed_since(&self, host: &Host) -> Option<ClusterTime> {
-        let hears = |vote: &CastVote| matches!(vote.verdict, Verdict::Alive { boot } if self.boot.is_none_or(|own| own == boot));
+        let is_alive = |vote: &CastVote| matches!(vote.verdict, Verdict::Alive { boot } if self.boot.is_none_or(|own| own == boot));
         let last_heard = |vote: &CastVote| {
             ClusterTime(vote.clock.0.saturating_sub(vote.evidence.heartbeat_age.unwrap_or_default().0))
         };
-        let mut since: Vec<ClusterTime> = host.votes.values().filter(|vote| !hears(vote)).map(last_heard).collect();
+        let mut since: Vec<ClusterTime> = host.votes.values().filter(|vote| !is_alive(vote)).map(last_heard).collect();
         since.sort_unstable();
         since.get(self.majority - 1).copied()
     }
@@ -125,15 +125,15 @@ pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<
     if host.maintenance.as_ref().is_some_and(|maintenance| Some(maintenance.since) > ordered_at) {
         return Err(Reason::Maintenance);
     }
-    let tally = Tally::of(state, host, clock);
+    let votes = VoteCount::of(state, host, clock);
     if let Some(order) = host.life.order {
         let is_forced = order.force && clock.since(order.given) < ORDER_LIFE;
-        return if tally.is_heard() && !is_forced { Err(Reason::Host(Hold::Heard)) } else { Ok(Access::Order) };
+        return if votes.is_heard() && !is_forced { Err(Reason::Host(Hold::Heard)) } else { Ok(Access::Order) };
     }
     match state.planned_stop(host, clock) {
-        Some(StopKind::Agent) | None if tally.reads_off() => Ok(Access::Read),
+        Some(StopKind::Agent) | None if votes.reads_off() => Ok(Access::Read),
         Some(_) => Err(Reason::Host(Hold::PlannedStop)),
-        None => tally.objection().map_or(Ok(Access::Order), |hold| Err(Reason::Host(hold))),
+        None => votes.objection().map_or(Ok(Access::Order), |hold| Err(Reason::Host(hold))),
     }
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn of_fence(state: &State, fence: &Fence) -> Result<Access, Reason> {
         // It was decided past the limits on power-offs. It is withdrawn, and the next one is decided under them.
         Ok(Access::Order) if fence.control.read_only => Err(Reason::Host(Hold::NotOff)),
         // An order that was sent before the pause has taken effect, and the guests must not stay down for it.
-        Err(_) if may_have_ordered && Tally::of(state, host, state.clock()).reads_off() => Ok(Access::Read),
+        Err(_) if may_have_ordered && VoteCount::of(state, host, state.clock()).reads_off() => Ok(Access::Read),
         access => access,
     }
 }

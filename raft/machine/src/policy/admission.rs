@@ -5,7 +5,7 @@ use crate::{Change, ClusterTime, Host, HostState, Millis, State, View};
 
 /// How long the leader's last heartbeat from a host can delay its admission. A majority receives the host's heartbeats,
 /// so a longer silence means that the leader's own connection is broken.
-const LAST_WORD: Millis = Millis(10_000);
+const HEARTBEAT_TTL: Millis = Millis(10_000);
 
 pub(super) fn decide(
     state: &State,
@@ -27,10 +27,10 @@ pub(super) fn decide(
         return;
     };
     let mut waits = crate::state::admission_waits_for(state, host, clock);
-    let last_beat = view.hosts.get(&host.id).and_then(|sight| sight.heartbeat);
+    let last_beat = view.hosts.get(&host.id).and_then(|observed| observed.heartbeat);
     let contradicts = last_beat.is_some_and(|beat| {
         let age = now - beat.at;
-        age <= LAST_WORD && (beat.boot != boot || age > state.settings().suspect_after)
+        age <= HEARTBEAT_TTL && (beat.boot != boot || age > state.settings().suspect_after)
     });
     if waits.is_empty() && contradicts {
         waits.push(Reason::WaitsForNewBoot);

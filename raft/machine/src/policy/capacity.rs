@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::placement::Room;
+use super::placement::Targets;
 use crate::{Destination, Host, HostId, HostState, Instance, Segment, Version};
 
 /// More losses are not tried: the storm limit trips first.
@@ -52,8 +52,8 @@ impl Segment {
 /// Simulates the loss of each host alone, then of the largest hosts together. Size is free plus needed memory.
 pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Capacity {
     let members = hosts.iter().filter(|host| host.segment() == Some(&segment.id));
-    let room = Room::among(segment, members, instances.iter());
-    let mut guests: BTreeMap<&HostId, Vec<&Instance>> = room.hosts().map(|(host, _)| (host, Vec::new())).collect();
+    let targets = Targets::among(segment, members, instances.iter());
+    let mut guests: BTreeMap<&HostId, Vec<&Instance>> = targets.hosts().map(|(host, _)| (host, Vec::new())).collect();
     let is_protected = |row: &&Instance| row.ha_enabled && row.recovery.is_none() && row.state.dies_with_its_owner();
     for row in instances.iter().filter(is_protected) {
         if let Some(there) = guests.get_mut(&row.owner) {
@@ -63,13 +63,13 @@ pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Ca
     let protected = guests.values().map(Vec::len).sum();
     let needed = |host: &HostId| guests[host].iter().map(|row| row.memory_mib).sum::<u64>();
     let mut heaviest: Vec<(&HostId, u64)> =
-        room.hosts().map(|(host, free)| (host, free.saturating_add(needed(host)))).collect();
+        targets.hosts().map(|(host, free)| (host, free.saturating_add(needed(host)))).collect();
     heaviest.sort_by(|(a_id, a), (b_id, b)| b.cmp(a).then(a_id.cmp(b_id)));
     let heaviest: Vec<&HostId> = heaviest.into_iter().map(|(host, _)| host).collect();
 
     let alone = heaviest.iter().take(ALONE_MAX).map(std::slice::from_ref);
     let together = (2..=heaviest.len().min(LOSSES_MAX)).map(|count| &heaviest[..count]);
-    let too_much = alone.chain(together).find_map(|lost| match parked(&room, &guests, lost) {
+    let too_much = alone.chain(together).find_map(|lost| match parked(&targets, &guests, lost) {
         0 => None,
         parked => Some(TooMuch { lost: lost.iter().copied().cloned().collect(), parked }),
     });
@@ -78,14 +78,14 @@ pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Ca
 }
 
 /// Returns how many instances find no place when these hosts are lost.
-fn parked(room: &Room, guests: &BTreeMap<&HostId, Vec<&Instance>>, lost: &[&HostId]) -> usize {
+fn parked(targets: &Targets, guests: &BTreeMap<&HostId, Vec<&Instance>>, lost: &[&HostId]) -> usize {
     let mut displaced: Vec<&Instance> = lost.iter().flat_map(|host| &guests[host]).copied().collect();
     if displaced.is_empty() {
         return 0;
     }
     displaced.sort_by(|a, b| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
-    let mut room = room.clone();
-    room.lose(lost);
-    let finds_none = |row: &&Instance| !matches!(room.take(row, None, u32::MAX), Some(Destination::Host { .. }));
+    let mut targets = targets.clone();
+    targets.lose(lost);
+    let finds_none = |row: &&Instance| !matches!(targets.take(row, None, u32::MAX), Some(Destination::Host { .. }));
     displaced.into_iter().filter(finds_none).count()
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use super::eligibility::{Obstacle, obstacle_with};
-use super::placement::Room;
+use super::placement::Targets;
 use crate::state::may_run_on;
 use crate::{
     Destination, GuestFile, Host, HostId, Instance, InstanceState, Rejected, Resource, Segment, State, StateKind,
@@ -38,7 +38,7 @@ pub fn plan_drain<'a>(
     excluded: impl Fn(&HostId) -> Option<&'static str>,
 ) -> Result<Vec<(&'a Instance, DrainStep)>, Rejected> {
     let segment = drainable(state, name)?;
-    let mut room = Room::of(state, segment, |host| host.id != *name && excluded(&host.id).is_none());
+    let mut targets = Targets::of(state, segment, |host| host.id != *name && excluded(&host.id).is_none());
     let mut guests: Vec<&Instance> =
         state.instances_of(name).filter(|row| row.recovery.is_none() && !row.tracking.undefined).collect();
     guests.sort_by_key(|row| (Reverse(row.priority), Reverse(row.memory_mib), &row.name));
@@ -55,7 +55,7 @@ pub fn plan_drain<'a>(
             (None, Some(other)) => {
                 DrainStep::Blocked(format!("{other} reports a copy of it; wait until that migration has ended"))
             }
-            (None, None) => place(state, segment, &mut room, guest, &excluded).unwrap_or_else(DrainStep::Blocked),
+            (None, None) => place(state, segment, &mut targets, guest, &excluded).unwrap_or_else(DrainStep::Blocked),
         };
         plan.push((guest, step));
     }
@@ -88,7 +88,7 @@ fn drainable<'a>(state: &'a State, name: &HostId) -> Result<&'a Segment, Rejecte
 fn place(
     state: &State,
     segment: &Segment,
-    room: &mut Room,
+    targets: &mut Targets,
     guest: &Instance,
     excluded: &impl Fn(&HostId) -> Option<&'static str>,
 ) -> Result<DrainStep, String> {
@@ -96,7 +96,7 @@ fn place(
     let against =
         |host: &Host| excluded(&host.id).map(String::from).or_else(|| target_obstacle(state, segment, guest, host));
     let is_eligible = |id: &HostId| state.host(id).is_some_and(|host| against(host).is_none());
-    if let Some(Destination::Host { host, .. }) = room.take_eligible(guest, None, u32::MAX, is_eligible) {
+    if let Some(Destination::Host { host, .. }) = targets.take_eligible(guest, None, u32::MAX, is_eligible) {
         return Ok(DrainStep::Move { to: host, copy_files });
     }
     let mut others: Vec<&Host> =

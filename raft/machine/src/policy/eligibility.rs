@@ -15,7 +15,7 @@ pub enum Obstacle {
     /// The host does not offer this.
     Lacks(Need),
     /// The host has another guest of the same name.
-    Namesake,
+    NameConflict,
     /// The host takes no guests, for this reason.
     Unavailable(&'static str),
     /// The host has too little memory left.
@@ -53,8 +53,9 @@ fn mismatch_with<'a>(
     if let Some((resource, name)) = needs.find(|(resource, name)| !offered.has(*resource, name)) {
         return Some(Obstacle::Lacks(Need { resource, name: name.clone() }));
     }
-    let is_namesake = |other: &Instance| other.name == guest.name && other.id != guest.id && !other.tracking.undefined;
-    state.instances_of(&host.id).any(is_namesake).then_some(Obstacle::Namesake)
+    let has_same_name =
+        |other: &Instance| other.name == guest.name && other.id != guest.id && !other.tracking.undefined;
+    state.instances_of(&host.id).any(has_same_name).then_some(Obstacle::NameConflict)
 }
 
 /// Returns why a host of a segment could not take a guest that is not pinned, if that guest alone had to move now.
@@ -99,7 +100,7 @@ impl fmt::Display for Obstacle {
             }
             Self::DefinitionOutdated => f.write_str("its present definition has not reached the cluster"),
             Self::Lacks(need) => write!(f, "lacks the {need}"),
-            Self::Namesake => f.write_str("has another guest of the same name"),
+            Self::NameConflict => f.write_str("has another guest of the same name"),
             Self::Unavailable(why) => f.write_str(why),
             Self::NoRoom => f.write_str("has too little free memory"),
         }

@@ -1,8 +1,8 @@
 //! Fencing policy: which lost hosts are fenced, and which fences a new boot proves.
 
-use super::access::Tally;
-use super::guard::{self, Brakes};
-use super::quorum::Standing;
+use super::access::VoteCount;
+use super::guard::{self, LimitCache};
+use super::quorum::SurvivingVoters;
 use super::report::{Decision, Reason};
 use crate::state::unclear_since;
 use crate::{Change, ClusterTime, Fence, Hold, Host, HostState, Proof, ProofClass, Stage, State};
@@ -10,16 +10,16 @@ use crate::{Change, ClusterTime, Fence, Hold, Host, HostState, Proof, ProofClass
 pub(super) fn decide(
     state: &State,
     host: &Host,
-    brakes: &mut Brakes,
-    standing: &mut Standing,
+    cache: &mut LimitCache,
+    survivors: &mut SurvivingVoters,
     decision: &mut Decision,
 ) {
     match host.state {
-        HostState::Lost { at, .. } => match guard::holds(state, host, brakes).or_else(|| standing.holds(state, host)) {
+        HostState::Lost { at, .. } => match guard::holds(state, host, cache).or_else(|| survivors.holds(state, host)) {
             None => decision.propose(Change::FenceDecide { host: host.id.clone(), lost_at: at }),
             Some(reason) => {
-                let brake_is_open = state.cluster().is_some_and(|cluster| cluster.storm.is_none());
-                if reason == Reason::StormBrake && brake_is_open {
+                let is_untripped = state.cluster().is_some_and(|cluster| cluster.storm.is_none());
+                if reason == Reason::StormBrake && is_untripped {
                     decision.propose(Change::FenceDecide { host: host.id.clone(), lost_at: at });
                 }
                 decision.report.note(&host.id, reason);
@@ -27,11 +27,11 @@ pub(super) fn decide(
         },
         HostState::Fencing { token } => {
             if let Some(fence) = state.fence(&token) {
-                look_for_new_boot(state, host, fence, decision);
+                check_new_boot(state, host, fence, decision);
             }
         }
         HostState::Up { .. } => {
-            if let Some(reason) = why_not_lost(state, host, brakes.clock) {
+            if let Some(reason) = why_not_lost(state, host, cache.clock) {
                 decision.report.note(&host.id, reason);
             }
         }
@@ -44,14 +44,14 @@ fn why_not_lost(state: &State, host: &Host, clock: ClusterTime) -> Option<Reason
     if state.planned_stop(host, clock).is_some() {
         return Some(Reason::Host(Hold::PlannedStop));
     }
-    let tally = Tally::of(state, host, clock);
+    let votes = VoteCount::of(state, host, clock);
     let hold =
-        tally.missed_since(host).and(tally.objection()).filter(|hold| state.protects_hosts() && *hold != Hold::Heard);
+        votes.missed_since(host).and(votes.objection()).filter(|hold| state.protects_hosts() && *hold != Hold::Heard);
     hold.map(Reason::Host)
         .or_else(|| unclear_since(state, host).map(|_| Reason::NobodyCanTell { host: host.id.clone() }))
 }
 
-fn look_for_new_boot(state: &State, host: &Host, fence: &Fence, decision: &mut Decision) {
+fn check_new_boot(state: &State, host: &Host, fence: &Fence, decision: &mut Decision) {
     let new_boot = host.agent.as_ref().map(|agent| agent.boot).filter(|boot| Some(*boot) != fence.boot);
     if let Some(boot) = new_boot {
         if state.settings().proofs.contains(&ProofClass::NewBootId) {

@@ -11,14 +11,14 @@ use crate::{ClusterTime, Hold, Host, HostState, LogIndex, ProofClass, Reason, Se
 /// Per-segment cache of the limits. They count hosts and fences, and one decision may check thousands of lost hosts.
 /// MUST NOT outlive the state that it was computed from.
 #[derive(Debug)]
-pub(crate) struct Brakes {
+pub(crate) struct LimitCache {
     pub(super) clock: ClusterTime,
-    segments: BTreeMap<SegmentId, Limits>,
+    segments: BTreeMap<SegmentId, SegmentLimits>,
 }
 
 /// What the limits say about the hosts of one segment.
 #[derive(Debug)]
-struct Limits {
+struct SegmentLimits {
     /// Holds power-off orders only.
     rate: Option<Reason>,
     minimum_healthy: Option<Reason>,
@@ -26,7 +26,7 @@ struct Limits {
     lifted_at: Option<LogIndex>,
 }
 
-impl Brakes {
+impl LimitCache {
     pub(crate) fn at(clock: ClusterTime) -> Self {
         Self { clock, segments: BTreeMap::new() }
     }
@@ -46,13 +46,13 @@ impl Brakes {
 /// Returns the first reason that holds the fence of a lost host back.
 ///
 /// A host that rebooted by itself needs no power action: its new boot is the proof, so only `disarm` holds it.
-pub(crate) fn holds(state: &State, host: &Host, brakes: &mut Brakes) -> Option<Reason> {
+pub(crate) fn holds(state: &State, host: &Host, cache: &mut LimitCache) -> Option<Reason> {
     if let Err(reason) = access::check_armed(state, host) {
         return Some(reason);
     }
     let Some(enrolment) = &host.enrolment else { return Some(Reason::NotEnrolled) };
     if !needs_power(state, host) {
-        let is_expected = state.planned_stop(host, brakes.clock).is_some() && is_readmitted_in_place(state, host);
+        let is_expected = state.planned_stop(host, cache.clock).is_some() && is_readmitted_in_place(state, host);
         return is_expected.then_some(Reason::Host(Hold::PlannedStop));
     }
     let is_ordered = host.life.order.is_some();
@@ -62,10 +62,10 @@ pub(crate) fn holds(state: &State, host: &Host, brakes: &mut Brakes) -> Option<R
     if enrolment.levels.is_empty() {
         return Some(Reason::NoFencingLevel);
     }
-    match access::to_host(state, host, brakes.clock) {
+    match access::to_host(state, host, cache.clock) {
         Err(reason) => Some(reason),
         Ok(_) if is_ordered => None,
-        Ok(access) => brakes.of(state, host, access),
+        Ok(access) => cache.of(state, host, access),
     }
 }
 
@@ -102,7 +102,7 @@ fn storm(state: &State) -> Option<Reason> {
 }
 
 /// Counts admitted hosts out of maintenance as healthy. The host in question is lost, so it is not among them.
-fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> Limits {
+fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> SegmentLimits {
     let percent = state.segment(segment).map_or(0, |segment| segment.minimum_healthy_percent);
     let is_counted =
         |host: &&Host| host.state != HostState::New && (host.maintenance.is_none() || !state.protects_hosts());
@@ -121,7 +121,7 @@ fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> Limits {
     let is_recent =
         |host: &&&Host| clock.since(host.life.returned) < silence_that_condemns(state, host).max(CALL_AGAIN.times(2));
     let last_needed = needed.checked_sub(1).and_then(|last| healthy.get(last));
-    Limits {
+    SegmentLimits {
         rate: in_flight(state).or_else(|| storm(state)),
         minimum_healthy,
         lifted_at: last_needed.filter(is_recent).map(|host| host.life.returned_at),

@@ -18,7 +18,7 @@ pub const CALL_AGAIN: Millis = Millis(5000);
 const EXCUSED_MAX: Millis = CALL_AGAIN.times(3);
 
 /// A dead vote on a host that is not lost is cast again after this long, on the cluster's clock.
-pub const CAST_AGAIN: Millis = Millis(10_000);
+pub const VOTE_REFRESH: Millis = Millis(10_000);
 
 /// The fewest heartbeats that a host misses before it is voted dead.
 const BEATS_MISSED_MIN: u64 = 3;
@@ -34,34 +34,34 @@ pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
 
 /// Returns what [`changed_votes`] would leave of [`judge`], without making a vote for each host that is well.
 pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
-    let may_be_news = |host: &Host, beat: Heartbeat| {
+    let may_need_vote = |host: &Host, beat: Heartbeat| {
         host.up_boot().is_none()
             || host.is_changed_by(beat.announcement())
-            || is_news(state, controller, host, Verdict::Alive { boot: beat.boot })
+            || needs_vote(state, controller, host, Verdict::Alive { boot: beat.boot })
     };
-    let votes = judge_some(state, view, now, may_be_news);
+    let votes = judge_some(state, view, now, may_need_vote);
     changed_votes(state, controller, votes)
 }
 
 /// Judges all hosts, except those with a fresh heartbeat that are not `wanted`.
 fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, Heartbeat) -> bool) -> Vec<Vote> {
     let settings = state.settings();
-    let judged = |(host, sight)| {
-        let is_wanted = fresh(sight, &settings, now).is_none_or(|beat| wanted(host, beat));
-        is_wanted.then(|| judge_host(state, host, sight, &settings, view, now))?
+    let judged = |(host, observed)| {
+        let is_wanted = fresh(observed, &settings, now).is_none_or(|beat| wanted(host, beat));
+        is_wanted.then(|| judge_host(state, host, observed, &settings, view, now))?
     };
     let mut votes: Vec<Vote> = view.of_hosts(state).filter_map(judged).collect();
-    let hearing = Hearing::of(state, &settings, view, now);
-    if hearing.late.len() > hearing.heard {
+    let counts = HeartbeatCounts::of(state, &settings, view, now);
+    if counts.late.len() > counts.heard {
         for vote in votes.iter_mut().filter(|vote| vote.verdict == Verdict::Unreachable) {
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
         }
     } else if let Some(outage) = view.outage {
         // Hosts do not all reconnect at once. The silence of the remaining ones is still due to the outage.
         votes.retain(|vote| {
-            let patience = || silence_max(state, view, &vote.host, &settings).max(CALL_AGAIN);
+            let grace = || silence_max(state, view, &vote.host, &settings).max(CALL_AGAIN);
             let is_excused = || outage.since - last_heard(view, &vote.host) <= EXCUSED_MAX;
-            vote.verdict != Verdict::Unreachable || now - outage.seen > patience() || !is_excused()
+            vote.verdict != Verdict::Unreachable || now - outage.seen > grace() || !is_excused()
         });
     }
     votes
@@ -74,9 +74,9 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
 /// last one do not count, or one slow host would excuse dead ones for ever.
 pub fn outage(state: &State, view: &View, now: Millis) -> Option<Outage> {
     let settings = state.settings();
-    let Hearing { heard, late } = Hearing::of(state, &settings, view, now);
+    let HeartbeatCounts { heard, late } = HeartbeatCounts::of(state, &settings, view, now);
     let since = late.iter().copied().max().filter(|_| late.len() > heard)?;
-    let beats = view.of_hosts(state).filter_map(|(_, sight)| sight.heartbeat);
+    let beats = view.of_hosts(state).filter_map(|(_, observed)| observed.heartbeat);
     let slack = beats.map(|beat| beat.slack(settings.heartbeat_interval)).max().unwrap_or_default();
     let apart = settings.heartbeat_interval.times(BEATS_MISSED_MIN) + slack;
     let at_once = late.iter().filter(|last| since - **last <= apart);
@@ -90,7 +90,7 @@ pub fn late_after(heartbeat_interval: Millis) -> Millis {
 
 /// Returns the time of a host's last heartbeat, or the start of the view if that is later.
 fn last_heard(view: &View, host: &HostId) -> Millis {
-    view.hosts.get(host).map_or(view.since, |sight| view.last_heard(sight))
+    view.hosts.get(host).map_or(view.since, |observed| view.last_heard(observed))
 }
 
 /// The number of hosts that are on time, and the last heartbeat of each host that is unexpectedly late.
@@ -98,19 +98,19 @@ fn last_heard(view: &View, host: &HostId) -> Millis {
 /// A host is late after one and a half intervals. When a network fails, one host reaches the threshold first, while the
 /// others still seem healthy. The threshold is at least three intervals and hosts are at most one apart, so all of them
 /// are late by then (rule 21 in deploy/docs/safety.md).
-struct Hearing {
+struct HeartbeatCounts {
     /// Capped at the number of late hosts, since only the comparison matters.
     heard: usize,
     late: Vec<Millis>,
 }
 
-impl Hearing {
+impl HeartbeatCounts {
     fn of(state: &State, settings: &Settings, view: &View, now: Millis) -> Self {
         let late_after = late_after(settings.heartbeat_interval);
         // A host that is off, in maintenance or fenced is expected to be silent, and one that answers probes is
         // reachable. A heartbeat from any host shows that this controller's network works.
-        let should_be_heard = |host: &Host, sight| {
-            let vote = judge_host(state, host, sight, settings, view, now);
+        let should_be_heard = |host: &Host, observed| {
+            let vote = judge_host(state, host, observed, settings, view, now);
             let has_a_reason = vote.is_some_and(|vote| match vote.verdict {
                 Verdict::Unreachable | Verdict::Alive { .. } | Verdict::CannotTell(Uncertainty::Waiting) => false,
                 Verdict::PoweredOff | Verdict::CannotTell(_) => true,
@@ -119,12 +119,12 @@ impl Hearing {
         };
         let silences = || {
             view.of_hosts(state)
-                .filter_map(|(host, sight)| Some((host, sight, sight.heartbeat?, view.last_heard(sight))))
+                .filter_map(|(host, observed)| Some((host, observed, observed.heartbeat?, view.last_heard(observed))))
         };
         // Within its slack an agent does not know the shorter interval yet, so its silence means nothing.
         let late: Vec<Millis> = silences()
             .filter(|(_, _, beat, last)| now - *last > late_after + beat.slack(settings.heartbeat_interval))
-            .filter(|(host, sight, ..)| host.enrolment.is_some() && should_be_heard(host, sight))
+            .filter(|(host, observed, ..)| host.enrolment.is_some() && should_be_heard(host, observed))
             .map(|(.., last)| last)
             .collect();
         let heard = silences().filter(|(host, .., last)| now - *last <= late_after && host.enrolment.is_some());
@@ -171,8 +171,8 @@ pub fn suspects(state: &State, view: &View, now: Millis) -> Vec<HostId> {
     let reported: BTreeSet<&HostId> = state.reported_dead().collect();
     let missing_after = late_after(settings.heartbeat_interval).min(settings.suspect_after);
     view.of_hosts(state)
-        .filter(|(host, sight)| {
-            let silent_for = now - view.last_heard(sight);
+        .filter(|(host, observed)| {
+            let silent_for = now - view.last_heard(observed);
             silent_for > settings.suspect_after || (silent_for > missing_after && reported.contains(&host.id))
         })
         .map(|(host, _)| host)
@@ -204,7 +204,7 @@ pub fn changed_votes(state: &State, controller: ControllerId, votes: Vec<Vote>) 
         if let Some(cast) = host.votes.get(&controller).filter(|_| state.protects_hosts()) {
             vote.verdict = after(state, host, cast.verdict, &vote)?;
         }
-        (vote.evidence.announcement.is_some() || is_news(state, controller, host, vote.verdict)).then_some(vote)
+        (vote.evidence.announcement.is_some() || needs_vote(state, controller, host, vote.verdict)).then_some(vote)
     };
     votes.into_iter().filter_map(changed).collect()
 }
@@ -227,11 +227,11 @@ fn after(state: &State, host: &Host, cast: Verdict, vote: &Vote) -> Option<Verdi
     }
 }
 
-fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdict) -> bool {
+fn needs_vote(state: &State, controller: ControllerId, host: &Host, verdict: Verdict) -> bool {
     let Some(cast) = host.votes.get(&controller) else { return true };
     let is_old = || {
         let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-        clock.since(cast.clock) >= CAST_AGAIN
+        clock.since(cast.clock) >= VOTE_REFRESH
     };
     let refutes_a_proof = |boot| {
         let fence = state.proven_fence(host).filter(|fence| state.protects_hosts() && fence.boot == Some(boot));
@@ -243,7 +243,7 @@ fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdic
         Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.condemns() && cast.verdict != verdict,
         Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
         Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),
-        _ if cast.verdict == verdict && condemns_alone(host, verdict) => is_old(),
+        _ if cast.verdict == verdict && is_minority_dead_vote(host, verdict) => is_old(),
         Verdict::Alive { .. } | Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => {
             cast.verdict != verdict
         }
@@ -251,7 +251,7 @@ fn is_news(state: &State, controller: ControllerId, host: &Host, verdict: Verdic
 }
 
 /// Returns whether a verdict counts as dead for a host that is not lost.
-fn condemns_alone(host: &Host, verdict: Verdict) -> bool {
+fn is_minority_dead_vote(host: &Host, verdict: Verdict) -> bool {
     host.up_boot().is_some_and(|admitted| match verdict {
         Verdict::Alive { boot } => boot != admitted,
         Verdict::Unreachable | Verdict::PoweredOff => true,

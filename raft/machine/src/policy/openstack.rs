@@ -5,7 +5,7 @@ use crate::state::unclear_since;
 use crate::{Change, ServiceStep, State};
 
 pub(super) fn decide(state: &State, decision: &mut Decision) {
-    for host in state.hosts_with_errands() {
+    for host in state.hosts_with_service_updates() {
         if let Some(why) = host.service.errand.as_ref().and_then(|errand| errand.trouble.clone()) {
             decision.report.note(&host.id, Reason::WaitsForService { why });
         }

@@ -6,22 +6,22 @@ use crate::{BootId, Destination, Host, HostId, Instance, Parking, RecoveryMethod
 
 /// The healthy hosts of one segment with their free memory, as planned so far.
 #[derive(Clone)]
-pub(super) struct Room {
+pub(super) struct Targets {
     method: RecoveryMethod,
-    hosts: BTreeMap<HostId, Free>,
+    hosts: BTreeMap<HostId, Target>,
     /// Those of them that are reserved, or replace a dead host.
     reserve: BTreeMap<HostId, Reserve>,
 }
 
 #[derive(Clone)]
-struct Free {
+struct Target {
     boot: BootId,
     memory_mib: u64,
     starting: u32,
     is_quarantined: bool,
 }
 
-impl Room {
+impl Targets {
     /// Returns the targets in a segment. `healthy` must exclude hosts without heartbeats.
     pub(super) fn of(state: &State, segment: &Segment, healthy: impl Fn(&Host) -> bool) -> Self {
         let members = state.hosts().filter(|host| host.segment() == Some(&segment.id) && healthy(host));
@@ -41,7 +41,7 @@ impl Room {
                 let memory_mib = segment.placement.usable_mib(agent.memory_mib);
                 hosts.insert(
                     host.id.clone(),
-                    Free { boot, memory_mib, starting: 0, is_quarantined: host.life.quarantined_until.is_some() },
+                    Target { boot, memory_mib, starting: 0, is_quarantined: host.life.quarantined_until.is_some() },
                 );
             }
             if host.service.reserve != Reserve::No {
@@ -125,7 +125,7 @@ impl Room {
         }
         let only_choice = choices == 1;
         let fits =
-            |id: &HostId, free: &Free| free.memory_mib >= instance.memory_mib && (only_choice || Some(id) != not);
+            |id: &HostId, free: &Target| free.memory_mib >= instance.memory_mib && (only_choice || Some(id) != not);
         let best = self.hosts.iter().filter(|(id, free)| fits(id, free)).filter_map(|(id, _)| rank(id)).min();
         if best.is_none() {
             return Some(Destination::Parked(Parking::NoRoom));

@@ -13,16 +13,16 @@ use crate::{BootId, ControllerId, Host, HostId, HostState, State, Uncertainty, V
 
 /// The voters that answer the leader and survive the fences decided so far.
 #[derive(Debug)]
-pub(super) struct Standing(BTreeSet<ControllerId>);
+pub(super) struct SurvivingVoters(BTreeSet<ControllerId>);
 
-impl Standing {
+impl SurvivingVoters {
     pub(super) fn of(state: &State, view: &View) -> Self {
         let is_voter = |id: &&ControllerId| state.cluster().is_some_and(|cluster| cluster.voters.contains(id));
-        let mut standing: BTreeSet<ControllerId> = view.answering.iter().filter(is_voter).copied().collect();
-        for host in state.falling_hosts().filter(|host| matches!(host.state, HostState::Fencing { .. })) {
-            standing.retain(|voter| !may_be_on(state, host, *voter));
+        let mut survivors: BTreeSet<ControllerId> = view.answering.iter().filter(is_voter).copied().collect();
+        for host in state.lost_or_fencing_hosts().filter(|host| matches!(host.state, HostState::Fencing { .. })) {
+            survivors.retain(|voter| !may_be_on(state, host, *voter));
         }
-        Self(standing)
+        Self(survivors)
     }
 
     /// Returns why a lost host's power may not be cut: a controller that may be there is needed. Otherwise it counts as
@@ -48,13 +48,13 @@ impl Standing {
 /// A leader there first transfers leadership: the fence would kill its own executor, and the cluster would wait for an
 /// election and for the old permit to expire.
 pub fn lost_under(state: &State, boot: BootId) -> Option<&HostId> {
-    state.falling_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
+    state.lost_or_fencing_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
 }
 
 /// Returns the voters that may lead while hosts are lost: those that are on none of them.
 pub fn successors(state: &State) -> BTreeSet<ControllerId> {
     let mut voters = state.cluster().map(|cluster| cluster.voters.clone()).unwrap_or_default();
-    for host in state.falling_hosts() {
+    for host in state.lost_or_fencing_hosts() {
         voters.retain(|voter| !may_be_on(state, host, *voter));
     }
     voters

@@ -8,9 +8,9 @@ mod rh_priority;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::eligibility::{mismatch, pinned};
-use super::placement::Room;
+use super::placement::Targets;
 use super::report::{Decision, Reason};
-use crate::state::{listed_anywhere, may_run_on, runs_since, waits_for_lists};
+use crate::state::{awaited_inventories, listed_anywhere, may_run_on, runs_since};
 use crate::{
     Change, ClusterTime, Destination, Host, HostId, Instance, InstanceId, Millis, Move, Parking, Recovery,
     RecoveryMethod, RecoveryStage, Reserve, SegmentId, State, Token, View,
@@ -22,7 +22,7 @@ const MOVES_MAX: usize = 256;
 pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime, decision: &mut Decision) {
     let settings = state.settings();
     let healthy = |host: &Host| {
-        let beat = view.hosts.get(&host.id).and_then(|sight| sight.heartbeat);
+        let beat = view.hosts.get(&host.id).and_then(|observed| observed.heartbeat);
         beat.is_some_and(|beat| {
             let fresh = settings.suspect_after + beat.slack(settings.heartbeat_interval);
             beat.stop.is_none() && host.up_boot() == Some(beat.boot) && now - beat.at <= fresh
@@ -35,17 +35,17 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     open.sort_by(|(a, _), (b, _)| b.priority.cmp(&a.priority).then(a.id.cmp(&b.id)));
 
     let listed = if open.is_empty() { BTreeSet::new() } else { listed_anywhere(state) };
-    let lists = Lists { state, listed };
-    let mut rooms: BTreeMap<SegmentId, Room> = BTreeMap::new();
+    let inventories = Inventories { state, listed };
+    let mut by_segment: BTreeMap<SegmentId, Targets> = BTreeMap::new();
     let mut plans: BTreeMap<Token, Vec<Move>> = BTreeMap::new();
     let mut parked: BTreeMap<(HostId, Parking), u32> = BTreeMap::new();
     let mut copies: BTreeMap<(HostId, HostId), u32> = BTreeMap::new();
     for (instance, recovery) in open {
-        if let Some(other) = lists.copy_elsewhere(instance) {
+        if let Some(other) = inventories.copy_elsewhere(instance) {
             *copies.entry((instance.owner.clone(), other.id.clone())).or_default() += 1;
             continue;
         }
-        let Some(to) = destination(&lists, healthy, clock, &mut rooms, instance, recovery) else { continue };
+        let Some(to) = destination(&inventories, healthy, clock, &mut by_segment, instance, recovery) else { continue };
         if let Destination::Parked(why) = to {
             *parked.entry((instance.owner.clone(), why)).or_default() += 1;
         }
@@ -58,7 +58,7 @@ pub(super) fn decide(state: &State, view: &View, now: Millis, clock: ClusterTime
     for (token, moves) in plans.into_iter().filter(|(_, moves)| !moves.is_empty()) {
         decision.propose(Change::RecoveryPlan { token, moves });
     }
-    for (dead, owner) in waits_for_lists(state) {
+    for (dead, owner) in awaited_inventories(state) {
         *copies.entry((dead.clone(), owner.clone())).or_default() += 1;
     }
     for ((owner, host), instances) in copies {
@@ -105,13 +105,13 @@ impl Pool {
 }
 
 /// Lookup of instances in the hosts' inventories.
-struct Lists<'a> {
+struct Inventories<'a> {
     state: &'a State,
     /// Few instances in recovery are still listed, and only those need a scan of all hosts.
     listed: BTreeSet<InstanceId>,
 }
 
-impl<'a> Lists<'a> {
+impl<'a> Inventories<'a> {
     /// Returns the host that already runs an instance, and so becomes its owner.
     fn runs_on(&self, instance: &Instance) -> Option<&'a Host> {
         if self.listed.contains(&instance.id) { runs_since(self.state, instance) } else { None }
@@ -130,17 +130,18 @@ impl<'a> Lists<'a> {
 
 /// `None` defers the decision: too many starts are in flight, or the backoff after a refusal lasts.
 fn destination(
-    lists: &Lists<'_>,
+    inventories: &Inventories<'_>,
     healthy: impl Fn(&Host) -> bool,
     clock: ClusterTime,
-    rooms: &mut BTreeMap<SegmentId, Room>,
+    by_segment: &mut BTreeMap<SegmentId, Targets>,
     instance: &Instance,
     recovery: &Recovery,
 ) -> Option<Destination> {
-    let state = lists.state;
+    let state = inventories.state;
     let settings = state.settings();
     let segment = state.host(&instance.owner)?.segment();
-    if let Some((host, boot)) = lists.runs_on(instance).and_then(|host| Some((host.id.clone(), host.up_boot()?))) {
+    if let Some((host, boot)) = inventories.runs_on(instance).and_then(|host| Some((host.id.clone(), host.up_boot()?)))
+    {
         return Some(Destination::Host { host, boot });
     }
     // An operator confirmed the death of a host without a segment. Its instances have no targets until it is in one
@@ -156,7 +157,7 @@ fn destination(
         *id == instance.owner
             || (!is_pinned && state.host(id).is_some_and(|host| mismatch(state, instance, host).is_none()))
     };
-    let room = rooms.entry(segment.id.clone()).or_insert_with(|| Room::of(state, segment, healthy));
+    let targets = by_segment.entry(segment.id.clone()).or_insert_with(|| Targets::of(state, segment, healthy));
     let refusers = &instance.tracking.refused_by;
     if !refusers.is_empty() {
         if pauses {
@@ -165,7 +166,7 @@ fn destination(
         // Every eligible host is tried once before any is tried twice, and before the guest is parked.
         let is_untried = |id: &HostId| !refusers.contains(id) && is_eligible(id);
         if let to @ Destination::Host { .. } =
-            room.take_eligible(instance, None, settings.starts_per_host_max, is_untried)?
+            targets.take_eligible(instance, None, settings.starts_per_host_max, is_untried)?
         {
             return Some(to);
         }
@@ -179,5 +180,5 @@ fn destination(
         RecoveryStage::Refused { host, .. } => Some(host),
         RecoveryStage::Waiting | RecoveryStage::Assigned(_) | RecoveryStage::Parked(_) => None,
     };
-    room.take_eligible(instance, refused_by, settings.starts_per_host_max, is_eligible)
+    targets.take_eligible(instance, refused_by, settings.starts_per_host_max, is_eligible)
 }

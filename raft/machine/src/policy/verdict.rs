@@ -11,8 +11,8 @@ use crate::{
 const ANSWER_FRESH: Millis = Millis(10_000);
 
 /// Returns the heartbeat by which a host counts as alive.
-pub(super) fn fresh(sight: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
-    let beat = sight.heartbeat.filter(|beat| beat.stop.is_none());
+pub(super) fn fresh(observed: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
+    let beat = observed.heartbeat.filter(|beat| beat.stop.is_none());
     beat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
 }
 
@@ -20,23 +20,23 @@ pub(super) fn fresh(sight: &Sight, settings: &Settings, now: Millis) -> Option<H
 pub(super) fn judge_host(
     state: &State,
     host: &Host,
-    sight: &Sight,
+    observed: &Sight,
     settings: &Settings,
     view: &View,
     now: Millis,
 ) -> Option<Vote> {
     state.segment(host.segment()?)?;
-    let announcement = sight.heartbeat.map(|beat| beat.announcement());
+    let announcement = observed.heartbeat.map(|beat| beat.announcement());
     let evidence = Evidence {
-        heartbeat_age: sight.heartbeat.map(|beat| now - beat.at),
-        ping_age: sight.ping.map(|at| now - at),
-        health_age: sight.health.map(|at| now - at),
-        power: sight.power.map(|reading| reading.power),
+        heartbeat_age: observed.heartbeat.map(|beat| now - beat.at),
+        ping_age: observed.ping.map(|at| now - at),
+        health_age: observed.health.map(|at| now - at),
+        power: observed.power.map(|reading| reading.power),
         announcement: Added(
             announcement.filter(|new| state.protects_hosts() && host.is_changed_by(*new)).map(Box::new),
         ),
     };
-    let verdict = Case { state, host, sight, settings, view, now }.verdict()?;
+    let verdict = VerdictInput { state, host, observed, settings, view, now }.verdict()?;
     // Older cluster versions know fewer reasons. This one never makes a host lost either.
     let verdict =
         if verdict.since() > state.version() { Verdict::CannotTell(Uncertainty::AgentSilent) } else { verdict };
@@ -44,21 +44,21 @@ pub(super) fn judge_host(
 }
 
 /// Everything that a verdict depends on.
-struct Case<'a> {
+struct VerdictInput<'a> {
     state: &'a State,
     host: &'a Host,
-    sight: &'a Sight,
+    observed: &'a Sight,
     settings: &'a Settings,
     view: &'a View,
     now: Millis,
 }
 
-impl Case<'_> {
+impl VerdictInput<'_> {
     fn verdict(&self) -> Option<Verdict> {
-        let &Self { state, host, sight, settings, view, now } = self;
+        let &Self { state, host, observed, settings, view, now } = self;
         // A controller never votes to fence the machine it runs on; the others must form the majority.
         let runs_here = view.boot.is_some() && boot_of(state, host) == view.boot;
-        if let Some(beat) = fresh(sight, settings, now) {
+        if let Some(beat) = fresh(observed, settings, now) {
             // A live host is powered off only by an order or after a wrong proof. The leader must know which
             // controllers run on it.
             let is_at_stake =
@@ -70,8 +70,8 @@ impl Case<'_> {
                 Verdict::Alive { boot: beat.boot }
             });
         }
-        let (stop, last) = (self.planned_stop(), sight.heartbeat.map_or(view.since, |beat| beat.at));
-        let reads_off = sight.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
+        let (stop, last) = (self.planned_stop(), observed.heartbeat.map_or(view.since, |beat| beat.at));
+        let reads_off = observed.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
         if reads_off && !runs_here && stop != Some(StopKind::Host) {
             return Some(Verdict::PoweredOff);
         }
@@ -81,7 +81,7 @@ impl Case<'_> {
         } else {
             threshold
         };
-        if stop.is_none() && now - view.last_heard(sight) <= first_vote {
+        if stop.is_none() && now - view.last_heard(observed) <= first_vote {
             return None;
         }
         let doubt = if runs_here { Some(Uncertainty::RunsThere) } else { self.doubt(threshold) };
@@ -90,19 +90,21 @@ impl Case<'_> {
 
     /// Returns why a silent host is not voted dead.
     fn doubt(&self, threshold: Millis) -> Option<Uncertainty> {
-        let &Self { state, host, sight, view, now, .. } = self;
+        let &Self { state, host, observed, view, now, .. } = self;
         let enrolment = host.enrolment.as_ref()?;
-        let heard = sight.heartbeat.map(|beat| beat.at);
-        let answered =
-            sight.ping.filter(|_| enrolment.ping.is_some()).max(sight.health.filter(|_| enrolment.health.is_some()));
+        let heard = observed.heartbeat.map(|beat| beat.at);
+        let answered = observed
+            .ping
+            .filter(|_| enrolment.ping.is_some())
+            .max(observed.health.filter(|_| enrolment.health.is_some()));
         let is_recent = |moment: Option<Millis>, within| moment > heard && moment.is_some_and(|at| now - at <= within);
         // The silence of a boot that was fenced says nothing about a later one, which was never seen here.
-        let is_seen = sight.heartbeat.is_some_and(|beat| {
+        let is_seen = observed.heartbeat.is_some_and(|beat| {
             host.admitted_boot().is_none_or(|admitted| admitted == beat.boot)
                 || !state.is_fenced_boot(&host.id, beat.boot)
         });
         let is_detailed = state.version() >= Version::PROTECTS_HOSTS;
-        if is_detailed && is_recent(sight.powered_on, state.stop_grace(host)) {
+        if is_detailed && is_recent(observed.powered_on, state.stop_grace(host)) {
             Some(Uncertainty::Booting)
         } else if is_detailed && is_recent(answered, threshold.min(ANSWER_FRESH)) {
             Some(Uncertainty::AgentSilent)
@@ -110,16 +112,16 @@ impl Case<'_> {
             Some(Uncertainty::Stopping)
         } else if !is_seen {
             Some(Uncertainty::NeverSeen)
-        } else if now - view.last_heard(sight).max(answered.unwrap_or_default()) <= threshold {
+        } else if now - view.last_heard(observed).max(answered.unwrap_or_default()) <= threshold {
             Some(Uncertainty::Waiting)
         } else {
-            is_recent(sight.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
+            is_recent(observed.probe_failed, threshold.max(ANSWER_FRESH)).then_some(Uncertainty::ProbeFailed)
         }
     }
 
     /// Returns the stop that the last heartbeat announced, while its grace lasts and the log knows of nothing later.
     fn planned_stop(&self) -> Option<StopKind> {
-        let beat = self.sight.heartbeat?;
+        let beat = self.observed.heartbeat?;
         let stop = beat.stop?;
         let is_over = self.host.agent.as_ref().is_some_and(|agent| agent.earlier.contains(&beat.boot))
             && self.host.admitted_boot() != Some(beat.boot);

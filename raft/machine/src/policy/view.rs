@@ -101,41 +101,41 @@ impl View {
 
     /// Notes a heartbeat. `gap` is the silence after which heartbeats are not steady any more.
     pub fn heard(&mut self, host: &HostId, boot: BootId, at: Millis, gap: Millis) {
-        let sight = match self.hosts.get_mut(host) {
-            Some(sight) => sight,
+        let observed = match self.hosts.get_mut(host) {
+            Some(observed) => observed,
             None => self.hosts.entry(host.clone()).or_default(),
         };
-        let steady_since = match sight.heartbeat {
+        let steady_since = match observed.heartbeat {
             Some(last) if last.boot == boot && at - last.at <= gap => last.steady_since,
             Some(_) | None => at,
         };
-        sight.heartbeat =
+        observed.heartbeat =
             Some(Heartbeat { at, boot, steady_since, next_within: Millis::ZERO, sent: Millis::ZERO, stop: None });
     }
 
     /// Records the interval that the last heartbeat announced. It is capped at the largest valid setting, or the host
     /// might never be missed.
     pub fn next_within(&mut self, host: &HostId, time: Millis) {
-        if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
+        if let Some(beat) = self.hosts.get_mut(host).and_then(|observed| observed.heartbeat.as_mut()) {
             beat.next_within = time.min(HEARTBEAT_INTERVAL_MAX);
         }
     }
 
     /// Records when the last heartbeat was sent, and whether it announces a stop.
     pub fn announced(&mut self, host: &HostId, sent: Millis, stop: Option<StopKind>) {
-        if let Some(beat) = self.hosts.get_mut(host).and_then(|sight| sight.heartbeat.as_mut()) {
+        if let Some(beat) = self.hosts.get_mut(host).and_then(|observed| observed.heartbeat.as_mut()) {
             (beat.sent, beat.stop) = (sent, stop);
         }
     }
 
     /// Notes what a host's BMC says.
     pub fn read_power(&mut self, host: &HostId, reading: PowerReading) {
-        let sight = self.hosts.entry(host.clone()).or_default();
-        let heard = sight.heartbeat.map(|beat| beat.at);
+        let observed = self.hosts.entry(host.clone()).or_default();
+        let heard = observed.heartbeat.map(|beat| beat.at);
         let was_off =
-            sight.power.replace(reading).is_some_and(|last| last.power == Power::Off && Some(last.at) > heard);
+            observed.power.replace(reading).is_some_and(|last| last.power == Power::Off && Some(last.at) > heard);
         if was_off && reading.power == Power::On {
-            sight.powered_on = Some(reading.at);
+            observed.powered_on = Some(reading.at);
         }
     }
 
@@ -144,21 +144,21 @@ impl View {
     pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
         const UNSEEN: Sight =
             Sight { heartbeat: None, ping: None, health: None, power: None, powered_on: None, probe_failed: None };
-        let mut sights = self.hosts.iter().peekable();
+        let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {
-            while sights.next_if(|(id, _)| *id < name).is_some() {}
-            (host, sights.next_if(|(id, _)| *id == name).map_or(&UNSEEN, |(_, sight)| sight))
+            while observations.next_if(|(id, _)| *id < name).is_some() {}
+            (host, observations.next_if(|(id, _)| *id == name).map_or(&UNSEEN, |(_, observed)| observed))
         })
     }
 
     /// Returns the time of a host's last heartbeat, or `since` if that is later.
-    pub fn last_heard(&self, sight: &Sight) -> Millis {
-        sight.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
+    pub fn last_heard(&self, observed: &Sight) -> Millis {
+        observed.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
     }
 
     /// Returns how much longer than an interval the next heartbeat of a host may take.
     pub(crate) fn slack(&self, host: &HostId, heartbeat_interval: Millis) -> Millis {
-        let beat = self.hosts.get(host).and_then(|sight| sight.heartbeat);
+        let beat = self.hosts.get(host).and_then(|observed| observed.heartbeat);
         beat.map_or(Millis::ZERO, |beat| beat.slack(heartbeat_interval))
     }
 }

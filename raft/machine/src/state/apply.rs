@@ -26,7 +26,7 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
     let (reply, events) = match change(state, at, command) {
         Ok((reply, events)) => (Ok(reply), events),
         Err(Rejected::Held(Reason::StormBrake)) => {
-            (Err(Rejected::Held(Reason::StormBrake)), close_storm_brake(state, at, &command.change))
+            (Err(Rejected::Held(Reason::StormBrake)), trip_storm_limit(state, at, &command.change))
         }
         Err(rejected) => (Err(rejected), Vec::new()),
     };
@@ -169,7 +169,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         }
         Change::HostMaintenance { host, reason } => host::set_maintenance(state, at, host, reason.as_deref()),
         Change::HostConfirmDead { host, reason, boot } => {
-            fence::confirm_dead(state, at, host, fence::Word { by: &command.by, reason, boot: *boot })
+            fence::confirm_dead(state, at, host, fence::Confirmation { by: &command.by, reason, boot: *boot })
         }
         Change::AgentReport { host, report } => host::report(state, at, host, report),
         Change::Votes { controller, votes } => vote::cast(state, at, *controller, votes),
@@ -199,8 +199,9 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             evacuation::tags_read(state, *token, *instance, takes_part)
         }
         Change::EvacuationResult { token, instance, intent, outcome, is_settled } => {
-            let told = evacuation::Told { instance: *instance, intent: *intent, outcome, is_settled: *is_settled };
-            evacuation::result(state, *token, told)
+            let result =
+                evacuation::CallResult { instance: *instance, intent: *intent, outcome, is_settled: *is_settled };
+            evacuation::result(state, *token, result)
         }
     }
 }
@@ -212,7 +213,7 @@ fn with_cluster(state: &mut State, change: impl FnOnce(&mut Cluster)) -> Result<
 
 /// The trip is replicated, so that it survives a leader change; only `arm` resets it (rule 23 in
 /// deploy/docs/safety.md).
-fn close_storm_brake(state: &mut State, at: LogIndex, change: &Change) -> Vec<Event> {
+fn trip_storm_limit(state: &mut State, at: LogIndex, change: &Change) -> Vec<Event> {
     let Change::FenceDecide { host, .. } = change else { return Vec::new() };
     match state.cluster.get_mut(&()) {
         Some(cluster) if cluster.storm.is_none() => {

@@ -102,21 +102,21 @@ pub(super) fn take(state: &mut State, at: LogIndex, step: &AuthorityStep) -> Eff
 
 fn check_beginning(state: &State, after: Option<LogIndex>) -> Result<(), Rejected> {
     if state.authority().is_some_and(|row| row.rotation.is_some()) {
-        let words = "the authority is being replaced already; end that first with 'quorumfence authority retire'";
-        return Err(Rejected::Invalid(words.into()));
+        let message = "the authority is being replaced already; end that first with 'quorumfence authority retire'";
+        return Err(Rejected::Invalid(message.into()));
     }
     if state.authority().map(|row| row.changed) != after {
-        let words = "the authority was replaced meanwhile; look at 'quorumfence authority show' before you ask again";
-        return Err(Rejected::Invalid(words.into()));
+        let message = "the authority was replaced meanwhile; look at 'quorumfence authority show' before you ask again";
+        return Err(Rejected::Invalid(message.into()));
     }
     Ok(())
 }
 
 fn retire(state: &mut State, at: LogIndex) -> Effect {
     let Some(AuthorityRecord { signer, rotation: Some(rotation), .. }) = state.authority().cloned() else {
-        let words =
+        let message =
             "one authority alone is trusted, so none is to be retired; 'quorumfence authority rotate' brings the next";
-        return Err(Rejected::Invalid(words.into()));
+        return Err(Rejected::Invalid(message.into()));
     };
     let unrenewed = state.unrenewed();
     if !unrenewed.is_empty() {

@@ -22,11 +22,11 @@ pub enum Flaw {
     /// An instance's owner is not known.
     OwnerUnknown { instance: InstanceId, host: HostId },
     /// A protected instance of a fenced host has no recovery (promise L2).
-    Forgotten { instance: InstanceId, host: HostId },
+    RecoveryMissing { instance: InstanceId, host: HostId },
     /// A vote of a controller that is no voter counts.
-    StrangeVote { host: HostId, controller: ControllerId },
+    NonVoterVote { host: HostId, controller: ControllerId },
     /// A fence is assigned to a non-voter, or is still assigned although it is proven.
-    StrangeExecutor { token: Token, controller: ControllerId },
+    InvalidExecutor { token: Token, controller: ControllerId },
     /// An evacuation rests on a fence that is not proven, or is another host's (promise S2).
     EvacuationWithoutProof { host: HostId, fence: Token },
     /// One device is enrolled for two hosts.
@@ -54,11 +54,11 @@ impl fmt::Display for Flaw {
             Self::OwnerUnknown { instance, host } => {
                 write!(f, "instance {instance} is owned by {host}, which is unknown")
             }
-            Self::Forgotten { instance, host } => {
+            Self::RecoveryMissing { instance, host } => {
                 write!(f, "instance {instance} of fenced host {host} has no recovery")
             }
-            Self::StrangeVote { host, controller } => write!(f, "{controller} votes on {host} and is no voter"),
-            Self::StrangeExecutor { token, controller } => {
+            Self::NonVoterVote { host, controller } => write!(f, "{controller} votes on {host} and is no voter"),
+            Self::InvalidExecutor { token, controller } => {
                 write!(f, "{controller} carries out fence {token}, and may not")
             }
             Self::EvacuationWithoutProof { host, fence } => {
@@ -73,19 +73,19 @@ impl fmt::Display for Flaw {
 }
 
 pub(super) fn check(state: &State) -> Vec<Flaw> {
-    let mut flaws = Vec::new();
-    check_hosts(state, &mut flaws);
-    check_fences(state, &mut flaws);
-    check_instances(state, &mut flaws);
-    check_devices(state, &mut flaws);
+    let mut violations = Vec::new();
+    check_hosts(state, &mut violations);
+    check_fences(state, &mut violations);
+    check_instances(state, &mut violations);
+    check_devices(state, &mut violations);
     if let Some(cluster) = state.cluster() {
         let beyond = state.controllers.values().filter(|row| row.id > cluster.last_controller);
-        flaws.extend(beyond.map(|row| Flaw::ControllerUnallocated { controller: row.id }));
+        violations.extend(beyond.map(|row| Flaw::ControllerUnallocated { controller: row.id }));
     }
-    flaws
+    violations
 }
 
-fn check_hosts(state: &State, flaws: &mut Vec<Flaw>) {
+fn check_hosts(state: &State, violations: &mut Vec<Flaw>) {
     for host in state.hosts.values() {
         let (token, must_be_proven) = match host.state {
             HostState::Fencing { token } => (Some(token), false),
@@ -94,67 +94,67 @@ fn check_hosts(state: &State, flaws: &mut Vec<Flaw>) {
         };
         if let Some(token) = token {
             match state.fences.get(&token).filter(|fence| fence.host == host.id) {
-                None => flaws.push(Flaw::FenceMissing { host: host.id.clone(), token }),
+                None => violations.push(Flaw::FenceMissing { host: host.id.clone(), token }),
                 Some(fence) if matches!(fence.stage, Stage::Proven { .. }) != must_be_proven => {
-                    flaws.push(Flaw::ProofMissing { host: host.id.clone(), token });
+                    violations.push(Flaw::ProofMissing { host: host.id.clone(), token });
                 }
                 Some(_) => {}
             }
         }
-        let strange =
+        let is_non_voter =
             |controller: &&ControllerId| state.cluster().is_none_or(|cluster| !cluster.voters.contains(controller));
-        for controller in host.votes.keys().filter(strange) {
-            flaws.push(Flaw::StrangeVote { host: host.id.clone(), controller: *controller });
+        for controller in host.votes.keys().filter(is_non_voter) {
+            violations.push(Flaw::NonVoterVote { host: host.id.clone(), controller: *controller });
         }
     }
 }
 
-fn check_fences(state: &State, flaws: &mut Vec<Flaw>) {
+fn check_fences(state: &State, violations: &mut Vec<Flaw>) {
     let is_voter = |controller| state.cluster().is_some_and(|cluster| cluster.voters.contains(&controller));
     for fence in state.fences.values() {
         let is_open = !matches!(fence.stage, Stage::Proven { .. });
         if let Some(controller) = fence.executor.filter(|controller| !is_open || !is_voter(*controller)) {
-            flaws.push(Flaw::StrangeExecutor { token: fence.token, controller });
+            violations.push(Flaw::InvalidExecutor { token: fence.token, controller });
         }
     }
     for row in state.evacuations.values() {
         let fence = state.fences.get(&row.fence).filter(|fence| fence.host == row.host);
         if fence.is_none_or(|fence| !matches!(fence.stage, Stage::Proven { .. })) {
-            flaws.push(Flaw::EvacuationWithoutProof { host: row.host.clone(), fence: row.fence });
+            violations.push(Flaw::EvacuationWithoutProof { host: row.host.clone(), fence: row.fence });
         }
     }
 }
 
-fn check_instances(state: &State, flaws: &mut Vec<Flaw>) {
+fn check_instances(state: &State, violations: &mut Vec<Flaw>) {
     for row in state.instances.values() {
         let Some(owner) = state.hosts.get(&row.owner) else {
-            flaws.push(Flaw::OwnerUnknown { instance: row.id, host: row.owner.clone() });
+            violations.push(Flaw::OwnerUnknown { instance: row.id, host: row.owner.clone() });
             continue;
         };
         let Some(recovery) = &row.recovery else {
             let fenced = matches!(owner.state, HostState::Fenced { .. });
             if fenced && row.ha_enabled && row.state.dies_with_its_owner() {
-                flaws.push(Flaw::Forgotten { instance: row.id, host: row.owner.clone() });
+                violations.push(Flaw::RecoveryMissing { instance: row.id, host: row.owner.clone() });
             }
             continue;
         };
         let proven = state.fences.get(&recovery.fence).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
         if !proven {
-            flaws.push(Flaw::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
+            violations.push(Flaw::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
         }
         let RecoveryStage::Assigned(assignment) = &recovery.stage else { continue };
         if assignment.token <= recovery.fence {
             let (fence, assignment) = (recovery.fence, assignment.token);
-            flaws.push(Flaw::TokenOrder { instance: row.id, fence, assignment });
+            violations.push(Flaw::TokenOrder { instance: row.id, fence, assignment });
         }
         let target = state.hosts.get(&assignment.host);
         if target.is_none_or(|host| matches!(host.state, HostState::Fenced { .. })) {
-            flaws.push(Flaw::AssignedToFenced { instance: row.id, host: assignment.host.clone() });
+            violations.push(Flaw::AssignedToFenced { instance: row.id, host: assignment.host.clone() });
         }
     }
 }
 
-fn check_devices(state: &State, flaws: &mut Vec<Flaw>) {
+fn check_devices(state: &State, violations: &mut Vec<Flaw>) {
     let mut seen: BTreeMap<&str, &HostId> = BTreeMap::new();
     for host in state.hosts.values() {
         let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
@@ -162,7 +162,7 @@ fn check_devices(state: &State, flaws: &mut Vec<Flaw>) {
             if let Some(other) = seen.insert(&device.address, &host.id)
                 && *other != host.id
             {
-                flaws.push(Flaw::DeviceShared {
+                violations.push(Flaw::DeviceShared {
                     address: device.address.clone(),
                     hosts: (other.clone(), host.id.clone()),
                 });

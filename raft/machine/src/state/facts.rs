@@ -136,7 +136,7 @@ impl AgentFacts {
 
     /// Moves instances that went back to their owner from `ran_before` to `came_before`: they may have migrated here
     /// again.
-    pub(super) fn went_back_before(&mut self, was_back: impl Fn(&InstanceId) -> bool) {
+    pub(super) fn demote_returned(&mut self, was_back: impl Fn(&InstanceId) -> bool) {
         let (back, ran) = std::mem::take(&mut self.ran_before).into_iter().partition(was_back);
         self.ran_before = ran;
         self.came_before.extend::<BTreeSet<_>>(back);
@@ -158,7 +158,7 @@ impl AgentFacts {
     }
 
     /// Marks every reported boot as ended, and clears the current inventory.
-    pub(super) fn all_is_over(&mut self) {
+    pub(super) fn end_all_boots(&mut self) {
         self.ends(self.boot);
         for set in [&mut self.running, &mut self.moving, &mut self.brought] {
             set.clear();
@@ -166,7 +166,7 @@ impl AgentFacts {
     }
 
     /// Forgets every instance, because Nova manages them.
-    pub(super) fn lists_nothing(&mut self) {
+    pub(super) fn clear_inventory(&mut self) {
         for set in [&mut self.running, &mut self.moving, &mut self.brought, &mut self.ran_before, &mut self.came_before]
         {
             set.clear();
@@ -181,7 +181,7 @@ impl AgentFacts {
 
     /// Returns whether the stored inventory is from the same boot and newer than this report, which may have been
     /// delayed at another controller.
-    pub fn has_said_more(&self, report: &AgentReport) -> bool {
+    pub fn is_newer_than(&self, report: &AgentReport) -> bool {
         self.boot == report.boot && report.listed < self.listed
     }
 }

@@ -9,15 +9,15 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use self::attempt::Failed;
+use self::attempt::FailedAttempt;
 pub(crate) use self::confirmation::unclear_since;
-pub(super) use self::confirmation::{Word, confirm_dead};
+pub(super) use self::confirmation::{Confirmation, confirm_dead};
 pub use self::permit::Permit;
 pub(super) use self::permit::{Request, grant};
 use super::apply::Effect;
 use super::{AgentFacts, Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};
-use crate::policy::guard::{self, Brakes};
+use crate::policy::guard::{self, LimitCache};
 use crate::{
     Added, BootId, ClusterTime, ControllerId, Event, FenceControl, FenceWork, HostEvent, HostId, LogIndex, Millis,
     OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Work,
@@ -154,7 +154,7 @@ pub(super) fn decide(state: &mut State, at: LogIndex, name: &HostId, lost_at: Lo
         | HostState::Fencing { .. }
         | HostState::Fenced { .. } => return Err(Rejected::NoParent(lost_at)),
     };
-    if let Some(reason) = guard::holds(state, host, &mut Brakes::at(state.clock())) {
+    if let Some(reason) = guard::holds(state, host, &mut LimitCache::at(state.clock())) {
         return Err(Rejected::Held(reason));
     }
     let needs_power = guard::needs_power(state, host);
@@ -267,7 +267,7 @@ pub(super) fn result(
         Outcome::Unknown(_) | Outcome::Refused(Refusal::PermitEnded) => true,
         Outcome::Observed(()) | Outcome::Refused(_) => false,
     };
-    let failed = Failed { why: &why, in_doubt: bad.iter().any(is_doubtful), executor };
+    let failed = FailedAttempt { why: &why, in_doubt: bad.iter().any(is_doubtful), executor };
     let mut events = vec![Event::FenceAttemptFailed { host: host.clone(), token, level, why: why.clone() }];
     let reads_on = read_only && bad.contains(&Outcome::Observed(()));
     if reads_on || (is_paused && failed.in_doubt && !failed.is_refusal()) {
@@ -336,7 +336,7 @@ fn prove(state: &mut State, at: LogIndex, token: Token, proof: Proof, after: Log
     }
     let facts = state.hosts.get_mut(&name).and_then(|host| host.agent.as_mut());
     let is_over = |facts: &&mut AgentFacts| Some(facts.boot) != boot && facts.boot_at < after;
-    facts.into_iter().filter(is_over).for_each(AgentFacts::all_is_over);
+    facts.into_iter().filter(is_over).for_each(AgentFacts::end_all_boots);
     let mut events = recovery::open(state, at, &name, token);
     events.push(Event::HostFenced { host: name, token, proof });
     events
@@ -380,6 +380,6 @@ pub(super) fn voters_changed(state: &mut State) {
     }
 }
 
-fn small(count: usize) -> u8 {
+fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }

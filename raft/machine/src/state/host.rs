@@ -177,7 +177,7 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
 /// machine, not from an agent with this name elsewhere (rule 12). It must also postdate the entry that recorded the
 /// last boot, which proves that its boot is the later one.
 pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &AgentReport) -> Effect {
-    let report = &*state.claims(name, report);
+    let report = &*state.applicable_report(name, report);
     let may_be_over = state.new_boot_since(name, report.boot).is_some_and(|since| report.as_of < Some(since));
     if may_be_over || is_over(state, name, report.boot) {
         return Err(Rejected::WrongBoot(name.clone()));
@@ -193,7 +193,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
             "the agent of host {name} reports from machine {reported}, and the host is machine {known}: what one machine says proves nothing about the other. If it was replaced, keep the old machine off, wait until 'quorumfence host show {name}' says fenced, and enrol the host again"
         )));
     }
-    if host.agent.as_ref().is_some_and(|agent| agent.has_said_more(report)) {
+    if host.agent.as_ref().is_some_and(|agent| agent.is_newer_than(report)) {
         return Ok((Reply::Done, Vec::new()));
     }
     let mut events = Vec::new();
@@ -212,7 +212,7 @@ pub(super) fn report(state: &mut State, at: LogIndex, name: &HostId, report: &Ag
             let listed = before.listed_until(id);
             state.instances.get(id).zip(listed).is_some_and(|(row, listed)| row.was_seen_since(listed))
         };
-        facts.went_back_before(was_back);
+        facts.demote_returned(was_back);
     }
     host.agent = Some(facts);
     if let Some(boot) = host.up_boot()
@@ -247,7 +247,7 @@ fn is_over(state: &State, name: &HostId, boot: BootId) -> bool {
 
 impl State {
     /// Returns the part of a report that applies: instances are dropped if Nova manages them.
-    pub fn claims<'a>(&self, host: &HostId, report: &'a AgentReport) -> Cow<'a, AgentReport> {
+    pub fn applicable_report<'a>(&self, host: &HostId, report: &'a AgentReport) -> Cow<'a, AgentReport> {
         if report.instances.is_empty() || !self.platform(host).is_nova() {
             return Cow::Borrowed(report);
         }

@@ -142,15 +142,15 @@ impl Instance {
 
     /// Returns the last entry that changed its location: a new owner, an assignment, or its owner's report that it
     /// migrated away. Older inventories are stale: it may have returned to its owner unseen, and left again.
-    pub(super) fn told_since(&self) -> LogIndex {
+    pub(super) fn relocated_at(&self) -> LogIndex {
         let given = self.assignment().map_or(self.token, |assignment| assignment.token);
         given.0.max(self.left_at.unwrap_or_default())
     }
 
     /// Returns whether an inventory is recent enough to locate it. Inventories without `as_of` occur only in old logs,
     /// which must replay unchanged.
-    pub fn is_told_by(&self, as_of: Option<LogIndex>) -> bool {
-        as_of.is_none_or(|as_of| self.told_since() <= as_of)
+    pub fn is_located_by(&self, as_of: Option<LogIndex>) -> bool {
+        as_of.is_none_or(|as_of| self.relocated_at() <= as_of)
     }
 
     /// Returns its state after its owner's report. A migrated instance stays `Migrated` while the definition left
@@ -182,7 +182,7 @@ impl Instance {
     }
 
     /// Transfers it to a new owner.
-    pub(super) fn belongs_to(&mut self, owner: HostId, token: Token) {
+    pub(super) fn set_owner(&mut self, owner: HostId, token: Token) {
         self.owner = owner;
         self.token = token;
         self.seen_as_of = None;
@@ -247,7 +247,7 @@ pub(super) fn inventory(
     for row in &report.instances {
         let before = before.filter(|facts| facts.boot == report.boot || !state.guards_guests());
         let newly_running = row.state == InstanceState::Running && !before.is_some_and(|facts| facts.runs(&row.id));
-        events.extend(one(state, at, host, report, row, Standing { may_own, newly_running }));
+        events.extend(apply_row(state, at, host, report, row, RowContext { may_own, newly_running }));
     }
     if may_own {
         events.extend(follow_migrations(state, at, host, report, &running_before));
@@ -267,10 +267,10 @@ pub(super) fn settle(state: &mut State, at: LogIndex, host: &HostId) -> Vec<Even
     let moved = concerned
         .into_iter()
         .filter_map(|id| state.instances.get(id))
-        .filter(|row| row.recovery.is_none() && state.has_let_go(&row.owner, row.id))
+        .filter(|row| row.recovery.is_none() && state.has_released(&row.owner, row.id))
         .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
         .collect();
-    give(state, at, moved)
+    transfer(state, at, moved)
 }
 
 /// Transfers the instances that this host released to the admitted hosts that run them.
@@ -291,16 +291,16 @@ fn follow_migrations(
         .filter(|row| row.could_be_missing(running_before, report) && !agent.running.contains(&row.id))
         .filter_map(|row| Some((row.id, recovery::runs_since(state, row)?.id.clone())))
         .collect();
-    give(state, at, moved)
+    transfer(state, at, moved)
 }
 
 /// Gives instances to the hosts that run them, or ran them last.
-pub(super) fn give(state: &mut State, at: LogIndex, moved: Vec<(InstanceId, HostId)>) -> Vec<Event> {
+pub(super) fn transfer(state: &mut State, at: LogIndex, moved: Vec<(InstanceId, HostId)>) -> Vec<Event> {
     let mut events = Vec::new();
     for (id, to) in moved {
         let Some(instance) = state.instances.get_mut(&id) else { continue };
         let from = instance.owner.clone();
-        instance.belongs_to(to.clone(), Token(at));
+        instance.set_owner(to.clone(), Token(at));
         instance.state = InstanceState::Running;
         if from != to {
             events.push(Event::InstanceMoved { instance: id, from, to });
@@ -310,24 +310,24 @@ pub(super) fn give(state: &mut State, at: LogIndex, moved: Vec<(InstanceId, Host
 }
 
 /// What one row of a report may change.
-struct Standing {
+struct RowContext {
     may_own: bool,
     newly_running: bool,
 }
 
-fn one(
+fn apply_row(
     state: &mut State,
     at: LogIndex,
     host: &HostId,
     report: &AgentReport,
     row: &InstanceReport,
-    standing: Standing,
+    context: RowContext,
 ) -> Vec<Event> {
     let Some(known) = state.instances.get(&row.id) else {
         // An instance that migrated away is registered by its new host.
-        let is_new = standing.may_own && row.state != InstanceState::Migrated;
+        let is_new = context.may_own && row.state != InstanceState::Migrated;
         let events = if is_new { register(state, at, host, row) } else { Vec::new() };
-        follow_list(state, at, row, report.as_of);
+        track_presence(state, at, row, report.as_of);
         return events;
     };
     let assigned_here = known
@@ -335,7 +335,7 @@ fn one(
         .filter(|assignment| assignment.host == *host && assignment.boot == report.boot)
         .map(|assignment| assignment.token);
     if let Some(token) = assigned_here {
-        return if row.state == InstanceState::Running && known.is_told_by(report.as_of) {
+        return if row.state == InstanceState::Running && known.is_located_by(report.as_of) {
             recovery::started(state, at, row.id, token)
         } else {
             Vec::new()
@@ -344,7 +344,7 @@ fn one(
     let is_up_here = state.hosts.get(host).is_some_and(|here| here.up_boot() == Some(report.boot));
     if known.assignment().is_some_and(|assignment| assignment.host != *host)
         && row.state == InstanceState::Running
-        && known.is_told_by(report.as_of)
+        && known.is_located_by(report.as_of)
         && is_up_here
     {
         // It was not here when its start was ordered, so it was started there and moved since.
@@ -354,10 +354,10 @@ fn one(
         // An instance that migrated away may be back, although the host is lost by now.
         let is_lost_here = state.hosts.get(host).is_some_and(|here| state.is_lost_in(here, report.boot));
         let is_back = is_lost_here && known.left_at.is_some() && row.state == InstanceState::Running;
-        if (standing.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
-            let event = guest::listed(state, at, row, standing.newly_running);
+        if (context.may_own || is_back) && known.recovery.is_none() && !known.is_newer_than(row, report.as_of) {
+            let event = guest::listed(state, at, row, context.newly_running);
             update(state, row, report.as_of);
-            follow_list(state, at, row, report.as_of);
+            track_presence(state, at, row, report.as_of);
             return event.into_iter().collect();
         }
         return Vec::new();
@@ -367,16 +367,16 @@ fn one(
     let is_last = |here: &Host| {
         here.agent.as_ref().is_some_and(AgentFacts::is_current) && state.is_last_to_list(here, known, report.as_of)
     };
-    let is_last = known.is_told_by(report.as_of) && state.hosts.get(host).is_some_and(is_last);
-    if may_move && is_last && state.has_let_go(&owner, row.id) {
+    let is_last = known.is_located_by(report.as_of) && state.hosts.get(host).is_some_and(is_last);
+    if may_move && is_last && state.has_released(&owner, row.id) {
         update(state, row, report.as_of);
         if let Some(instance) = state.instances.get_mut(&row.id) {
-            instance.belongs_to(host.clone(), Token(at));
+            instance.set_owner(host.clone(), Token(at));
         }
-        follow_list(state, at, row, report.as_of);
+        track_presence(state, at, row, report.as_of);
         return vec![Event::InstanceMoved { instance: row.id, from: owner, to: host.clone() }];
     }
-    if standing.newly_running {
+    if context.newly_running {
         return vec![Event::InstanceStray { instance: row.id, host: host.clone(), owner }];
     }
     Vec::new()
@@ -385,7 +385,7 @@ fn one(
 impl State {
     /// Returns whether an owner's inventory lacks an instance, or the owner is proven off. For a lost owner, its last
     /// report that the instance migrated away counts: the host that lists it afterwards has it.
-    pub fn has_let_go(&self, owner: &HostId, id: InstanceId) -> bool {
+    pub fn has_released(&self, owner: &HostId, id: InstanceId) -> bool {
         self.hosts.get(owner).is_some_and(|owner| match owner.state {
             HostState::Up { .. } if !owner.agent.as_ref().is_none_or(AgentFacts::is_current) => false,
             HostState::Up { .. } | HostState::Fenced { .. } => !recovery::may_run(self, owner, id),
@@ -437,7 +437,7 @@ fn update(state: &mut State, row: &InstanceReport, as_of: Option<LogIndex>) {
 
 /// Records when its owner last listed an instance as running, or first as migrated. An instance that is still migrating
 /// back may vanish with its source.
-fn follow_list(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) {
+fn track_presence(state: &mut State, at: LogIndex, row: &InstanceReport, as_of: Option<LogIndex>) {
     let Some(instance) = state.instances.get_mut(&row.id) else { return };
     if row.state == InstanceState::Running {
         instance.seen_as_of = instance.seen_as_of.max(as_of);

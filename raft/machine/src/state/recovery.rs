@@ -4,8 +4,8 @@ mod death;
 
 use std::collections::BTreeSet;
 
-pub(crate) use self::death::waits_for_lists;
-pub(super) use self::death::{keep_unsettled, may_have_died, remember_deaths, settle_deaths, to_be_listed};
+pub(crate) use self::death::awaited_inventories;
+pub(super) use self::death::{inventories_to_request, keep_unsettled, may_have_died, remember_deaths, settle_deaths};
 use super::apply::Effect;
 use super::openstack::evacuation;
 use super::{
@@ -40,7 +40,7 @@ pub(super) fn open(state: &mut State, at: LogIndex, host: &HostId, token: Token)
     touched.into_iter().for_each(|id| wait(state, id, token));
     let left = state.instances_of(host).filter(|row| row.recovery.is_none());
     let left = left.filter_map(|row| Some((row.id, runs_since(state, row)?.id.clone()))).collect();
-    events.extend(instance::give(state, at, left));
+    events.extend(instance::transfer(state, at, left));
     events
 }
 
@@ -56,7 +56,7 @@ pub(super) fn wait(state: &mut State, id: InstanceId, fence: Token) {
 
 /// Returns the hosts with a stale inventory, each with the entry that a new one must postdate: a change of owner,
 /// another host's inventory, or their own return from being lost.
-pub(super) fn told_of_old(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
+pub(super) fn stale_inventories(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
     state.hosts.values().flat_map(|host| {
         host.agent.iter().flat_map(|facts| {
             let is_open = |row: &&Instance| row.is_open_on(&host.id) && may_run(state, host, row.id);
@@ -71,8 +71,8 @@ pub(super) fn told_of_old(state: &State) -> impl Iterator<Item = (&HostId, LogIn
 /// Returns the entry that a host's inventory must postdate to locate an instance; `None` if this or another host's
 /// inventory already does.
 fn list_wanted(state: &State, host: &Host, facts: &AgentFacts, row: &Instance) -> Option<LogIndex> {
-    if !row.is_told_by(facts.as_of) {
-        return Some(row.told_since());
+    if !row.is_located_by(facts.as_of) {
+        return Some(row.relocated_at());
     }
     if facts.runs(&row.id) && row.was_seen_since(facts.list_at) {
         return row.seen_as_of;
@@ -84,7 +84,7 @@ fn list_wanted(state: &State, host: &Host, facts: &AgentFacts, row: &Instance) -
 
 impl State {
     /// Returns whether a report is recent enough to locate an instance, while the stored inventory is not.
-    pub fn is_told_anew(&self, host: &HostId, report: &AgentReport) -> bool {
+    pub fn refreshes_inventory(&self, host: &HostId, report: &AgentReport) -> bool {
         let facts = self.hosts.get(host).and_then(|row| row.agent.as_ref());
         let wanted = |id: &InstanceId, last: &AgentFacts| {
             let row = self.instances.get(id).filter(|row| row.is_open_on(host))?;
@@ -223,7 +223,7 @@ pub(crate) fn runs_since<'a>(state: &'a State, row: &Instance) -> Option<&'a Hos
     state.hosts.values().find(|host| {
         lists_running(host, row.id).is_some_and(|agent| {
             let is_last = state.is_last_to_list(host, row, agent.as_of) && !row.was_seen_since(agent.list_at);
-            row.is_told_by(agent.as_of) && is_last
+            row.is_located_by(agent.as_of) && is_last
         })
     })
 }
@@ -311,7 +311,7 @@ pub(super) fn moved(state: &mut State, at: LogIndex, id: InstanceId, to: &HostId
     let Some(instance) = state.instances.get_mut(&id) else { return Vec::new() };
     let Some(recovery) = instance.recovery.take() else { return Vec::new() };
     let from = instance.owner.clone();
-    instance.belongs_to(to.clone(), Token(at));
+    instance.set_owner(to.clone(), Token(at));
     instance.state = InstanceState::Running;
     if let Some(fence) = state.fences.get_mut(&recovery.fence) {
         fence.started += 1;
@@ -330,7 +330,7 @@ pub(super) fn started(state: &mut State, at: LogIndex, id: InstanceId, token: To
         return Vec::new();
     };
     let Some(recovery) = instance.recovery.take() else { return Vec::new() };
-    instance.belongs_to(assignment.host.clone(), token);
+    instance.set_owner(assignment.host.clone(), token);
     instance.state = InstanceState::Running;
     instance.started_at = Some(at);
     if let Some(fence) = state.fences.get_mut(&recovery.fence) {
@@ -375,12 +375,12 @@ pub(super) fn refused(
 }
 
 /// The totals of a finished recovery.
-pub(super) struct Moved {
+pub(super) struct RecoveryTotals {
     started: u32,
     parked: u32,
 }
 
-impl Moved {
+impl RecoveryTotals {
     pub(super) fn finding(&self) -> Finding {
         match *self {
             Self { started, parked: 0 } => Finding::Recovered { started },
@@ -392,12 +392,12 @@ impl Moved {
 /// Returns the `RecoveryFinished` event of a fence, if none of its instances is pending.
 pub(super) fn finished(state: &State, fence: Token) -> Option<Event> {
     let row = state.fences.get(&fence)?;
-    let Moved { started, parked } = moved_by(state, row)?;
+    let RecoveryTotals { started, parked } = totals(state, row)?;
     Some(Event::RecoveryFinished { host: row.host.clone(), token: fence, started, parked })
 }
 
 /// Returns the recovery totals of a proven fence; `None` while an instance is pending.
-pub(super) fn moved_by(state: &State, fence: &Fence) -> Option<Moved> {
+pub(super) fn totals(state: &State, fence: &Fence) -> Option<RecoveryTotals> {
     let mut parked = evacuation::parked(state, &fence.token)?;
     for recovery in state.instances_in_recovery().filter_map(|instance| instance.recovery.as_ref()) {
         match recovery.stage {
@@ -407,7 +407,7 @@ pub(super) fn moved_by(state: &State, fence: &Fence) -> Option<Moved> {
         }
     }
     let is_proven = matches!(fence.stage, Stage::Proven { .. });
-    is_proven.then_some(Moved { started: fence.started, parked })
+    is_proven.then_some(RecoveryTotals { started: fence.started, parked })
 }
 
 /// Returns the starts that are assigned, and the stray copies to stop on hosts that came back.

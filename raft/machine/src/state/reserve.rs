@@ -65,7 +65,7 @@ fn is_used(state: &State, name: &HostId) -> bool {
 }
 
 fn mark(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Option<Event> {
-    service::send(state, at, name);
+    service::schedule_update(state, at, name);
     let before = std::mem::replace(&mut state.hosts.get_mut(name)?.service.reserve, reserve.clone());
     (before != reserve).then(|| Event::ServiceChanged { host: name.clone(), news: ServiceNews::Reserve(reserve) })
 }

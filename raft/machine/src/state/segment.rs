@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::apply::Effect;
 use super::openstack::evacuation;
-use super::{AgentFacts, Host, HostState, State, certificates, location, reserve, waits_for_lists};
+use super::{AgentFacts, Host, HostState, State, awaited_inventories, certificates, location, reserve};
 use crate::{
     Added, Enrolment, Event, HostId, InstanceId, Label, LogIndex, Millis, Placement, PolicyField, RecoveryMethod,
     Rejected, Reply, Rules, Segment, SegmentId, Stay,
@@ -205,7 +205,12 @@ pub(super) fn change_platform(state: &mut State, name: &HostId, segment: &Segmen
         for id in owned.collect::<Vec<InstanceId>>() {
             state.instances.remove(&id);
         }
-        state.hosts.get_mut(name).and_then(|host| host.agent.as_mut()).into_iter().for_each(AgentFacts::lists_nothing);
+        state
+            .hosts
+            .get_mut(name)
+            .and_then(|host| host.agent.as_mut())
+            .into_iter()
+            .for_each(AgentFacts::clear_inventory);
     }
     Ok(())
 }
@@ -252,7 +257,7 @@ pub(super) fn is_needed(state: &State, host: &Host) -> bool {
         HostState::Lost { .. } | HostState::Fencing { .. } => true,
         HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => false,
     };
-    let is_awaited = waits_for_lists(state).any(|(dead, awaited)| *dead == host.id || *awaited == host.id);
+    let is_awaited = awaited_inventories(state).any(|(dead, awaited)| *dead == host.id || *awaited == host.id);
     let moves = |row: &super::Instance| {
         let is_target = row.assignment().is_some_and(|assignment| assignment.host == host.id);
         is_target || (row.owner == host.id && (row.recovery.is_some() || row.may_have_died.is_some()))

@@ -2,11 +2,11 @@
 
 use super::apply::Effect;
 use super::{CastVote, Cluster, Host, HostState, State, certificates, instance, lifecycle};
-use crate::policy::CAST_AGAIN;
+use crate::policy::VOTE_REFRESH;
 use crate::{BootId, ClusterTime, ControllerId, Event, HostId, LogIndex, Millis, Rejected, Reply, Verdict, Vote};
 
 /// How long a dead vote counts: three refresh intervals.
-pub(in crate::state) const CONDEMNS_FOR: Millis = Millis(3 * CAST_AGAIN.0);
+pub(in crate::state) const VOTE_TTL: Millis = Millis(3 * VOTE_REFRESH.0);
 
 pub(super) fn cast(state: &mut State, at: LogIndex, controller: ControllerId, votes: &[Vote]) -> Effect {
     let cluster = state.cluster().ok_or(Rejected::NoCluster)?;
@@ -57,20 +57,20 @@ fn count_cast(state: &State, host: &HostId, counts: impl Fn(&CastVote) -> bool) 
 ///
 /// A vote for a boot that was fenced earlier is no evidence about the admitted one. Neither is a vote that was not
 /// refreshed in time: its controller has died, perhaps long ago.
-fn condemning(state: &State, name: &HostId) -> usize {
+fn count_dead_votes(state: &State, name: &HostId) -> usize {
     let admitted = state.hosts.get(name).and_then(Host::admitted_boot);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     // After a planned stop another boot is expected, and its report ends the admitted one.
     let admitted = admitted.filter(|_| state.host(name).is_some_and(|host| state.planned_stop(host, clock).is_none()));
     count_cast(state, name, |vote| {
-        let condemns = match vote.verdict {
+        let is_dead = match vote.verdict {
             Verdict::Alive { boot } => {
                 admitted.is_some_and(|admitted| admitted != boot) && !state.is_fenced_boot(name, boot)
             }
             Verdict::Unreachable | Verdict::PoweredOff => true,
             Verdict::CannotTell(_) => false,
         };
-        condemns && clock.since(vote.clock) <= CONDEMNS_FOR
+        is_dead && clock.since(vote.clock) <= VOTE_TTL
     })
 }
 
@@ -93,7 +93,7 @@ pub(super) fn is_back(state: &State, name: &HostId) -> bool {
     let is_over = |boot| state.is_fenced_boot(name, boot) || agent.is_some_and(|agent| agent.earlier.contains(&boot));
     let is_clear = state.hosts.get(name).is_none_or(|host| super::unclear_since(state, host).is_none());
     let is_heard = |vote: &CastVote| match vote.verdict {
-        Verdict::Alive { boot } => !is_over(boot) && (is_clear || clock.since(vote.clock) <= CONDEMNS_FOR),
+        Verdict::Alive { boot } => !is_over(boot) && (is_clear || clock.since(vote.clock) <= VOTE_TTL),
         Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => false,
     };
     let votes = state.hosts.get(name).into_iter().flat_map(|host| host.votes.values());
@@ -111,17 +111,18 @@ pub(super) fn is_back(state: &State, name: &HostId) -> bool {
 /// A majority must vote that boot alive (rule 21 in deploy/docs/safety.md), and do so after the loss (rule 42): neither
 /// an inconclusive vote nor that of a controller which died earlier revives a dead host.
 pub(super) fn recount(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Event> {
-    let condemned = condemning(state, name);
+    let dead_votes = count_dead_votes(state, name);
     let Some((majority, voters)) = state.cluster().map(|cluster| (cluster.majority(), cluster.voters.len())) else {
         return Vec::new();
     };
     let Some(host) = state.hosts.get(name) else { return Vec::new() };
     match host.state {
-        HostState::Up { boot } if condemned >= majority => {
+        HostState::Up { boot } if dead_votes >= majority => {
             if let Some(host) = state.hosts.get_mut(name) {
                 host.state = HostState::Lost { boot, at };
             }
-            let lost = Event::HostLost { host: name.clone(), votes: small(condemned), voters: small(voters) };
+            let lost =
+                Event::HostLost { host: name.clone(), votes: saturating_u8(dead_votes), voters: saturating_u8(voters) };
             [lost].into_iter().chain(lifecycle::lost(state, name)).collect()
         }
         HostState::Lost { boot, at: lost_at }
@@ -151,6 +152,6 @@ pub(super) fn regain(state: &mut State, at: LogIndex, name: &HostId) -> Vec<Even
     events
 }
 
-fn small(count: usize) -> u8 {
+fn saturating_u8(count: usize) -> u8 {
     u8::try_from(count).unwrap_or(u8::MAX)
 }

@@ -2,9 +2,9 @@
 
 /// A stream of random numbers (SplitMix64, as in `chaos/src/chance.rs`).
 #[derive(Debug)]
-pub(crate) struct Chance(u64);
+pub(crate) struct Rng(u64);
 
-impl Chance {
+impl Rng {
     pub(crate) fn of(seed: u64) -> Self {
         Self(seed)
     }

@@ -96,10 +96,10 @@ impl Cluster {
         let Applied { reply, events } = self.state.apply(self.applied, &command);
         self.flaws.extend(self.state.check());
         for event in events {
-            self.tell(|| format!("  {event}").replace(&INSTANCE.to_string(), "vm1"));
+            self.trace(|| format!("  {event}").replace(&INSTANCE.to_string(), "vm1"));
         }
         if let Err(rejected) = &reply {
-            self.tell(|| format!("  refused: {rejected}"));
+            self.trace(|| format!("  refused: {rejected}"));
         }
         reply
     }
@@ -109,7 +109,7 @@ impl Cluster {
     }
 
     /// Adds a line to the story.
-    pub(crate) fn tell(&mut self, line: impl FnOnce() -> String) {
+    pub(crate) fn trace(&mut self, line: impl FnOnce() -> String) {
         if let Some(story) = &mut self.story {
             story.push(format!("{:>9} {:<5} {}", self.now.to_string(), self.applied.to_string(), line()));
         }

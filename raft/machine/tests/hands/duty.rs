@@ -6,14 +6,14 @@ use quorumfence_machine::{
 };
 
 use crate::cluster::VOTERS;
-use crate::life::Life;
+use crate::life::Scenario;
 use crate::machine::{INSTANCE, Presence};
-use crate::promise::{Broken, is_proven_over};
+use crate::promise::{Violation, is_proven_over};
 
 /// How long an agent acts on the log's word (`raft/machine/src/agent.rs`).
-const WORD_LIFE: usize = 5000;
+const QUORUM_READ_TTL: usize = 5000;
 
-impl Life {
+impl Scenario {
     /// An agent is told what is applied, and what its next list must know of.
     pub(crate) fn beat(&mut self, at: usize) {
         let (state, machine) = (&self.cluster.state, &mut self.machines[at]);
@@ -29,7 +29,7 @@ impl Life {
         let machine = &mut self.machines[at];
         let (host, is_heard) = (machine.host.clone(), machine.heard().is_some());
         if let Some(report) = machine.list(self.cluster.now).filter(|_| is_heard) {
-            self.lines[at].hear(&self.cluster.state, &host, report.clone());
+            self.lines[at].receive(&self.cluster.state, &host, report.clone());
         }
     }
 
@@ -37,7 +37,7 @@ impl Life {
     pub(crate) fn commit_list(&mut self, at: usize) {
         let Some(report) = self.lines[at].commit(&mut self.chance) else { return };
         let host = self.machines[at].host.clone();
-        self.cluster.tell(|| {
+        self.cluster.trace(|| {
             let states: Vec<String> = report.instances.iter().map(|row| format!("vm1 {:?}", row.state)).collect();
             let as_of = report.as_of.unwrap_or_default();
             format!("{host} lists [{}], made at {} as of {as_of}", states.join(", "), report.listed)
@@ -55,7 +55,7 @@ impl Life {
             };
             if machine.heard().is_none() {
                 // What it said last is not proposed any more.
-                line.break_off();
+                line.disconnect();
             }
             Vote { host: machine.host.clone(), verdict, evidence: Evidence::default() }
         });
@@ -156,11 +156,11 @@ impl Life {
 
     /// Has an agent stand still between the log's word and its start.
     fn hold(&mut self, at: usize, token: Token) {
-        let held = Millis(self.chance.below(WORD_LIFE) as u64);
+        let held = Millis(self.chance.below(QUORUM_READ_TTL) as u64);
         let machine = &mut self.machines[at];
         machine.held = Some((token, self.cluster.now + held));
         self.cluster
-            .tell(|| format!("the agent of {} is about to start vm1, and stands still for {held}", machine.host));
+            .trace(|| format!("the agent of {} is about to start vm1, and stands still for {held}", machine.host));
     }
 
     /// Has agents that stood still go on: they start what they were about to, if the hypervisor has no copy of it.
@@ -181,13 +181,13 @@ impl Life {
             return;
         }
         let on = self.machines[at].host.clone();
-        self.cluster.tell(|| format!("vm1 is started on {on}"));
+        self.cluster.trace(|| format!("vm1 is started on {on}"));
         let beside = self.machines.iter().find(|machine| machine.runs()).map(|machine| machine.host.clone());
         let last = self.home.map(|(last, boot)| (self.machines[last].host.clone(), boot));
         let last = last.filter(|(host, boot)| !is_proven_over(&self.cluster.state, host, *boot));
         match (beside, last) {
-            (Some(beside), _) => self.breaks(Broken::RunsTwice { on, beside }),
-            (None, Some((last, _))) => self.breaks(Broken::StartedBeforeProof { on, last }),
+            (Some(beside), _) => self.breaks(Violation::RunsTwice { on, beside }),
+            (None, Some((last, _))) => self.breaks(Violation::StartedBeforeProof { on, last }),
             (None, None) => {}
         }
         (self.machines[at].copy, self.machines[at].has_left) = (Presence::Runs, false);
@@ -201,7 +201,7 @@ impl Life {
         if self.machines[at].heard() != Some(work.boot) || !is_due || self.machines[at].copy == Presence::Absent {
             return;
         }
-        self.cluster.tell(|| format!("a copy of vm1 is stopped on {}", work.host));
+        self.cluster.trace(|| format!("a copy of vm1 is stopped on {}", work.host));
         if self.machines[at].runs() {
             self.home = None;
         }

@@ -3,9 +3,9 @@
 use quorumfence_machine::{Change, HostId, Millis, Reason, decide};
 
 use crate::cluster::VOTERS;
-use crate::life::Life;
+use crate::life::Scenario;
 use crate::machine::Machine;
-use crate::promise::Broken;
+use crate::promise::Violation;
 
 /// The time between two looks at everything.
 const ROUND: Millis = Millis(5000);
@@ -16,32 +16,32 @@ const SILENCE: usize = 7;
 /// So many rounds are enough for everything.
 const ROUNDS_MAX: usize = 60;
 
-impl Life {
+impl Scenario {
     /// Lets everything work again. In half of all stories power stays away where it is; then a person may have to call a host
     /// dead.
     pub(crate) fn end(&mut self) {
-        self.cluster.tell(|| "nothing goes wrong any more".into());
+        self.cluster.trace(|| "nothing goes wrong any more".into());
         self.is_calm = true;
         self.go_on();
         let power_returns = self.chance.one_in(2);
         for at in 0..self.machines.len() {
-            self.mend(at);
+            self.heal(at);
             if power_returns {
                 self.boot(at);
             }
         }
         self.fall_silent(Self::round);
         if !self.runs() && self.reasons().is_empty() {
-            self.breaks(Broken::Forgotten { is_explained: false });
+            self.breaks(Violation::Forgotten { is_explained: false });
         }
         for _ in 0..self.machines.len() {
             let Some(host) = self.is_to_be_called_dead().filter(|_| !self.runs()) else { break };
-            self.cluster.tell(|| format!("a person calls {host} dead"));
+            self.cluster.trace(|| format!("a person calls {host} dead"));
             self.apply(Change::HostConfirmDead { host, reason: "it is off".into(), boot: None });
             self.fall_silent(Self::round);
         }
         if !self.runs() && self.machines.iter().any(|machine| machine.boot.is_some()) {
-            self.breaks(Broken::Forgotten { is_explained: true });
+            self.breaks(Violation::Forgotten { is_explained: true });
         }
     }
 
@@ -56,7 +56,7 @@ impl Life {
                 return;
             }
         }
-        self.breaks(Broken::NeverQuiet);
+        self.breaks(Violation::NeverQuiet);
     }
 
     /// Has everybody do what there is to do.

@@ -4,12 +4,12 @@ use std::collections::VecDeque;
 
 use quorumfence_machine::{BootId, Change, Millis, Reply};
 
-use crate::chance::Chance;
+use crate::chance::Rng;
 use crate::cluster::{Cluster, VOTERS};
-use crate::line::Line;
+use crate::line::Session;
 use crate::machine::{Machine, Presence};
 use crate::people::Migration;
-use crate::promise::Broken;
+use crate::promise::Violation;
 
 /// What happens before everything works again.
 const STEPS: usize = 1000;
@@ -19,10 +19,10 @@ const PACE: usize = 100;
 
 /// A cluster, its hosts as they are, and what is on its way between them.
 #[derive(Debug)]
-pub(crate) struct Life {
+pub(crate) struct Scenario {
     pub(crate) cluster: Cluster,
     pub(crate) machines: Vec<Machine>,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<Session>,
     /// What the leader has proposed and the log does not have yet.
     pub(crate) proposed: VecDeque<Change>,
     /// The live migration that is under way.
@@ -30,27 +30,27 @@ pub(crate) struct Life {
     /// The host and boot that ran the instance last; `None` once it was stopped there.
     pub(crate) home: Option<(usize, BootId)>,
     pub(crate) boots: u64,
-    pub(crate) chance: Chance,
-    pub(crate) habits: Habits,
+    pub(crate) chance: Rng,
+    pub(crate) habits: Profile,
     /// Whether nothing goes wrong any more.
     pub(crate) is_calm: bool,
-    pub(crate) broken: Option<Broken>,
+    pub(crate) broken: Option<Violation>,
 }
 
 /// How rare some things are in a story: one of so many chances is taken.
 #[derive(Debug)]
-pub(crate) struct Habits {
+pub(crate) struct Profile {
     deaths: usize,
     moves: usize,
     cuts: usize,
 }
 
-impl Life {
+impl Scenario {
     /// Three to five hosts that are up; the first runs the instance.
     pub(crate) fn new(seed: u64) -> Self {
-        let mut chance = Chance::of(seed);
+        let mut chance = Rng::of(seed);
         let hosts = 3 + chance.below(3);
-        let habits = Habits { deaths: 1 + chance.below(6), moves: 1 + chance.below(4), cuts: 1 + chance.below(30) };
+        let habits = Profile { deaths: 1 + chance.below(6), moves: 1 + chance.below(4), cuts: 1 + chance.below(30) };
         let mut life = Self {
             cluster: Cluster::found(),
             machines: Vec::new(),
@@ -68,7 +68,7 @@ impl Life {
             let (boot, memory_mib) = (life.next_boot(), 1024 * (1 + life.chance.below(3)) as u64);
             let name = format!("host{}", at + 1).parse().expect("it is a name");
             life.machines.push(Machine::new(name, boot, memory_mib));
-            life.lines.push(Line::default());
+            life.lines.push(Session::default());
             if at == 0 {
                 life.machines[at].copy = Presence::Runs;
                 life.machines[at].is_defined = life.chance.one_in(2);
@@ -125,7 +125,7 @@ impl Life {
         let reply = self.cluster.apply(change).ok();
         let flaws = std::mem::take(&mut self.cluster.flaws);
         if !flaws.is_empty() {
-            self.breaks(Broken::Flawed(flaws));
+            self.breaks(Violation::Flawed(flaws));
         }
         let unlisted = self.cluster.state.unlisted();
         for (machine, line) in self.machines.iter().zip(&mut self.lines) {
@@ -135,20 +135,20 @@ impl Life {
     }
 
     /// Notes that a promise did not hold; the first one counts.
-    pub(crate) fn breaks(&mut self, broken: Broken) {
+    pub(crate) fn breaks(&mut self, broken: Violation) {
         if self.broken.is_none() {
-            self.cluster.tell(|| broken.to_string());
-            self.tell_rows();
+            self.cluster.trace(|| broken.to_string());
+            self.trace_rows();
             self.broken = Some(broken);
         }
     }
 
     /// Tells what the log has at the end of a bad story.
-    fn tell_rows(&mut self) {
+    fn trace_rows(&mut self) {
         let instances = self.cluster.state.instances().map(|row| format!("{row:?}"));
         let hosts = self.cluster.state.hosts().map(|row| format!("{}: {:?}, {:?}", row.id, row.state, row.agent));
         for row in instances.chain(hosts).collect::<Vec<_>>() {
-            self.cluster.tell(|| row);
+            self.cluster.trace(|| row);
         }
     }
 

@@ -35,7 +35,7 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::ops::Range;
 
-use life::Life;
+use life::Scenario;
 #[cfg(doc)]
 use quorumfence_machine::{State, decide};
 
@@ -58,7 +58,7 @@ fn seeds() -> Range<u64> {
 
 /// Plays the story of a seed once more and tells it.
 fn story(seed: u64) -> String {
-    let mut life = Life::new(seed);
+    let mut life = Scenario::new(seed);
     life.cluster.story = Some(Vec::new());
     life.play();
     let lines = life.cluster.story.unwrap_or_default();
@@ -73,7 +73,7 @@ fn an_instance_that_people_move_runs_once_and_runs_in_the_end() {
     }
     let mut failures = Vec::new();
     for seed in one.map_or_else(seeds, |seed| seed..seed + 1) {
-        let mut life = Life::new(seed);
+        let mut life = Scenario::new(seed);
         life.play();
         failures.extend(life.broken.map(|broken| (life.cluster.applied, seed, broken)));
     }

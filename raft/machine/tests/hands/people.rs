@@ -3,7 +3,7 @@
 use quorumfence_machine::{Change, Millis};
 
 use crate::cluster::Cluster;
-use crate::life::Life;
+use crate::life::Scenario;
 use crate::machine::{INSTANCE, Machine, Presence};
 
 /// A live migration by hand: `instance vm1 move host2` ends it when the log lists the copy at its target (`chaos/README.md`).
@@ -13,7 +13,7 @@ pub(crate) struct Migration {
     since: Millis,
 }
 
-impl Life {
+impl Scenario {
     /// Cuts the power of a host, unless it is the last one that has any.
     pub(crate) fn lose_power(&mut self, at: usize) {
         if self.machines.iter().filter(|machine| machine.boot.is_some()).count() > 1 {
@@ -29,7 +29,7 @@ impl Life {
         let (host, copy) = (machine.host.clone(), machine.copy);
         machine.loses_power();
         self.cluster
-            .tell(|| format!("{host} loses its power{}", if copy == Presence::Runs { ", with vm1" } else { "" }));
+            .trace(|| format!("{host} loses its power{}", if copy == Presence::Runs { ", with vm1" } else { "" }));
         if copy != Presence::Absent {
             self.drop_what_comes();
         }
@@ -42,12 +42,12 @@ impl Life {
         let boot = self.next_boot();
         let machine = &mut self.machines[at];
         (machine.boot, machine.is_cut_off) = (Some(boot), false);
-        self.lines[at].break_off();
-        self.cluster.tell(|| format!("{} boots", machine.host));
+        self.lines[at].disconnect();
+        self.cluster.trace(|| format!("{} boots", machine.host));
     }
 
     /// Ends what keeps a host from being heard and used.
-    pub(crate) fn mend(&mut self, at: usize) {
+    pub(crate) fn heal(&mut self, at: usize) {
         let machine = &mut self.machines[at];
         (machine.is_cut_off, machine.is_stuck) = (false, false);
         let host = machine.host.clone();
@@ -62,7 +62,7 @@ impl Life {
         let machine = &mut self.machines[at];
         machine.is_cut_off ^= true;
         let what = if machine.is_cut_off { "is cut off" } else { "is heard again" };
-        self.cluster.tell(|| format!("{} {what}", machine.host));
+        self.cluster.trace(|| format!("{} {what}", machine.host));
         self.call(at);
     }
 
@@ -70,15 +70,15 @@ impl Life {
         let machine = &mut self.machines[at];
         machine.is_stuck ^= true;
         let what = if machine.is_stuck { "leaves its agent without an answer" } else { "answers its agent again" };
-        self.cluster.tell(|| format!("the hypervisor of {} {what}", machine.host));
+        self.cluster.trace(|| format!("the hypervisor of {} {what}", machine.host));
     }
 
     /// Has an agent call the controllers on a new line: it reports first thing.
     pub(crate) fn call(&mut self, at: usize) {
         let (machine, line) = (&self.machines[at], &mut self.lines[at]);
-        line.break_off();
+        line.disconnect();
         if let Some(report) = machine.last_list().filter(|_| machine.heard().is_some()) {
-            line.hear(&self.cluster.state, &machine.host, report.clone());
+            line.receive(&self.cluster.state, &machine.host, report.clone());
         }
     }
 
@@ -86,8 +86,8 @@ impl Life {
         let machine = &mut self.machines[at];
         if machine.boot.is_some() {
             machine.restarts_agent();
-            self.cluster.tell(|| format!("the agent of {} is started again", machine.host));
-            self.lines[at].break_off();
+            self.cluster.trace(|| format!("the agent of {} is started again", machine.host));
+            self.lines[at].disconnect();
         }
     }
 
@@ -103,7 +103,7 @@ impl Life {
         self.cluster.now = self.cluster.now + Millis(1);
         self.migration = Some(Migration { to, since: self.cluster.now });
         let [from, to] = [from, to].map(|at| self.machines[at].host.clone());
-        self.cluster.tell(|| format!("vm1 begins to move from {from} to {to}"));
+        self.cluster.trace(|| format!("vm1 begins to move from {from} to {to}"));
     }
 
     pub(crate) fn finish_move(&mut self) {
@@ -123,12 +123,12 @@ impl Life {
         self.machines[to].is_defined |= self.machines[from].is_defined;
         self.home = Some((to, boot));
         let [from, to] = [from, to].map(|at| self.machines[at].host.clone());
-        self.cluster.tell(|| format!("vm1 has moved from {from} to {to}"));
+        self.cluster.trace(|| format!("vm1 has moved from {from} to {to}"));
     }
 
     pub(crate) fn give_the_move_up(&mut self) {
         if self.migration.is_some() {
-            self.cluster.tell(|| "the move fails".into());
+            self.cluster.trace(|| "the move fails".into());
             self.drop_what_comes();
         }
     }

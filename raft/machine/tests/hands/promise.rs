@@ -6,7 +6,7 @@ use quorumfence_machine::{BootId, Flaw, HostId, Stage, State};
 
 /// A promise that did not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Broken {
+pub(crate) enum Violation {
     /// S1: the instance began to run on a host while it ran on another.
     RunsTwice { on: HostId, beside: HostId },
     /// S2: it was started before the boot that had it last was proven over.
@@ -19,7 +19,7 @@ pub(crate) enum Broken {
     Flawed(Vec<Flaw>),
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RunsTwice { on, beside } => write!(f, "S1, vm1 is started on {on} while it runs on {beside}"),

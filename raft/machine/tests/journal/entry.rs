@@ -8,11 +8,11 @@ use quorumfence_machine::{Command, ControllerId, LogIndex};
 #[derive(Debug)]
 pub(crate) struct Entry {
     pub(crate) at: LogIndex,
-    pub(crate) said: Said,
+    pub(crate) payload: Payload,
 }
 
 #[derive(Debug)]
-pub(crate) enum Said {
+pub(crate) enum Payload {
     Command(Box<Command>),
     Voters(BTreeSet<ControllerId>),
 }
@@ -23,10 +23,10 @@ pub(crate) fn read(text: &str) -> Vec<Entry> {
 }
 
 fn parse(line: &str) -> Entry {
-    let (index, said) = line.split_once(' ').unwrap_or_else(|| panic!("'{line}' has no index"));
-    let said = match said.strip_prefix("voters ") {
-        Some(ids) => Said::Voters(ids.split(' ').map(|id| id.parse().expect("a controller's number")).collect()),
-        None => Said::Command(serde_json::from_str(said).unwrap_or_else(|error| panic!("{error} in '{line}'"))),
+    let (index, payload) = line.split_once(' ').unwrap_or_else(|| panic!("'{line}' has no index"));
+    let payload = match payload.strip_prefix("voters ") {
+        Some(ids) => Payload::Voters(ids.split(' ').map(|id| id.parse().expect("a controller's number")).collect()),
+        None => Payload::Command(serde_json::from_str(payload).unwrap_or_else(|error| panic!("{error} in '{line}'"))),
     };
-    Entry { at: LogIndex(index.parse().expect("an index is a number")), said }
+    Entry { at: LogIndex(index.parse().expect("an index is a number")), payload }
 }

@@ -36,10 +36,10 @@ fn every_journal_is_applied_as_it_always_was_and_together_they_show_every_kind_o
     for path in journals() {
         let entries = entry::read(&fs::read_to_string(&path).expect("a journal can be read"));
         let blocks = play(&entries, &mut shown);
-        let told: String = blocks.iter().map(|block| block.text.as_str()).collect();
+        let actual: String = blocks.iter().map(|block| block.text.as_str()).collect();
         let expected = path.with_extension("expect");
         if std::env::var_os(BLESS).is_some_and(|value| value == "1") {
-            fs::write(&expected, &told).expect("a blessing can be written");
+            fs::write(&expected, &actual).expect("a blessing can be written");
         }
         let expect = fs::read_to_string(&expected).unwrap_or_default();
         if let Some(difference) = difference(&expect, &blocks) {
@@ -71,12 +71,12 @@ fn difference(expect: &str, blocks: &[Block]) -> Option<String> {
 fn a_word_that_changed_is_found() {
     let blocks = ["#1 one\n    cluster = 1\n", "#2 two\n    cluster = 2\n"]
         .map(|text| Block { text: text.into(), rows: Vec::new() });
-    let told: String = blocks.iter().map(|block| block.text.as_str()).collect();
-    assert_eq!(difference(&told, &blocks), None);
-    let changed = told.replace("= 1", "= 3");
+    let actual: String = blocks.iter().map(|block| block.text.as_str()).collect();
+    assert_eq!(difference(&actual, &blocks), None);
+    let changed = actual.replace("= 1", "= 3");
     let words = "expected\n#1 one\n    cluster = 3\nand it is\n#1 one\n    cluster = 1\nwith\n";
     assert_eq!(difference(&changed, &blocks).as_deref(), Some(words));
-    let longer = format!("{told}#3 three\n");
+    let longer = format!("{actual}#3 three\n");
     assert_eq!(difference(&longer, &blocks).as_deref(), Some("expected\n#3 three\nand there is no more\n"));
     assert!(difference("", &blocks).is_some(), "nothing was ever expected");
 }

@@ -8,7 +8,7 @@ use quorumfence_machine::{
     View, Work, decide,
 };
 
-use crate::entry::{Entry, Said};
+use crate::entry::{Entry, Payload};
 use crate::kinds::{self, Shown};
 
 /// After so many entries the state is put down as rows and taken up again, as a restart does.
@@ -53,15 +53,15 @@ pub(crate) fn play(entries: &[Entry], shown: &mut Shown) -> Vec<Block> {
 impl Play {
     fn apply(&mut self, entry: &Entry, shown: &mut Shown) -> Block {
         let before = self.copy.get(&RecordKey::Cluster).cloned();
-        let mut text = match &entry.said {
-            Said::Command(command) => {
+        let mut text = match &entry.payload {
+            Payload::Command(command) => {
                 let applied = self.state.apply(entry.at, command);
                 let text = headline(&moment(&self.state, entry.at), command, &applied) + &indented("", &applied.events);
                 let report = decide(&self.state, &heard(&self.state), NOW).report;
                 shown.take(&command.change, &applied, &report);
                 text
             }
-            Said::Voters(voters) => {
+            Payload::Voters(voters) => {
                 let events = self.state.apply_voters(entry.at, voters);
                 shown.take_events(&events);
                 format!("{} voters\n", moment(&self.state, entry.at)) + &indented("", &events)
@@ -79,7 +79,7 @@ impl Play {
         }
         let decision = decide(&self.state, &heard(&self.state), NOW);
         if decision != self.decision {
-            text += &told(&decision);
+            text += &render_decision(&decision);
             self.decision = decision;
         }
         Block { text, rows }
@@ -137,7 +137,7 @@ fn headline(moment: &str, command: &Command, applied: &Applied) -> String {
     }
 }
 
-fn told(decision: &Decision) -> String {
+fn render_decision(decision: &Decision) -> String {
     let changes =
         decision.changes.iter().map(|change| serde_json::to_string(change).expect("a change has a JSON form"));
     let reasons = decision.report.hosts.iter();

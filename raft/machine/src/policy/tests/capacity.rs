@@ -4,7 +4,7 @@ use crate::state::tests_rig::{Rig, host};
 use crate::{Capacity, Change, Host, Instance, Segment, TooMuch, capacity};
 
 /// The capacity of the rig's segment when each host's instances need so much memory of the 1024 MiB that it has.
-fn bears(needs: [&[u64]; 3]) -> Capacity {
+fn capacity_with(needs: [&[u64]; 3]) -> Capacity {
     let mut rig = Rig::green();
     // Those that the rig starts with are gone from the lists.
     let mut number = 10;
@@ -34,16 +34,16 @@ fn too_much(lost: &[u8], parked: usize) -> Option<TooMuch> {
 #[test]
 fn as_many_hosts_may_be_lost_as_the_others_have_room_for() {
     let hosts = |protected, losses, too_much| Capacity { hosts: 3, protected, losses, too_much };
-    assert_eq!(bears([&[300], &[300], &[300]]), hosts(3, 2, too_much(&[1, 2, 3], 3)));
-    assert_eq!(bears([&[600], &[300], &[300]]), hosts(3, 1, too_much(&[1, 2], 1)));
-    assert_eq!(bears([&[600], &[600], &[600]]), hosts(3, 0, too_much(&[1], 1)));
+    assert_eq!(capacity_with([&[300], &[300], &[300]]), hosts(3, 2, too_much(&[1, 2, 3], 3)));
+    assert_eq!(capacity_with([&[600], &[300], &[300]]), hosts(3, 1, too_much(&[1, 2], 1)));
+    assert_eq!(capacity_with([&[600], &[600], &[600]]), hosts(3, 0, too_much(&[1], 1)));
 }
 
 #[test]
 fn one_large_instance_is_too_much_where_many_small_ones_are_not() {
-    let few = bears([&[200, 200, 200], &[100], &[700]]);
+    let few = capacity_with([&[200, 200, 200], &[100], &[700]]);
     assert_eq!(few, Capacity { hosts: 3, protected: 5, losses: 1, too_much: too_much(&[1, 2], 2) });
-    let large = bears([&[350, 350], &[800], &[300]]);
+    let large = capacity_with([&[350, 350], &[800], &[300]]);
     assert_eq!((large.losses, large.too_much), (0, too_much(&[2], 1)), "what is on host1 finds room beside each other");
 }
 

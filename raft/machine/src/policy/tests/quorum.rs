@@ -7,7 +7,7 @@ use crate::state::tests_rig::{Rig, boot, host};
 use crate::{Change, ControllerId, Reason, Settings, Uncertainty, Verdict, View, decide, lost_under, successors};
 
 /// What a controller says of the host that it runs on, once its agent is silent.
-const STANDS_THERE: Verdict = Verdict::CannotTell(Uncertainty::RunsThere);
+const RUNS_THERE: Verdict = Verdict::CannotTell(Uncertainty::RunsThere);
 
 /// Returns the hosts that a leader would fence which these controllers answer, and those that it holds back.
 fn decided(rig: &Rig, answering: &[u64]) -> (Vec<u8>, Vec<u8>) {
@@ -29,7 +29,7 @@ fn lost_under_two() -> Rig {
     let mut rig = Rig::green().upgraded();
     let settings = Settings { fences_in_flight_max: 3, storm_fences_max: 3, ..rig.state.settings() };
     rig.ok(Change::SettingsSet { settings });
-    rig.vote(2, 2, STANDS_THERE);
+    rig.vote(2, 2, RUNS_THERE);
     rig.vote(1, 2, Verdict::Unreachable);
     rig.vote(3, 2, Verdict::Unreachable);
     rig
@@ -62,7 +62,7 @@ fn what_answers_without_an_agent_needs_no_controller() {
 #[test]
 fn two_hosts_with_a_controller_each_are_not_fenced_at_once() {
     let mut rig = lost_under_two();
-    rig.vote(1, 1, STANDS_THERE);
+    rig.vote(1, 1, RUNS_THERE);
     rig.vote(2, 1, Verdict::Unreachable);
     rig.vote(3, 1, Verdict::Unreachable);
     assert_eq!(decided(&rig, &[1, 2, 3]), (vec![1], vec![2]), "also before the first decision is in the log");

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use super::{Fence, Stage, small};
+use super::{Fence, Stage, saturating_u8};
 use crate::state::Cluster;
 use crate::{ControllerId, Outcome, Refusal};
 
 /// An attempt that did not prove its host off.
-pub(super) struct Failed<'a> {
+pub(super) struct FailedAttempt<'a> {
     /// The outcome to record in the event.
     pub(super) why: &'a Outcome<()>,
     /// Whether some device did not answer, or the permit ended before it was asked.
@@ -21,7 +21,7 @@ pub(super) struct Failed<'a> {
     pub(super) executor: ControllerId,
 }
 
-impl Failed<'_> {
+impl FailedAttempt<'_> {
     /// Returns whether a device refused, so that it must not be asked again.
     pub(super) fn is_refusal(&self) -> bool {
         matches!(self.why, Outcome::Refused(refusal) if *refusal != Refusal::PermitEnded)
@@ -36,13 +36,13 @@ impl Fence {
         self.attempt += 1;
         if self.control.read_only {
             // The voters may have read Off at another level.
-            let first = (0..small(levels)).find(|level| !self.refused.contains(level));
+            let first = (0..saturating_u8(levels)).find(|level| !self.refused.contains(level));
             self.level = self.next_level(levels).or(first).unwrap_or(0);
         }
     }
 
     /// Moves on after a failed attempt. Returns whether a person has become needed.
-    pub(super) fn attempt_failed(&mut self, failed: Failed<'_>, levels: usize, cluster: &Cluster) -> bool {
+    pub(super) fn attempt_failed(&mut self, failed: FailedAttempt<'_>, levels: usize, cluster: &Cluster) -> bool {
         let Cluster { clock, settings, voters, .. } = cluster;
         // An attempt that was taken over from an absent voter counts as that voter's.
         let next = voter_after(voters, self.executor.unwrap_or(failed.executor));
@@ -68,7 +68,7 @@ impl Fence {
             }
             return false;
         }
-        self.level = (0..small(levels)).find(|level| !self.refused.contains(level)).unwrap_or(0);
+        self.level = (0..saturating_u8(levels)).find(|level| !self.refused.contains(level)).unwrap_or(0);
         self.not_before = clock.after(settings.human_retry_pause);
         self.executor = next;
         self.stage = Stage::NeedsHuman;
@@ -76,7 +76,7 @@ impl Fence {
     }
 
     fn next_level(&self, levels: usize) -> Option<u8> {
-        (self.level.saturating_add(1)..small(levels)).find(|level| !self.refused.contains(level))
+        (self.level.saturating_add(1)..saturating_u8(levels)).find(|level| !self.refused.contains(level))
     }
 
     /// Starts over when the host is enrolled again. Returns whether an operator has become needed, because no level is

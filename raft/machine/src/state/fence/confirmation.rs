@@ -1,7 +1,7 @@
 //! Manual confirmation that a host is dead (`host confirm-dead`), and the votes that block it.
 
 use super::super::apply::Effect;
-use super::super::vote::CONDEMNS_FOR;
+use super::super::vote::VOTE_TTL;
 use super::{open, prove};
 use crate::state::{CastVote, Host, HostState, State, lifecycle};
 use crate::{
@@ -14,7 +14,7 @@ use crate::{
 const REPEAT_GRACE: Millis = Millis(5000);
 
 /// An operator's confirmation.
-pub(in crate::state) struct Word<'a> {
+pub(in crate::state) struct Confirmation<'a> {
     /// Who.
     pub(in crate::state) by: &'a Actor,
     /// Why the person is sure.
@@ -30,15 +30,20 @@ pub(in crate::state) struct Word<'a> {
 /// An alive vote counts if it was cast after the host was lost. An earlier one may be from a dead controller: a live
 /// one repeats its vote as soon as it learns of the loss, and gets `REPEAT_GRACE` to do so. While most votes are
 /// inconclusive, a live controller repeats it too, more slowly.
-pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &HostId, word: Word<'_>) -> Effect {
-    let Actor::Operator(operator) = word.by else {
+pub(in crate::state) fn confirm_dead(
+    state: &mut State,
+    at: LogIndex,
+    name: &HostId,
+    confirmation: Confirmation<'_>,
+) -> Effect {
+    let Actor::Operator(operator) = confirmation.by else {
         return Err(Rejected::Invalid("only an operator can confirm that a host is dead".into()));
     };
     if !state.settings().proofs.contains(&ProofClass::Human) {
         return Err(Rejected::Invalid("the settings do not accept a person's word as proof".into()));
     }
     let host = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    if host.agent.as_ref().zip(word.boot).is_some_and(|(agent, boot)| agent.boot != boot) {
+    if host.agent.as_ref().zip(confirmation.boot).is_some_and(|(agent, boot)| agent.boot != boot) {
         return Err(Rejected::Invalid(format!(
             "host {name} has come up in another boot since you looked; your word is about the boot before. 'quorumfence host show {name}' shows how it is. If it is dead again, say so again"
         )));
@@ -52,7 +57,7 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
             None if state.fenced_but_alive(host).is_some() => return confirm_again(state, host.clone()),
             None => return Ok((Reply::Done, Vec::new())),
         },
-        HostState::Up { .. } if host.enrolment.is_none() => return Err(unwatched(host)),
+        HostState::Up { .. } if host.enrolment.is_none() => return Err(not_enrolled(host)),
         // After a site-wide power cut no controller has seen the host yet; and while most hosts are silent, as when a
         // feed fails with its BMCs, each controller assumes that it is cut off. Only an operator can declare it dead
         // then.
@@ -64,14 +69,14 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
         },
         HostState::Up { .. } => return Err(Rejected::HostLives(name.clone())),
     };
-    let hearing = who_hears(state, host);
-    if !hearing.is_empty() {
-        let names: Vec<String> = hearing.iter().map(ToString::to_string).collect();
+    let voters = alive_voters(state, host);
+    if !voters.is_empty() {
+        let names: Vec<String> = voters.iter().map(ToString::to_string).collect();
         return Err(Rejected::Invalid(format!(
             "{} heard host {name} alive; a host that runs must not be called dead. Power it off by hand and try again in {} s; a controller that died is not counted any more {} s after the others stopped hearing the host",
             names.join(", "),
             REPEAT_GRACE.0 / 1000,
-            CONDEMNS_FOR.0 / 1000,
+            VOTE_TTL.0 / 1000,
         )));
     }
     let mut events = Vec::new();
@@ -84,7 +89,7 @@ pub(in crate::state) fn confirm_dead(state: &mut State, at: LogIndex, name: &Hos
         (None, Some(token)) => token,
         (None, None) => return Err(Rejected::HostLives(name.clone())),
     };
-    let proof = Proof::Human { operator: operator.clone(), reason: word.reason.into() };
+    let proof = Proof::Human { operator: operator.clone(), reason: confirmation.reason.into() };
     events.extend(prove(state, at, token, proof, at));
     Ok((Reply::Fence(token), events))
 }
@@ -110,19 +115,19 @@ fn returned(state: &State, host: &Host, token: Token) -> Option<BootId> {
 fn listed_while_new(state: &State, host: &Host) -> Result<Option<BootId>, Rejected> {
     let Some(agent) = &host.agent else { return Ok(None) };
     if host.enrolment.is_none() {
-        return Err(unwatched(host));
+        return Err(not_enrolled(host));
     }
     Ok(unclear_since(state, host).map(|_| agent.boot))
 }
 
-fn unwatched(host: &Host) -> Rejected {
+fn not_enrolled(host: &Host) -> Rejected {
     Rejected::Invalid(format!(
         "host {0} is not enrolled, so no controller listens for it and nobody could contradict you; enrol it with 'quorumfence host enrol {0}', without a BMC if it has none any more, wait until the controllers have missed it, and say so again",
         host.id
     ))
 }
 
-fn who_hears(state: &State, host: &Host) -> Vec<ControllerId> {
+fn alive_voters(state: &State, host: &Host) -> Vec<ControllerId> {
     let lost_at = state.lost_at(host).filter(|lost_at| {
         let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
         let loss = state.events.values().find(|row| row.at >= *lost_at);
@@ -131,16 +136,16 @@ fn who_hears(state: &State, host: &Host) -> Vec<ControllerId> {
     // Votes about a boot that is proven over do not apply to the next boot.
     let is_over = |boot| matches!(host.state, HostState::Fenced { .. }) && state.is_fenced_boot(&host.id, boot);
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-    let is_old = |at: ClusterTime| clock.since(at) > CONDEMNS_FOR;
+    let is_old = |at: ClusterTime| clock.since(at) > VOTE_TTL;
     let is_long_unclear = unclear_since(state, host).is_some_and(is_old);
-    let hears = |vote: &&CastVote| match vote.verdict {
+    let is_alive = |vote: &&CastVote| match vote.verdict {
         Verdict::Alive { boot } => {
             let may_be_dead = is_long_unclear && is_old(vote.clock);
             !is_over(boot) && !may_be_dead && lost_at.is_none_or(|lost_at| vote.at > lost_at)
         }
         Verdict::Unreachable | Verdict::PoweredOff | Verdict::CannotTell(_) => false,
     };
-    host.votes.iter().filter(|(_, vote)| hears(vote)).map(|(voter, _)| *voter).collect()
+    host.votes.iter().filter(|(_, vote)| is_alive(vote)).map(|(voter, _)| *voter).collect()
 }
 
 /// Returns since when a host that is up, came back or was never admitted has been silent to a majority of voters: they

@@ -10,11 +10,11 @@ pub(in crate::state) enum Group {
     /// Not up, a vote does not say that it lives, or it has a planned stop, a power job or a quarantine.
     InQuestion,
     /// Lost, and not proven unable to run yet.
-    Falling,
+    LostOrFencing,
     /// Proven unable to run.
     Fenced,
     /// Its compute service has a pending update.
-    WithErrand,
+    WithServiceUpdate,
     /// Taken from the reserve in place of this host.
     StandsInFor(HostId),
 }
@@ -27,14 +27,16 @@ impl Grouped<Group> for Host {
         let in_question = (self.up_boot().is_none() || !is_heard || is_busy).then_some(Group::InQuestion);
         let down = match self.state {
             HostState::New | HostState::Up { .. } => None,
-            HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::Falling),
+            HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::LostOrFencing),
             HostState::Fenced { .. } => Some(Group::Fenced),
         };
         let stands_in = match &self.service.reserve {
             Reserve::No | Reserve::Reserved => None,
             Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
         };
-        [in_question, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithErrand)].into_iter().flatten()
+        [in_question, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithServiceUpdate)]
+            .into_iter()
+            .flatten()
     }
 }
 
@@ -45,12 +47,12 @@ impl State {
     }
 
     /// Returns the hosts that are lost or being fenced, by name.
-    pub(crate) fn falling_hosts(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.group(&Group::Falling)
+    pub(crate) fn lost_or_fencing_hosts(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::LostOrFencing)
     }
 
     /// Returns the hosts whose compute service has a pending update, by name.
-    pub(crate) fn hosts_with_errands(&self) -> impl Iterator<Item = &Host> {
-        self.hosts.group(&Group::WithErrand)
+    pub(crate) fn hosts_with_service_updates(&self) -> impl Iterator<Item = &Host> {
+        self.hosts.group(&Group::WithServiceUpdate)
     }
 }

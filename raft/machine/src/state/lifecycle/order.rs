@@ -1,7 +1,7 @@
 //! Operators' orders to fence and to cancel, and the withdrawal of fences.
 
 use super::{power, store};
-use crate::policy::access::{self, Tally};
+use crate::policy::access::{self, VoteCount};
 use crate::state::{Host, HostState, State, vote};
 use crate::{BootId, ClusterTime, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, Rejected};
 
@@ -22,7 +22,7 @@ pub(super) fn fence(
             "host {name} has rebooted meanwhile; look at 'quorumfence host show {name}' first"
         )));
     }
-    if !force && Tally::of(state, &host, state.clock()).is_heard() {
+    if !force && VoteCount::of(state, &host, state.clock()).is_heard() {
         return Err(Rejected::Conflict(format!(
             "host {name} is sending heartbeats, and a fence cuts the power of its guests; move them with 'quorumfence host \
              drain {name}', or add --force"

@@ -131,7 +131,7 @@ pub(crate) fn is_due_on(state: &State, host: &Host, clock: ClusterTime) -> bool 
         && host.life.quarantined_until.is_none()
         && levels(host).is_ok()
         && !vote::is_back(state, &host.id)
-        && recovery::moved_by(state, fence).is_some()
+        && recovery::totals(state, fence).is_some()
         && evacuation::awaited(state, &host.id, clock).is_none()
 }
 

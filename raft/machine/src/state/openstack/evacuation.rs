@@ -20,8 +20,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 pub use self::force_down::Teller;
+use self::route::Candidates;
 pub use self::route::Route;
-use self::route::Ways;
 pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
 use self::schedule::next;
 pub(crate) use self::schedule::work;
@@ -41,7 +41,7 @@ pub(in crate::state) const LATE_CALL: Millis = Millis(300_000);
 
 /// A load balancer may duplicate a call, as nginx does when its first upstream disconnects. This long after the answer
 /// the duplicate has been carried out or dropped.
-const TWIN_CALL: Millis = Millis(60_000);
+const DUPLICATE_CALL: Millis = Millis(60_000);
 
 /// An evacuation that takes longer is stuck and not counted as in flight: eight of them would block all others.
 const SLOW_AFTER: Millis = Millis(120_000);
@@ -293,7 +293,7 @@ pub(in crate::state) fn awaited(state: &State, host: &HostId, clock: ClusterTime
     if clock < row.quiet_from() {
         return Some(Reason::WaitsForPermits);
     }
-    let is_asked = row.planned_at.is_none() && row.failures == 0 && may_look(state, row);
+    let is_asked = row.planned_at.is_none() && row.failures == 0 && may_list(state, row);
     is_asked.then_some(Reason::WaitsForNova { why: Outcome::Observed(()) })
 }
 
@@ -319,7 +319,7 @@ pub(in crate::state) fn plan(
                 row.not_before = clock;
             }
             if std::mem::take(&mut row.teller).is(settled) {
-                row.quiet_from = clock.after(TWIN_CALL);
+                row.quiet_from = clock.after(DUPLICATE_CALL);
             }
             let instances = u32::try_from(row.evacuees.len()).unwrap_or(u32::MAX);
             let mut events = vec![Event::EvacuationPlanned { host: row.host.clone(), token, instances }];
@@ -360,7 +360,7 @@ pub(in crate::state) fn intend(
     if clock < evacuee.quiet_from {
         return Err(Rejected::Held(Reason::WaitsForPermits));
     }
-    let to = Ways::of(state, &row.host).target(evacuee).map(|host| host.id.clone());
+    let to = Candidates::of(state, &row.host).target(evacuee).map(|host| host.id.clone());
     let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
     let evacuee = row.evacuees.get_mut(&id).ok_or(Rejected::NoAssignment(id))?;
     evacuee.route.to = to;
@@ -380,19 +380,19 @@ pub(in crate::state) fn check_life(state: &State, life: Millis) -> Result<(), Re
 }
 
 /// The result of one intent.
-pub(in crate::state) struct Told<'a> {
+pub(in crate::state) struct CallResult<'a> {
     pub(in crate::state) instance: InstanceId,
     pub(in crate::state) intent: LogIndex,
     pub(in crate::state) outcome: &'a Outcome<Ending>,
     pub(in crate::state) is_settled: bool,
 }
 
-pub(in crate::state) fn result(state: &mut State, token: Token, told: Told<'_>) -> Effect {
-    let Told { instance: id, intent, outcome, is_settled } = told;
+pub(in crate::state) fn result(state: &mut State, token: Token, told: CallResult<'_>) -> Effect {
+    let CallResult { instance: id, intent, outcome, is_settled } = told;
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
     let settings = state.settings();
     let host = state.evacuations.get(&token).ok_or(Rejected::NoParent(token.0))?.host.clone();
-    let ways = Ways::of(state, &host).names();
+    let candidates = Candidates::of(state, &host).names();
     let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
     let evacuee = row.evacuees.get_mut(&id).filter(|row| row.intent() == Some(intent));
     let evacuee = evacuee.ok_or(Rejected::NoAssignment(id))?;
@@ -438,14 +438,14 @@ pub(in crate::state) fn result(state: &mut State, token: Token, told: Told<'_>) 
         Outcome::Observed(Ending::HostIsUp) => Stay::HostSpeaks,
         Outcome::Refused(refusal) => Stay::Refused(*refusal),
     };
-    if evacuee.route.goes_on(why, &ways) {
+    if evacuee.route.try_next(why, &candidates) {
         evacuee.stage = evacuee.told.map_or(EvacuationStage::Waiting, EvacuationStage::Stays);
         evacuee.not_before = clock.after(settings.retry_pause);
         return Ok((Reply::Done, Vec::new()));
     }
-    let is_news = evacuee.failed(why, &settings, clock);
+    let emits_event = evacuee.failed(why, &settings, clock);
     let stays = Event::InstanceStays { instance: id, host, token, why };
-    Ok((Reply::Done, if is_news { and_finished(state, token, stays) } else { Vec::new() }))
+    Ok((Reply::Done, if emits_event { and_finished(state, token, stays) } else { Vec::new() }))
 }
 
 fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {
@@ -467,7 +467,7 @@ impl State {
 
     /// Returns how many instances stay on a fenced host, by reason. Waiting ones are not moved once the host is back.
     pub(crate) fn staying(&self, row: &Evacuation) -> BTreeMap<Stay, u32> {
-        let is_back = may_look(self, row) && vote::is_back(self, &row.host);
+        let is_back = may_list(self, row) && vote::is_back(self, &row.host);
         let why = |evacuee: &Evacuee| match evacuee.stays() {
             _ if is_back && evacuee.is_due() => Some(Stay::HostIsBack),
             why => why,
@@ -482,7 +482,7 @@ impl State {
 
 /// Returns whether Nova may be asked to move what a host has. Once the host boots again, its instances may run there.
 fn may_begin(state: &State, row: &Evacuation) -> bool {
-    may_look(state, row) && !vote::is_back(state, &row.host)
+    may_list(state, row) && !vote::is_back(state, &row.host)
 }
 
 /// Returns whether instances of a host may have to wait for a reserved one.
@@ -491,7 +491,7 @@ fn has_reserve(state: &State, row: &Evacuation) -> bool {
 }
 
 /// Returns whether Nova may be asked to list a host's instances.
-fn may_look(state: &State, row: &Evacuation) -> bool {
+fn may_list(state: &State, row: &Evacuation) -> bool {
     let host = state.hosts.get(&row.host);
     let is_fenced = host.is_some_and(|host| host.state == HostState::Fenced { token: row.fence });
     let segment = host.and_then(Host::segment).and_then(|segment| state.segments.get(segment));

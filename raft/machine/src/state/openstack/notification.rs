@@ -74,13 +74,13 @@ pub(in crate::state) enum Group {
         has_restart: bool,
     },
     /// Those with the same digest of host, kind and details, whatever their time.
-    Saying(Digest),
+    Content(Digest),
     Restarting(InstanceId),
 }
 
 impl Group {
-    fn saying(Notice { host, kind, generated: _, details }: &Notice) -> Self {
-        Self::Saying(digest::of(&(host, kind, details)))
+    fn by_content(Notice { host, kind, generated: _, details }: &Notice) -> Self {
+        Self::Content(digest::of(&(host, kind, details)))
     }
 }
 
@@ -89,7 +89,7 @@ impl Grouped<Group> for Notification {
         let (is_about_a_host, has_restart) = (self.notice.kind.is_about_a_host(), self.restart.is_some());
         let stage = self.settled.as_ref().map_or(Group::Open, |_| Group::Settled { is_about_a_host, has_restart });
         let restarting = self.restart.as_ref().map(|restart| Group::Restarting(restart.instance));
-        [stage, Group::saying(&self.notice)].into_iter().chain(restarting)
+        [stage, Group::by_content(&self.notice)].into_iter().chain(restarting)
     }
 }
 
@@ -99,7 +99,7 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
         return Err(Rejected::UnknownHost(host.clone()));
     }
     let crashed = restart::crashed(notice);
-    let alike = state.notifications.group(&Group::saying(notice));
+    let alike = state.notifications.group(&Group::by_content(notice));
     if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed)) {
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
@@ -112,11 +112,11 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
     let mut events = vec![Event::HostReported { host: host.clone(), kind: notice.kind }];
     events.extend(match excess {
         Some(finding) => close(state, at, wall, finding),
-        None => write_down(state, at, wall),
+        None => try_settle(state, at, wall),
     });
     forget_oldest(state, clock);
     // Events for ignored reports would push fences out of the history.
-    events.retain(|event| is_acted_on || restart::is_news(event) || notice.kind.is_about_a_host());
+    events.retain(|event| is_acted_on || restart::emits_event(event) || notice.kind.is_about_a_host());
     Ok((Reply::Done, events))
 }
 
@@ -138,13 +138,13 @@ pub(in crate::state) fn settle(state: &mut State, wall: WallMillis, id: LogIndex
     if row.settled.is_some() {
         return Ok((Reply::Done, Vec::new()));
     }
-    match write_down(state, id, wall) {
+    match try_settle(state, id, wall) {
         Some(event) => Ok((Reply::Done, vec![event])),
         None => Err(Rejected::Conflict(format!("what came of notification {id} is not known yet"))),
     }
 }
 
-fn write_down(state: &mut State, id: LogIndex, wall: WallMillis) -> Option<Event> {
+fn try_settle(state: &mut State, id: LogIndex, wall: WallMillis) -> Option<Event> {
     let clock = state.cluster()?.clock;
     let finding = state.finding(state.notifications.get(&id)?, clock)?;
     close(state, id, wall, finding)
@@ -210,8 +210,8 @@ impl State {
         match row.notice.kind {
             NoticeKind::HostStarted => return Some(Finding::HostStarted),
             NoticeKind::Process if service::acts_on(self, &row.notice) => {
-                let is_told = self.host(&row.notice.host)?.service.errand.is_none();
-                return is_told.then_some(Finding::NovaKnows).or(expired);
+                let is_updated = self.host(&row.notice.host)?.service.errand.is_none();
+                return is_updated.then_some(Finding::NovaKnows).or(expired);
             }
             NoticeKind::Instance if row.restart.is_some() => return restart::finding(self, row, clock),
             NoticeKind::Process | NoticeKind::Instance => return Some(Finding::NotActedOn),
@@ -225,7 +225,7 @@ impl State {
             return Some(Finding::EvacuationDisabled);
         }
         if let Some(fence) = self.fence_behind(row) {
-            let moved = recovery::moved_by(self, fence);
+            let moved = recovery::totals(self, fence);
             return moved.map(|moved| moved.finding()).or(expired);
         }
         match host.state {

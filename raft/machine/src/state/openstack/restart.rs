@@ -30,7 +30,7 @@ const BACK_OFF: Millis = Millis(10_000);
 const DOUBLINGS_MAX: u32 = 4;
 
 /// Between a call that was not taken and the next one. A refused login is tried again after a minute.
-const CALL_AGAIN: Millis = Millis(30_000);
+const RETRY_PAUSE: Millis = Millis(30_000);
 
 /// Calls for one remedy before it is given up.
 const CALLS_MAX: u32 = 5;
@@ -110,7 +110,7 @@ fn open(state: &State) -> impl Iterator<Item = (&Notification, &Restart)> {
 impl State {
     /// Returns whether instances on a host may be restarted at this moment.
     pub fn restarts_on(&self, host: &HostId) -> bool {
-        rules_in_force(self, host).is_some() && self.host(host).is_some_and(Host::is_at_hand)
+        rules_in_force(self, host).is_some() && self.host(host).is_some_and(Host::is_available)
     }
 }
 
@@ -168,7 +168,7 @@ pub(in crate::state) fn step(
             reply = Reply::Permit(at);
         }
         RestartStep::NotTaken => {
-            restart.not_before = clock.after(CALL_AGAIN);
+            restart.not_before = clock.after(RETRY_PAUSE);
             restart.rebooted.take_if(|_| restart.remedy == Remedy::Reboot);
             ending = (restart.calls >= CALLS_MAX).then_some(RestartEnding::Refused);
         }
@@ -183,11 +183,11 @@ pub(in crate::state) fn step(
     let finding = ending.map(|ending| ended(&restart, ending));
     state.notifications.get_mut(&id).ok_or(Rejected::NoParent(id))?.restart = Some(restart);
     let event = finding.and_then(|finding| notification::close(state, id, wall, finding));
-    Ok((reply, event.into_iter().filter(is_news).collect()))
+    Ok((reply, event.into_iter().filter(emits_event).collect()))
 }
 
 /// Returns whether an event is kept. A guest whose disk fails is reported endlessly, and would push fences out.
-pub(in crate::state) fn is_news(event: &Event) -> bool {
+pub(in crate::state) fn emits_event(event: &Event) -> bool {
     use RestartEnding::{Gone, Held, LeftAlone, NotOptedIn, TooMany, TooOld};
     let Event::NotificationSettled { finding: Finding::Instance { ending, .. }, .. } = event else { return false };
     ![NotOptedIn, Gone, LeftAlone, Held, TooMany, TooOld].contains(ending)

@@ -30,7 +30,7 @@ impl State {
 
 impl Host {
     /// Returns whether it is up and not in maintenance.
-    pub(in crate::state) fn is_at_hand(&self) -> bool {
+    pub(in crate::state) fn is_available(&self) -> bool {
         self.up_boot().is_some() && self.maintenance.is_none()
     }
 }
@@ -46,7 +46,7 @@ pub(in crate::state) fn step(state: &mut State, at: LogIndex, name: &HostId, ste
 }
 
 /// Schedules an update of a host's compute service, replacing any pending one. A probation continues.
-pub(in crate::state) fn send(state: &mut State, at: LogIndex, name: &HostId) {
+pub(in crate::state) fn schedule_update(state: &mut State, at: LogIndex, name: &HostId) {
     if !state.platform(name).is_nova() {
         return;
     }
@@ -86,7 +86,7 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId)
 pub(in crate::state) fn acts_on(state: &State, notice: &Notice) -> bool {
     is_of_compute(notice)
         && state.is_armed_for(&notice.host)
-        && state.host(&notice.host).is_some_and(Host::is_at_hand)
+        && state.host(&notice.host).is_some_and(Host::is_available)
         && state.segment_of(&notice.host).is_some_and(|segment| segment.rules.disable_stopped_compute)
 }
 
@@ -94,21 +94,21 @@ pub(in crate::state) fn acts_on(state: &State, notice: &Notice) -> bool {
 pub(in crate::state) fn reported(state: &mut State, at: LogIndex, notice: &Notice) -> bool {
     let is_stopped = notice.details.get("event").is_some_and(|event| event.eq_ignore_ascii_case("stopped"));
     if !is_stopped {
-        let is_hastened =
-            (is_of_compute(notice) || notice.kind == NoticeKind::HostStarted) && hasten(state, &notice.host);
-        return (is_of_compute(notice) && started(state, at, &notice.host)) || is_hastened;
+        let skipped_backoff =
+            (is_of_compute(notice) || notice.kind == NoticeKind::HostStarted) && skip_backoff(state, &notice.host);
+        return (is_of_compute(notice) && started(state, at, &notice.host)) || skipped_backoff;
     }
     if !acts_on(state, notice) {
         return false;
     }
     state.hosts.get_mut(&notice.host).into_iter().for_each(|host| host.service.is_stopped = true);
-    send(state, at, &notice.host);
+    schedule_update(state, at, &notice.host);
     true
 }
 
 /// Cuts short the backoff of a return that waits for `nova-compute`, and returns whether there was one. A false report
 /// costs one extra query, and never shortens a probation.
-fn hasten(state: &mut State, name: &HostId) -> bool {
+fn skip_backoff(state: &mut State, name: &HostId) -> bool {
     let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
     let waits = |errand: &Errand| {
         let is_missed =
@@ -140,7 +140,7 @@ fn is_of_compute(notice: &Notice) -> bool {
 fn started(state: &mut State, at: LogIndex, name: &HostId) -> bool {
     let was_stopped = state.hosts.get_mut(name).is_some_and(|host| std::mem::take(&mut host.service.is_stopped));
     if was_stopped {
-        send(state, at, name);
+        schedule_update(state, at, name);
     }
     was_stopped
 }
@@ -189,12 +189,12 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
 
 /// Returns the pending updates of compute services.
 pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
-    state.hosts_with_errands().filter_map(|host| work_of(state, host)).map(Work::Service)
+    state.hosts_with_service_updates().filter_map(|host| work_of(state, host)).map(Work::Service)
 }
 
 fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     let service = &host.service;
-    let errand = service.errand.as_ref().filter(|_| host.is_at_hand())?;
+    let errand = service.errand.as_ref().filter(|_| host.is_available())?;
     if service.returns && host.life.quarantined_until.is_some() {
         return None;
     }

@@ -9,7 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{may_run_on, runs_since, wait};
-use crate::state::instance::{Group, give};
+use crate::state::instance::{Group, transfer};
 use crate::state::{Death, Host, HostState, Instance, Stage, State, guest, host};
 use crate::{AgentReport, BootId, Event, HostId, InstanceId, InstanceState, LogIndex, Token};
 
@@ -107,12 +107,17 @@ impl<'a> Claim<'a> {
 
     /// Resolves the claim, given that the owner has released the instance and no other host lists it; `None` while a
     /// host with a stale inventory may have it. `incoming` is a report that need not be in the state yet.
-    fn ends(&self, state: &State, is_migrated: bool, news: Option<(&HostId, &AgentReport)>) -> Option<Ending> {
+    fn resolve_released(
+        &self,
+        state: &State,
+        is_migrated: bool,
+        incoming: Option<(&HostId, &AgentReport)>,
+    ) -> Option<Resolution> {
         let (id, dead, fence) = (self.id, self.dead.clone(), self.fence);
         match (self.on_its_way, is_migrated) {
-            (true, false) => Some(Ending::Ended { id }),
-            (_, true) if self.wants_lists_of(state, news).next().is_some() => None,
-            (_, true) | (false, false) => Some(Ending::Died { id, dead, fence }),
+            (true, false) => Some(Resolution::Ended { id }),
+            (_, true) if self.possible_targets(state, incoming).next().is_some() => None,
+            (_, true) | (false, false) => Some(Resolution::Died { id, dead, fence }),
         }
     }
 
@@ -124,16 +129,16 @@ impl<'a> Claim<'a> {
 
     /// Returns the hosts that the instance may have migrated to instead: those that are lost or have sent no inventory
     /// since it left, in a boot that is not proven over.
-    fn wants_lists_of<'s>(
+    fn possible_targets<'s>(
         &self,
         state: &'s State,
-        news: Option<(&HostId, &AgentReport)>,
+        incoming: Option<(&HostId, &AgentReport)>,
     ) -> impl Iterator<Item = &'s Host> {
         let since = Some(self.left_at(state));
-        let (news_of, news) = news.map(|(host, report)| (host.clone(), (report.boot, report.as_of))).unzip();
+        let (sender, incoming) = incoming.map(|(host, report)| (host.clone(), (report.boot, report.as_of))).unzip();
         state.hosts.values().filter(move |host| {
             host.agent.as_ref().is_some_and(|facts| {
-                let told = news.filter(|_| news_of.as_ref() == Some(&host.id));
+                let told = incoming.filter(|_| sender.as_ref() == Some(&host.id));
                 let (boot, as_of) = told.unwrap_or((facts.boot, facts.as_of));
                 let since = since.max(Some(facts.heard_again_at));
                 !super::is_over(state, host, boot) && (as_of < since || state.is_lost_in(host, boot))
@@ -142,13 +147,13 @@ impl<'a> Claim<'a> {
     }
 
     /// Returns whether its owner can be asked for an inventory: it is up, or not enrolled yet.
-    fn is_asked(&self, state: &State) -> bool {
+    fn owner_can_report(&self, state: &State) -> bool {
         let owner = state.hosts.get(self.owner);
         owner.is_some_and(|owner| owner.up_boot().is_some() || owner.state == HostState::New)
     }
 
     /// Returns whether an inventory from this boot of its owner counts: the owner is up in it, or not enrolled yet.
-    fn is_heard(&self, state: &State, boot: BootId) -> bool {
+    fn is_owner_boot(&self, state: &State, boot: BootId) -> bool {
         state.hosts.get(self.owner).is_some_and(|owner| match owner.state {
             HostState::New => true,
             HostState::Up { boot: up } => boot == up,
@@ -157,32 +162,33 @@ impl<'a> Claim<'a> {
     }
 
     /// Returns whether its owner has sent an inventory since the proof, or is proven off.
-    fn has_been_told(&self, state: &State) -> bool {
+    fn owner_has_reported(&self, state: &State) -> bool {
         let owner = state.hosts.get(self.owner);
         let facts = owner.and_then(|owner| owner.agent.as_ref()).filter(|facts| facts.is_current());
         let listed = facts.filter(|facts| facts.as_of >= Some(self.proven_at));
-        super::is_proven_off(state, self.owner) || listed.is_some_and(|facts| self.is_heard(state, facts.boot))
+        super::is_proven_off(state, self.owner) || listed.is_some_and(|facts| self.is_owner_boot(state, facts.boot))
     }
 
     /// Resolves the claim from all inventories; `None` while one is missing, or a host other than its owner may run the
     /// instance. Until the owner is off, other hosts' inventories decide only about migrating instances.
-    fn is_settled(&self, state: &State, news: Option<(&HostId, &AgentReport)>) -> Option<Ending> {
-        let is_owners = news.is_some_and(|(host, report)| host == self.owner && self.is_heard(state, report.boot));
-        let tells_later = self.is_told_by_others(state) || super::is_proven_off(state, self.owner);
-        let tells = is_owners || (tells_later && self.has_been_told(state));
-        let row = state.instances.get(&self.id).filter(|_| tells)?;
-        let told = |other: &&Host| news.is_none_or(|(host, _)| other.id != *host);
+    fn resolve(&self, state: &State, incoming: Option<(&HostId, &AgentReport)>) -> Option<Resolution> {
+        let is_owners =
+            incoming.is_some_and(|(host, report)| host == self.owner && self.is_owner_boot(state, report.boot));
+        let others_decide = self.depends_on_others(state) || super::is_proven_off(state, self.owner);
+        let is_decidable = is_owners || (others_decide && self.owner_has_reported(state));
+        let row = state.instances.get(&self.id).filter(|_| is_decidable)?;
+        let told = |other: &&Host| incoming.is_none_or(|(host, _)| other.id != *host);
         if let Some(other) = runs_since(state, row).filter(told) {
             // It may have left that host for the dead one after an older inventory; the next one decides.
-            let has_told =
+            let has_reported =
                 other.agent.as_ref().is_none_or(|facts| facts.as_of.is_none_or(|as_of| as_of >= self.proven_at));
-            return has_told.then(|| Ending::Moved { id: self.id, to: other.id.clone() });
+            return has_reported.then(|| Resolution::Moved { id: self.id, to: other.id.clone() });
         }
         if may_run_on(state, self.id).any(|other| told(&other)) {
             return None;
         }
-        let listed = news.filter(|_| is_owners).and_then(|(_, report)| listed(report, self.id));
-        self.ends(state, is_migrated(state, self.id) || listed == Some(InstanceState::Migrated), news)
+        let listed = incoming.filter(|_| is_owners).and_then(|(_, report)| listed(report, self.id));
+        self.resolve_released(state, is_migrated(state, self.id) || listed == Some(InstanceState::Migrated), incoming)
     }
 
     /// Returns whether it migrated away from its owner to an unknown target. The dead host had it before, but it may
@@ -192,12 +198,12 @@ impl<'a> Claim<'a> {
     }
 
     /// Returns whether other hosts' inventories matter too: it was migrating, or has left its owner.
-    fn is_told_by_others(&self, state: &State) -> bool {
+    fn depends_on_others(&self, state: &State) -> bool {
         self.on_its_way || self.may_have_gone_elsewhere(state)
     }
 
     /// Returns whether a report was made after the proof.
-    fn is_told_by(&self, report: &AgentReport) -> bool {
+    fn is_older_than(&self, report: &AgentReport) -> bool {
         report.as_of >= Some(self.proven_at)
     }
 }
@@ -232,12 +238,12 @@ pub(in crate::state) fn settle_deaths(
     host: &HostId,
     report: &AgentReport,
 ) -> Vec<Event> {
-    let endings = told_by(state, host, report).map(|(_, ending)| ending).collect();
-    end_claims(state, at, endings)
+    let resolutions = resolved_by(state, host, report).map(|(_, resolution)| resolution).collect();
+    end_claims(state, at, resolutions)
 }
 
 /// What became of an instance that may have died with a host.
-enum Ending {
+enum Resolution {
     /// Its owner has it, or another host that is up.
     Lives { id: InstanceId },
     /// It ended on its way, before it ever ran on the host.
@@ -248,16 +254,16 @@ enum Ending {
     Died { id: InstanceId, dead: HostId, fence: Token },
 }
 
-fn end_claims(state: &mut State, at: LogIndex, endings: Vec<Ending>) -> Vec<Event> {
+fn end_claims(state: &mut State, at: LogIndex, resolutions: Vec<Resolution>) -> Vec<Event> {
     let mut events = Vec::new();
-    for ending in endings {
-        match ending {
-            Ending::Lives { id } | Ending::Ended { id } => forget_deaths(state, id),
-            Ending::Moved { id, to } => events.extend(give(state, at, vec![(id, to)])),
-            Ending::Died { id, dead, fence } => {
+    for resolution in resolutions {
+        match resolution {
+            Resolution::Lives { id } | Resolution::Ended { id } => forget_deaths(state, id),
+            Resolution::Moved { id, to } => events.extend(transfer(state, at, vec![(id, to)])),
+            Resolution::Died { id, dead, fence } => {
                 let fenced_since =
                     state.host(&dead).and_then(|host| dead_boot(state, host)).map(|(_, fence, ..)| fence);
-                events.extend(give(state, at, vec![(id, dead)]));
+                events.extend(transfer(state, at, vec![(id, dead)]));
                 match Some(fence).filter(|fence| *fence != UNFENCED).or(fenced_since) {
                     Some(fence) => wait(state, id, fence),
                     None => events.extend(guest::ended_on_arrival(state, at, id)),
@@ -270,20 +276,24 @@ fn end_claims(state: &mut State, at: LogIndex, endings: Vec<Ending>) -> Vec<Even
 
 /// Returns the claims that a report resolves, and how. A claim stays open while the owner lacks the instance and a
 /// third host may run it. A definition that is shut off is what a migration leaves behind.
-fn told_by<'a>(state: &'a State, host: &HostId, report: &AgentReport) -> impl Iterator<Item = (Claim<'a>, Ending)> {
+fn resolved_by<'a>(
+    state: &'a State,
+    host: &HostId,
+    report: &AgentReport,
+) -> impl Iterator<Item = (Claim<'a>, Resolution)> {
     let is_up = state.hosts.get(host).is_some_and(|row| row.up_boot() == Some(report.boot));
-    claims(state).filter(|claim| claim.is_told_by(report)).filter_map(move |claim| {
+    claims(state).filter(|claim| claim.is_older_than(report)).filter_map(move |claim| {
         let is_owners = claim.owner == host;
-        let ending = match listed(report, claim.id) {
-            Some(InstanceState::Running) if is_owners || is_up => Some(Ending::Lives { id: claim.id }),
-            Some(InstanceState::Crashed) if is_owners => Some(Ending::Lives { id: claim.id }),
+        let resolution = match listed(report, claim.id) {
+            Some(InstanceState::Running) if is_owners || is_up => Some(Resolution::Lives { id: claim.id }),
+            Some(InstanceState::Crashed) if is_owners => Some(Resolution::Lives { id: claim.id }),
             // A migration from the dead host vanishes with it; an instance that runs on an unadmitted host is alive.
             Some(InstanceState::Moving | InstanceState::Running) => None,
             Some(InstanceState::Crashed | InstanceState::Stopped | InstanceState::Migrated) | None => {
-                claim.is_settled(state, Some((host, report)))
+                claim.resolve(state, Some((host, report)))
             }
         };
-        Some((claim, ending?))
+        Some((claim, resolution?))
     })
 }
 
@@ -315,13 +325,13 @@ fn forget_deaths(state: &mut State, id: InstanceId) {
 
 /// Returns the hosts whose inventories open claims need, each with the entry to postdate: the instance's owner, and the
 /// hosts that listed it before.
-pub(in crate::state) fn to_be_listed(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
+pub(in crate::state) fn inventories_to_request(state: &State) -> impl Iterator<Item = (&HostId, LogIndex)> {
     claims(state).flat_map(move |claim| {
-        let has_told = claim.is_told_by_others(state) && claim.has_been_told(state);
-        let owner = Some(claim.owner).filter(|_| claim.is_asked(state) && !has_told);
+        let has_reported = claim.depends_on_others(state) && claim.owner_has_reported(state);
+        let owner = Some(claim.owner).filter(|_| claim.owner_can_report(state) && !has_reported);
         let others = may_run_on(state, claim.id).filter(|host| host.up_boot().is_some()).map(|host| &host.id);
         let left_at = claim.left_at(state);
-        let may_have_it = claim.may_have_gone_elsewhere(state).then(|| claim.wants_lists_of(state, None));
+        let may_have_it = claim.may_have_gone_elsewhere(state).then(|| claim.possible_targets(state, None));
         let may_have_it = may_have_it.into_iter().flatten().map(move |host| (&host.id, left_at));
         let proven_at = claim.proven_at;
         others.chain(owner).map(move |host| (host, proven_at)).chain(may_have_it).collect::<Vec<_>>()
@@ -336,7 +346,7 @@ pub(in crate::state) fn end_with(state: &mut State, at: LogIndex, host: &HostId)
         claim.owner == host && row.is_none_or(|row| row.state.dies_with_its_owner())
     };
     let others = claims(state).filter(|claim| !died_here(claim));
-    let settled = others.filter_map(|claim| claim.is_settled(state, None)).collect();
+    let settled = others.filter_map(|claim| claim.resolve(state, None)).collect();
     end_claims(state, at, settled)
 }
 
@@ -352,28 +362,28 @@ pub(in crate::state) fn keep_unsettled(state: &mut State, host: &HostId) {
 
 impl State {
     /// Returns whether a report resolves a claim, or is one of several that a claim waits for.
-    pub fn tells_of_a_death(&self, host: &HostId, report: &AgentReport) -> bool {
+    pub fn advances_claim(&self, host: &HostId, report: &AgentReport) -> bool {
         let is_one_of_many = |claim: Claim<'_>| {
-            let wants = |news| claim.wants_lists_of(self, news).any(|wanted| wanted.id == *host);
+            let wants = |incoming| claim.possible_targets(self, incoming).any(|wanted| wanted.id == *host);
             claim.may_have_gone_elsewhere(self) && wants(None) && !wants(Some((host, report)))
         };
-        claims(self).any(is_one_of_many) || told_by(self, host, report).next().is_some()
+        claims(self).any(is_one_of_many) || resolved_by(self, host, report).next().is_some()
     }
 }
 
 /// Returns each open claim as (dead host, host whose inventory is awaited): first the owner, then any other host that
 /// may have the instance.
-pub(crate) fn waits_for_lists(state: &State) -> impl Iterator<Item = (&HostId, &HostId)> {
+pub(crate) fn awaited_inventories(state: &State) -> impl Iterator<Item = (&HostId, &HostId)> {
     claims(state).map(move |claim| {
         let facts = state.hosts.get(claim.owner).and_then(|owner| owner.agent.as_ref());
-        let has_told = facts.is_some_and(|facts| facts.as_of >= Some(claim.proven_at));
-        let has_told = has_told || super::is_proven_off(state, claim.owner);
+        let has_reported = facts.is_some_and(|facts| facts.as_of >= Some(claim.proven_at));
+        let has_reported = has_reported || super::is_proven_off(state, claim.owner);
         let mut others = may_run_on(state, claim.id).filter(|other| other.id != *claim.owner);
         let other = others.next().or_else(|| {
-            let wants_lists = claim.may_have_gone_elsewhere(state).then(|| claim.wants_lists_of(state, None).next());
+            let wants_lists = claim.may_have_gone_elsewhere(state).then(|| claim.possible_targets(state, None).next());
             wants_lists.flatten()
         });
-        (claim.dead, other.filter(|_| has_told).map_or(claim.owner, |other| &other.id))
+        (claim.dead, other.filter(|_| has_reported).map_or(claim.owner, |other| &other.id))
     })
 }
 

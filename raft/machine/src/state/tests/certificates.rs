@@ -27,9 +27,9 @@ fn row(rig: &Rig, of: &Actor) -> Certificates {
     row.cloned().unwrap()
 }
 
-fn words(rejected: Rejected) -> String {
-    let Rejected::Invalid(words) = rejected else { panic!("{rejected}") };
-    words
+fn message(rejected: Rejected) -> String {
+    let Rejected::Invalid(message) = rejected else { panic!("{rejected}") };
+    message
 }
 
 #[test]
@@ -43,7 +43,8 @@ fn a_person_joins_with_a_token_of_the_role_and_a_name_that_nobody_has() {
     assert!(matches!(join(&mut rig, Role::ReadOnly, as_operator()), Err(Rejected::JoinToken(_))));
     assert!(matches!(join(&mut rig, Role::Agent, as_reader()), Err(Rejected::JoinToken(_))));
     assert!(
-        words(join(&mut rig, Role::Operator, as_operator()).unwrap_err()).contains("operator anna has joined already")
+        message(join(&mut rig, Role::Operator, as_operator()).unwrap_err())
+            .contains("operator anna has joined already")
     );
 
     rig.ok(ends(&anna, CertificatesEnd::Refused));
@@ -71,7 +72,7 @@ fn only_what_was_signed_before_is_refused() {
 fn a_host_that_may_run_instances_does_not_lose_its_agent() {
     let mut rig = Rig::green().upgraded();
     let agent = Actor::Agent(host(1));
-    let needs_maintenance = words(rig.refused(ends(&agent, CertificatesEnd::Refused)));
+    let needs_maintenance = message(rig.refused(ends(&agent, CertificatesEnd::Refused)));
     assert!(needs_maintenance.contains("put it into maintenance first"), "{needs_maintenance}");
     rig.ok(ends(&agent, CertificatesEnd::Renewed));
     assert_eq!(row(&rig, &agent).renewed, Some(LogIndex(rig.index)));
@@ -79,7 +80,7 @@ fn a_host_that_may_run_instances_does_not_lose_its_agent() {
     rig.ok(Change::HostMaintenance { host: host(1), reason: Some("its disk was sold".into()) });
     rig.ok(ends(&agent, CertificatesEnd::Refused));
     let back = || Change::HostMaintenance { host: host(1), reason: None };
-    let unheard = words(rig.refused(back()));
+    let unheard = message(rig.refused(back()));
     assert!(unheard.contains("let its agent join again first"), "{unheard}");
     assert_eq!(
         join(&mut rig, Role::Agent, Joiner::Agent { host: host(1) }),
@@ -102,7 +103,7 @@ fn a_host_whose_agent_was_revoked_is_judged_again_once_it_was_heard() {
         Ok(Event::AgentJoined { host: host(1) }),
         "it has a certificate, and does not run yet"
     );
-    let silent = words(rig.refused(maintain(None)));
+    let silent = message(rig.refused(maintain(None)));
     assert!(silent.contains("start its agent first"), "{silent}");
     rig.vote_all(1, Verdict::Alive { boot: boot(1) });
     rig.ok(maintain(None));
@@ -128,7 +129,9 @@ fn nobody_is_admitted_whose_agent_is_let_in_no_more() {
 fn nobody_joins_under_the_name_of_the_founder() {
     let mut rig = Rig::disarmed().upgraded();
     let founder = || Joiner::Operator { name: person("ada") };
-    assert!(words(join(&mut rig, Role::Operator, founder()).unwrap_err()).contains("operator ada has joined already"));
+    assert!(
+        message(join(&mut rig, Role::Operator, founder()).unwrap_err()).contains("operator ada has joined already")
+    );
     rig.ok(ends(&Actor::Operator("ada".into()), CertificatesEnd::Refused));
     assert!(join(&mut rig, Role::Operator, founder()).is_ok());
 }
@@ -137,10 +140,10 @@ fn nobody_joins_under_the_name_of_the_founder() {
 fn a_controller_is_heard_until_it_is_taken_out() {
     let mut rig = Rig::disarmed().upgraded();
     let member = Actor::Controller(ControllerId(1));
-    let refused = words(rig.refused(ends(&member, CertificatesEnd::Refused)));
+    let refused = message(rig.refused(ends(&member, CertificatesEnd::Refused)));
     assert!(refused.starts_with("controller-1 is heard while it is a member; take it out with"), "{refused}");
     rig.ok(ends(&member, CertificatesEnd::Renewed));
     assert_eq!(row(&rig, &member).renewed, Some(LogIndex(rig.index)));
     let unknown = Actor::Controller(ControllerId(9));
-    assert!(words(rig.refused(ends(&unknown, CertificatesEnd::Renewed))).contains("never joined"));
+    assert!(message(rig.refused(ends(&unknown, CertificatesEnd::Renewed))).contains("never joined"));
 }

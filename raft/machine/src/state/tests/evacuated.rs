@@ -15,9 +15,9 @@ const LATE: u64 = 300_000;
 const SEEDS: u64 = 3000;
 
 /// A repeatable stream of numbers (SplitMix64).
-struct Chance(u64);
+struct Rng(u64);
 
-impl Chance {
+impl Rng {
     fn below(&mut self, end: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
@@ -43,7 +43,7 @@ struct Caller {
 struct World {
     rig: Rig,
     token: Token,
-    chance: Chance,
+    rng: Rng,
     nova: Moving,
     migration: u64,
     callers: Vec<Caller>,
@@ -57,8 +57,8 @@ impl World {
     fn new(seed: u64) -> Self {
         let mut rig = cloud(Platform::Nova);
         let token = planned(&mut rig, 1, vec![running(1)]);
-        let (chance, nova) = (Chance(seed), Moving::Untouched);
-        Self { rig, token, chance, nova, migration: 0, callers: Vec::new(), calls: Vec::new(), follows: None }
+        let (rng, nova) = (Rng(seed), Moving::Untouched);
+        Self { rig, token, rng, nova, migration: 0, callers: Vec::new(), calls: Vec::new(), follows: None }
     }
 
     /// Lets a second pass. Returns whether the instance has arrived, as the log says.
@@ -69,14 +69,14 @@ impl World {
         self.calls = on_their_way;
         for _ in arrived {
             assert!(matches!(self.nova, Moving::Untouched | Moving::Failed), "a second call at {now}: {:?}", self.nova);
-            self.nova = Moving::Until(now + 1000 * self.chance.below(40));
+            self.nova = Moving::Until(now + 1000 * self.rng.below(40));
             self.migration += 1;
         }
         if matches!(self.nova, Moving::Until(end) if end <= now) {
-            self.nova = if self.chance.below(4) == 0 { Moving::Failed } else { Moving::Done };
+            self.nova = if self.rng.below(4) == 0 { Moving::Failed } else { Moving::Done };
         }
         self.call();
-        if self.chance.below(8) == 0 {
+        if self.rng.below(8) == 0 {
             // Another leads. Whoever led knows nothing of it yet, and its calls go on.
             self.follows = None;
         } else {
@@ -90,8 +90,8 @@ impl World {
     fn call(&mut self) {
         let now = self.rig.clock;
         self.callers.retain(|caller| caller.until > now);
-        if self.chance.below(3) == 0 && self.callers.pop().is_some() {
-            self.calls.push(now + self.chance.below(LATE));
+        if self.rng.below(3) == 0 && self.callers.pop().is_some() {
+            self.calls.push(now + self.rng.below(LATE));
         }
     }
 
@@ -109,7 +109,7 @@ impl World {
         let Reply::Permit(intent) = reply else { panic!("an intent answers with its index, not {reply:?}") };
         self.follows = Some(intent);
         // It looks before it calls, and may see what other hands began.
-        if self.is_untouched(work.last_migration) && self.chance.below(4) > 0 {
+        if self.is_untouched(work.last_migration) && self.rng.below(4) > 0 {
             self.callers.push(Caller { until: now + LIFE });
         }
     }

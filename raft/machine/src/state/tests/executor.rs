@@ -10,20 +10,20 @@ const DOUBT: Outcome<OffSeen> = Outcome::Unknown(Doubt::Timeout);
 const ON: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 1, sessions: 1, ordered: true });
 
 /// Returns the level of the attempt that is due, and whose turn it is; 0 is whoever leads.
-fn turn(rig: &Rig) -> (u8, u64) {
+fn assignment(rig: &Rig) -> (u8, u64) {
     let Some(Work::Fence(work)) = rig.state.work().into_iter().next() else { panic!("a fence is due") };
     (work.level, work.executor.map_or(0, |executor| executor.0))
 }
 
 /// Makes the attempt that is due, as whoever's turn it is, or as this leader.
 fn attempt(rig: &mut Rig, token: Token, leader: u64, outcomes: &[Outcome<OffSeen>]) {
-    let (_, executor) = turn(rig);
+    let (_, executor) = assignment(rig);
     let by = if executor == 0 { leader } else { executor };
-    stand_in(rig, token, by, outcomes);
+    take_over(rig, token, by, outcomes);
 }
 
 /// Makes the attempt that is due as this controller, whosever turn it is.
-fn stand_in(rig: &mut Rig, token: Token, by: u64, outcomes: &[Outcome<OffSeen>]) {
+fn take_over(rig: &mut Rig, token: Token, by: u64, outcomes: &[Outcome<OffSeen>]) {
     let fence = rig.state.fence(&token).unwrap();
     let (level, not_before) = (fence.level, fence.not_before);
     rig.clock = rig.clock.max(not_before.0);
@@ -42,11 +42,11 @@ fn fencing(levels: u8) -> (Rig, Token) {
     (rig, token)
 }
 
-fn turns(rig: &mut Rig, token: Token, leader: u64, count: usize) -> Vec<(u8, u64)> {
-    let mut seen = vec![turn(rig)];
+fn assignments(rig: &mut Rig, token: Token, leader: u64, count: usize) -> Vec<(u8, u64)> {
+    let mut seen = vec![assignment(rig)];
     for _ in 0..count {
         attempt(rig, token, leader, &[DOUBT]);
-        seen.push(turn(rig));
+        seen.push(assignment(rig));
     }
     seen
 }
@@ -54,37 +54,37 @@ fn turns(rig: &mut Rig, token: Token, leader: u64, count: usize) -> Vec<(u8, u64
 #[test]
 fn after_a_doubt_it_is_the_next_voters_turn_and_a_level_begins_with_whoever_leads() {
     let (mut rig, token) = fencing(2);
-    assert_eq!(turns(&mut rig, token, 2, 5), [(0, 0), (0, 3), (0, 1), (1, 0), (1, 3), (1, 1)]);
+    assert_eq!(assignments(&mut rig, token, 2, 5), [(0, 0), (0, 3), (0, 1), (1, 0), (1, 3), (1, 1)]);
 }
 
 #[test]
 fn each_round_that_waits_for_a_person_is_the_next_voters_with_all_its_levels() {
     let (mut rig, token) = fencing(2);
-    turns(&mut rig, token, 1, 6);
+    assignments(&mut rig, token, 1, 6);
     assert_eq!(rig.state.fence(&token).unwrap().stage, Stage::NeedsHuman);
-    assert_eq!(turns(&mut rig, token, 1, 6), [(0, 1), (1, 1), (0, 2), (1, 2), (0, 3), (1, 3), (0, 1)]);
+    assert_eq!(assignments(&mut rig, token, 1, 6), [(0, 1), (1, 1), (0, 2), (1, 2), (0, 3), (1, 3), (0, 1)]);
 }
 
 #[test]
 fn whoever_stands_in_for_a_voter_tries_in_its_turn() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
-    assert_eq!(turn(&rig), (0, 2));
-    stand_in(&mut rig, token, 1, &[DOUBT]);
-    assert_eq!(turn(&rig), (0, 3), "controller 2 was away, and controller 3 was not asked yet");
+    assert_eq!(assignment(&rig), (0, 2));
+    take_over(&mut rig, token, 1, &[DOUBT]);
+    assert_eq!(assignment(&rig), (0, 3), "controller 2 was away, and controller 3 was not asked yet");
 }
 
 #[test]
 fn a_device_that_answers_without_obeying_is_left_to_the_same_executor() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[ON]);
-    assert_eq!(turn(&rig), (0, 0));
+    assert_eq!(assignment(&rig), (0, 0));
     attempt(&mut rig, token, 1, &[DOUBT]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
     attempt(&mut rig, token, 1, &[ON]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
 }
 
 #[test]
@@ -96,16 +96,16 @@ fn one_silent_device_of_a_level_is_a_doubt() {
     rig.ok(Change::HostEnrol { host: name, enrolment });
     let token = rig.decide(2);
     attempt(&mut rig, token, 1, &[ON, OFF]);
-    assert_eq!(turn(&rig), (0, 0));
+    assert_eq!(assignment(&rig), (0, 0));
     attempt(&mut rig, token, 1, &[ON, DOUBT]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
 }
 
 #[test]
 fn an_executor_whose_permit_ran_out_leaves_it_to_the_next() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[Outcome::Refused(Refusal::PermitEnded)]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
 }
 
 #[test]
@@ -113,7 +113,7 @@ fn after_a_refusal_the_next_level_begins_with_whoever_leads() {
     let (mut rig, token) = fencing(2);
     attempt(&mut rig, token, 1, &[DOUBT]);
     attempt(&mut rig, token, 1, &[Outcome::Refused(Refusal::Credentials)]);
-    assert_eq!(turn(&rig), (1, 0));
+    assert_eq!(assignment(&rig), (1, 0));
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_new_enrolment_begins_with_whoever_leads() {
     attempt(&mut rig, token, 1, &[DOUBT]);
     let change = rig.enrolment(2, 1);
     rig.ok(change);
-    assert_eq!(turn(&rig), (0, 0));
+    assert_eq!(assignment(&rig), (0, 0));
 }
 
 fn voters(rig: &mut Rig, voters: &[u64]) {
@@ -135,20 +135,20 @@ fn voters(rig: &mut Rig, voters: &[u64]) {
 fn the_turn_of_a_controller_that_left_goes_to_whoever_leads() {
     let (mut rig, token) = fencing(1);
     attempt(&mut rig, token, 1, &[DOUBT]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
     voters(&mut rig, &[1, 2, 4]);
-    assert_eq!(turn(&rig), (0, 2));
+    assert_eq!(assignment(&rig), (0, 2));
     voters(&mut rig, &[1, 3, 4]);
-    assert_eq!(turn(&rig), (0, 0));
+    assert_eq!(assignment(&rig), (0, 0));
     attempt(&mut rig, token, 1, &[DOUBT]);
-    assert_eq!(turn(&rig), (0, 3));
+    assert_eq!(assignment(&rig), (0, 3));
 }
 
 #[test]
 fn a_voter_alone_has_nobody_to_leave_it_to() {
     let (mut rig, token) = fencing(1);
     voters(&mut rig, &[1]);
-    assert_eq!(turns(&mut rig, token, 1, 4), [(0, 0); 5]);
+    assert_eq!(assignments(&mut rig, token, 1, 4), [(0, 0); 5]);
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn nobody_has_a_turn_at_a_proven_fence_and_only_voters_have_one() {
         }
         State::from_records(records).check()
     };
-    let strange = |executor| vec![Flaw::StrangeExecutor { token, controller: ControllerId(executor) }];
+    let strange = |executor| vec![Flaw::InvalidExecutor { token, controller: ControllerId(executor) }];
     assert_eq!(with(&rig, 3), []);
     assert_eq!(with(&rig, 4), strange(4));
     attempt(&mut rig, token, 1, &[OFF]);

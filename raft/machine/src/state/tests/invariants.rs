@@ -7,7 +7,7 @@ use crate::{
 };
 
 /// The flaws of a state in which these rows are others.
-fn flaws(rig: &Rig, change: impl Fn(&mut Record)) -> Vec<Flaw> {
+fn violations(rig: &Rig, change: impl Fn(&mut Record)) -> Vec<Flaw> {
     let mut records = rig.state.records();
     records.iter_mut().for_each(change);
     State::from_records(records).check()
@@ -47,15 +47,15 @@ fn a_host_rests_on_its_own_fence() {
     rig.report(2, 2, &[]);
     let missing = |token| vec![Flaw::FenceMissing { host: host(2), token }];
     for state in [HostState::Fencing { token: token(7) }, HostState::Fenced { token: token(7) }] {
-        assert_eq!(flaws(&rig, with_host(2, |row| row.state = state)), missing(token(7)));
+        assert_eq!(violations(&rig, with_host(2, |row| row.state = state)), missing(token(7)));
     }
     let others = rig.decide(1);
-    assert_eq!(flaws(&rig, with_host(2, |row| row.state = HostState::Fencing { token: others })), missing(others));
+    assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fencing { token: others })), missing(others));
 }
 
 #[test]
 fn a_flaw_says_what_contradicts_what() {
-    let flaw = Flaw::StrangeVote { host: host(2), controller: ControllerId(9) };
+    let flaw = Flaw::NonVoterVote { host: host(2), controller: ControllerId(9) };
     assert_eq!(flaw.to_string(), format!("{} votes on {} and is no voter", ControllerId(9), host(2)));
 }
 
@@ -65,10 +65,10 @@ fn a_fence_is_proven_when_its_host_is_fenced_and_not_before() {
     rig.report(2, 2, &[]);
     let token = rig.decide(2);
     let flaw = vec![Flaw::ProofMissing { host: host(2), token }];
-    assert_eq!(flaws(&rig, with_host(2, |row| row.state = HostState::Fenced { token })), flaw);
+    assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fenced { token })), flaw);
     let permit = rig.permit(token);
     rig.ok(crate::Change::FenceResult { token, permit, outcomes: vec![super::rig::OFF] });
-    assert_eq!(flaws(&rig, with_host(2, |row| row.state = HostState::Fencing { token })), flaw);
+    assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fencing { token })), flaw);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn only_voters_have_votes() {
     let voted = with_host(2, |row| {
         row.votes.insert(stranger, vote.clone());
     });
-    assert_eq!(flaws(&rig, voted), [Flaw::StrangeVote { host: host(2), controller: stranger }]);
+    assert_eq!(violations(&rig, voted), [Flaw::NonVoterVote { host: host(2), controller: stranger }]);
 }
 
 #[test]
@@ -95,47 +95,47 @@ fn a_recovery_rests_on_a_proof_and_its_assignment_is_younger_and_goes_to_no_fenc
     let assigned =
         |fence, stage: RecoveryStage| with_instance(2, move |row| row.recovery = recovery(fence, stage.clone()));
     let younger = token(fence.0.0 + 1);
-    assert_eq!(flaws(&rig, assigned(fence, to(younger, 1))), []);
+    assert_eq!(violations(&rig, assigned(fence, to(younger, 1))), []);
     let order = Flaw::TokenOrder { instance: instance(2), fence, assignment: fence };
-    assert_eq!(flaws(&rig, assigned(fence, to(fence, 1))), [order]);
+    assert_eq!(violations(&rig, assigned(fence, to(fence, 1))), [order]);
     for target in [2, 7] {
         let fenced = Flaw::AssignedToFenced { instance: instance(2), host: host(target) };
-        assert_eq!(flaws(&rig, assigned(fence, to(younger, target))), [fenced]);
+        assert_eq!(violations(&rig, assigned(fence, to(younger, target))), [fenced]);
     }
     let unproven = vec![Flaw::RecoveryWithoutProof { instance: instance(2), fence: token(1) }];
-    assert_eq!(flaws(&rig, assigned(token(1), RecoveryStage::Waiting)), unproven);
+    assert_eq!(violations(&rig, assigned(token(1), RecoveryStage::Waiting)), unproven);
     let proven = |record: &mut Record| {
         if let Record::Fence(row) = record {
             row.stage = Stage::NeedsHuman;
         }
     };
     let without_proof = Flaw::RecoveryWithoutProof { instance: instance(2), fence };
-    assert_eq!(flaws(&rig, proven), [Flaw::ProofMissing { host: host(2), token: fence }, without_proof]);
+    assert_eq!(violations(&rig, proven), [Flaw::ProofMissing { host: host(2), token: fence }, without_proof]);
 }
 
 #[test]
 fn what_a_fenced_host_ran_is_not_forgotten() {
     let mut rig = Rig::green();
     rig.fence(2);
-    let forgotten = Flaw::Forgotten { instance: instance(2), host: host(2) };
-    assert_eq!(flaws(&rig, with_instance(2, |row| row.recovery = None)), [forgotten]);
+    let forgotten = Flaw::RecoveryMissing { instance: instance(2), host: host(2) };
+    assert_eq!(violations(&rig, with_instance(2, |row| row.recovery = None)), [forgotten]);
     let unprotected = with_instance(2, |row| {
         row.recovery = None;
         row.ha_enabled = false;
     });
-    assert_eq!(flaws(&rig, unprotected), [], "nobody asked for its recovery");
+    assert_eq!(violations(&rig, unprotected), [], "nobody asked for its recovery");
     let stopped = with_instance(2, |row| {
         row.recovery = None;
         row.state = crate::InstanceState::Stopped;
     });
-    assert_eq!(flaws(&rig, stopped), [], "it did not run");
-    assert_eq!(flaws(&Rig::green(), with_instance(2, |row| row.recovery = None)), [], "its host is up");
+    assert_eq!(violations(&rig, stopped), [], "it did not run");
+    assert_eq!(violations(&Rig::green(), with_instance(2, |row| row.recovery = None)), [], "its host is up");
 }
 
 #[test]
 fn every_instance_has_an_owner() {
     let unknown = Flaw::OwnerUnknown { instance: instance(2), host: host(7) };
-    assert_eq!(flaws(&Rig::green(), with_instance(2, |row| row.owner = host(7))), [unknown]);
+    assert_eq!(violations(&Rig::green(), with_instance(2, |row| row.owner = host(7))), [unknown]);
 }
 
 #[test]
@@ -143,25 +143,25 @@ fn a_device_belongs_to_one_host() {
     let rig = Rig::green();
     let first = rig.state.host(&host(1)).unwrap().enrolment.clone();
     let shared = Flaw::DeviceShared { address: "127.0.0.1:0".into(), hosts: (host(1), host(2)) };
-    assert_eq!(flaws(&rig, with_host(2, |row| row.enrolment = first.clone())), [shared]);
+    assert_eq!(violations(&rig, with_host(2, |row| row.enrolment = first.clone())), [shared]);
     let twice = with_host(2, |row| {
         let levels = &mut row.enrolment.as_mut().unwrap().levels;
         levels.push(levels[0].clone());
     });
-    assert_eq!(flaws(&rig, twice), [], "one device may stand in two levels of its host");
+    assert_eq!(violations(&rig, twice), [], "one device may stand in two levels of its host");
 }
 
 #[test]
 fn a_controllers_id_was_given_out() {
     let rig = Rig::green();
     let joined = |id| Controller { id: ControllerId(id), address: "127.0.0.1:9".into(), joined_at: LogIndex(1) };
-    let flaws = |id| {
+    let violations = |id| {
         let mut records = rig.state.records();
         records.push(Record::Controller(joined(id)));
         State::from_records(records).check()
     };
-    assert_eq!(flaws(1), []);
-    assert_eq!(flaws(2), [Flaw::ControllerUnallocated { controller: ControllerId(2) }]);
+    assert_eq!(violations(1), []);
+    assert_eq!(violations(2), [Flaw::ControllerUnallocated { controller: ControllerId(2) }]);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::recovery::{plan, to};
 use super::rig::{Rig, boot, host, instance};
-use crate::state::waits_for_lists;
+use crate::state::awaited_inventories;
 use crate::{
     AgentReport, Change, Event, HostId, HostState, InstanceId, InstanceState, LogIndex, Outcome, Rejected, Token,
     Verdict,
@@ -62,7 +62,7 @@ pub(super) fn answer(rig: &mut Rig) {
         }
         let mut is_news = false;
         for (host, report) in told {
-            if rig.state.is_told_anew(&host, &report) || rig.state.tells_of_a_death(&host, &report) {
+            if rig.state.refreshes_inventory(&host, &report) || rig.state.advances_claim(&host, &report) {
                 is_news = true;
                 rig.ok(Change::AgentReport { host, report });
             }
@@ -175,7 +175,7 @@ fn what_ended_on_its_way_stays_so_when_its_owner_and_its_target_die() {
         assert!(matches!(rig.refused(plan(token, 2, to(1, 1))), Rejected::NoAssignment(_)));
         assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped));
         if second == 2 {
-            assert_eq!(waits_for_lists(&rig.state).count(), 0, "nothing is left to tell");
+            assert_eq!(awaited_inventories(&rig.state).count(), 0, "nothing is left to tell");
         }
     }
 }
@@ -367,7 +367,7 @@ fn what_its_owner_had_again_and_ended_is_not_given_to_the_host_that_listed_it_be
     let mut rig = gone_back_as(InstanceState::Running);
     let seen = rig.state.instance(&instance(2)).unwrap().seen_as_of.unwrap();
     assert_eq!(rig.state.unlisted(), [(host(3), seen)].into(), "it is asked what is there now");
-    assert!(rig.state.is_told_anew(&host(3), &AgentReport { as_of: Some(seen), ..Rig::list(3, &[2, 3]) }));
+    assert!(rig.state.refreshes_inventory(&host(3), &AgentReport { as_of: Some(seen), ..Rig::list(3, &[2, 3]) }));
     let mut is_there = rig.state.clone();
     rig.report(2, 2, &[]);
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped));

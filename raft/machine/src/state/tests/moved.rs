@@ -59,8 +59,8 @@ fn what_its_owner_has_still_did_not_die_with_the_other_host() {
     let proven = LogIndex(rig.index);
     assert_eq!(rig.state.unlisted(), [(host(2), proven)].into(), "its owner is asked");
     let list = |as_of| AgentReport { as_of: Some(LogIndex(as_of)), ..Rig::list(2, &[2]) };
-    assert!(!rig.state.tells_of_a_death(&host(2), &list(proven.0 - 1)), "it may have gone since");
-    assert!(rig.state.tells_of_a_death(&host(2), &list(proven.0)));
+    assert!(!rig.state.advances_claim(&host(2), &list(proven.0 - 1)), "it may have gone since");
+    assert!(rig.state.advances_claim(&host(2), &list(proven.0)));
     rig.ok(Change::AgentReport { host: host(2), report: list(proven.0) });
     assert_eq!(rig.state.unlisted(), [].into());
     rig.report(2, 2, &[]);

@@ -8,8 +8,8 @@ use crate::{
     Settings, State, Token, Uncertainty, Verdict, View, WallMillis, decide,
 };
 
-/// A host that is not condemned lives after twice the silence that would condemn it.
-const PATIENCE: u64 = 6000;
+/// A host counts as alive after twice the silence that would get it voted dead.
+const ALIVE_AFTER: u64 = 6000;
 
 const DAY: u64 = 86_400_000;
 
@@ -51,7 +51,7 @@ fn a_host_that_a_quorum_hears_is_never_fenced_on_a_monitors_word() {
     let mut rig = Rig::green().upgraded();
     let (hosts, work) = (rig.state.hosts().cloned().collect::<Vec<_>>(), rig.state.work());
     let id = notify(&mut rig, stopped(1));
-    wait(&mut rig, PATIENCE - 1);
+    wait(&mut rig, ALIVE_AFTER - 1);
     assert_eq!(findings(&rig.state), [None], "silence could still condemn it");
     let early = Rejected::Conflict(format!("what came of notification {id} is not known yet"));
     assert_eq!(rig.refused(Change::NotificationSettle { notification: id }), early);
@@ -69,7 +69,7 @@ fn a_dead_hosts_notification_ends_with_its_recovery() {
     let mut rig = Rig::green().upgraded();
     notify(&mut rig, stopped(1));
     let token = rig.fence(1);
-    wait(&mut rig, PATIENCE);
+    wait(&mut rig, ALIVE_AFTER);
     assert_eq!(findings(&rig.state), [None], "its instance has no home yet");
     let to = Destination::Host { host: host(2), boot: boot(2) };
     rig.ok(Change::RecoveryPlan { token, moves: vec![Move { instance: instance(1), to }] });
@@ -147,7 +147,7 @@ fn one_death_that_many_monitors_report_is_one_notification() {
         |rig: &mut Rig, notice| matches!(rig.refused(Change::NotificationCreate { notice }), Rejected::Conflict(_));
     assert!(repeated(&mut rig, later(3600)), "the first one is open");
     notify(&mut rig, stopped(2));
-    wait(&mut rig, PATIENCE);
+    wait(&mut rig, ALIVE_AFTER);
     assert!(repeated(&mut rig, later(179)));
     assert!(repeated(&mut rig, Notice { generated: WallMillis(stopped(1).generated.0 - 179_000), ..stopped(1) }));
     notify(&mut rig, later(180));
@@ -168,7 +168,7 @@ fn only_what_is_settled_is_forgotten() {
     assert_eq!(names[..2], [open, crate::LogIndex(open.0 + 2)]);
     let reported = Event::HostReported { host: host(1), kind: NoticeKind::HostStopped };
     assert_eq!(rig.last_event(), reported, "what nobody acts on pushes nothing out of the history");
-    wait(&mut rig, PATIENCE);
+    wait(&mut rig, ALIVE_AFTER);
     notify(&mut rig, Notice { kind: NoticeKind::Process, generated: WallMillis(0), ..stopped(3) });
     assert_eq!(rig.state.notifications().next().unwrap().at, open, "nor a host's notification");
 }
@@ -208,7 +208,7 @@ fn the_quorums_own_sight_ends_what_a_report_began() {
     let mut rig = Rig::green().upgraded();
     notify(&mut rig, stopped(1));
     rig.lose(1);
-    wait(&mut rig, PATIENCE);
+    wait(&mut rig, ALIVE_AFTER);
     assert_eq!(findings(&rig.state), [None], "it is lost, and nothing is decided");
     rig.vote_all(1, Verdict::Alive { boot: boot(1) });
     wait(&mut rig, 0);

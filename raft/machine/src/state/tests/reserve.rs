@@ -2,7 +2,7 @@
 
 use super::evacuation::{asked, cloud, enrol, intend, planned, running};
 use super::rig::{Rig, boot, host, instance};
-use super::service::{DISABLED, ENABLED, NOTHING, back, errand, report, rule, said, step, tell};
+use super::service::{DISABLED, ENABLED, NOTHING, back, errand, messages, report, rule, step, update};
 use crate::RecoveryMethod::{Auto, AutoPriority, ReservedHost, RhPriority};
 use crate::{
     Change, Destination, Duty, Ending, HostId, InstanceState, Millis, NovaInstance, NovaState, Outcome, Parking,
@@ -19,9 +19,9 @@ fn site(mut rig: Rig, method: RecoveryMethod) -> Rig {
     rig.ok(Change::HostAdmit { host: host(4), boot: boot(4) });
     rig.ok(Change::SegmentRecovery { segment, method: Some(method), rules: None });
     for number in [3, 4] {
-        assert_eq!(said(&mut rig, step(number, ServiceStep::Reserve)), [format!("host host{number} is reserved")]);
+        assert_eq!(messages(&mut rig, step(number, ServiceStep::Reserve)), [format!("host host{number} is reserved")]);
         if errand(&rig, number).is_some() {
-            tell(&mut rig, number, DISABLED);
+            update(&mut rig, number, DISABLED);
         }
     }
     rig
@@ -39,7 +39,7 @@ fn decided(rig: &Rig) -> Vec<Change> {
 
 /// Commits what a leader decides.
 fn lead(rig: &mut Rig) -> Vec<String> {
-    decided(rig).into_iter().flat_map(|change| said(rig, change)).collect()
+    decided(rig).into_iter().flat_map(|change| messages(rig, change)).collect()
 }
 
 fn stands_in(number: u8, dead: u8) -> String {
@@ -51,7 +51,7 @@ fn attempt(rig: &mut Rig, token: Token, number: u8, ending: Ending) -> Option<Ho
     lead(rig);
     for reserved in [3, 4] {
         if errand(rig, reserved).is_some() {
-            tell(rig, reserved, ENABLED);
+            update(rig, reserved, ENABLED);
         }
     }
     let (intent, instance) = (intend(rig, token, number).unwrap(), instance(number));
@@ -99,7 +99,7 @@ fn another_way_waits_for_a_call_whose_answer_was_lost() {
     assert_eq!(decided(&rig), []);
     rig.ok(Change::EvacuationResult { token, instance: instance(1), intent, outcome, is_settled: false });
     assert_eq!(lead(&mut rig), [stands_in(3, 1)]);
-    tell(&mut rig, 3, ENABLED);
+    update(&mut rig, 3, ENABLED);
     assert_eq!(intend(&mut rig, token, 1), Err(Rejected::Held(crate::Reason::WaitsForPermits)));
 }
 
@@ -109,16 +109,16 @@ fn nothing_is_sent_to_a_reserved_host_before_it_is_enabled_and_one_that_is_not_i
     let token = planned(&mut rig, 1, vec![running(1), running(2)]);
     assert_eq!(intend(&mut rig, token, 1), Err(Rejected::NoAssignment(instance(1))));
     assert_eq!(lead(&mut rig), [stands_in(3, 1)]);
-    assert_eq!(said(&mut rig, step(1, ServiceStep::Replace)), NOTHING, "an earlier leader proposed it too");
+    assert_eq!(messages(&mut rig, step(1, ServiceStep::Replace)), NOTHING, "an earlier leader proposed it too");
     assert_eq!(errand(&rig, 3).unwrap().duty, Duty::StandsIn { aggregates_of: None });
     for _ in 0..3 {
         assert_eq!((decided(&rig), asked(&rig)), (Vec::new(), Vec::new()));
-        tell(&mut rig, 3, Outcome::Observed(ServiceState::DisabledByOthers));
+        update(&mut rig, 3, Outcome::Observed(ServiceState::DisabledByOthers));
     }
     assert_eq!(lead(&mut rig), [stands_in(4, 1)]);
     rig.ok(rule(Rules { add_reserved_host_to_aggregate: true, ..Rules::default() }));
     assert_eq!(errand(&rig, 4).unwrap().duty, Duty::StandsIn { aggregates_of: Some(host(1)) });
-    tell(&mut rig, 4, ENABLED);
+    update(&mut rig, 4, ENABLED);
     assert_eq!(asked(&rig).len(), 2);
 }
 
@@ -143,9 +143,9 @@ fn without_a_reserved_host_at_hand_instances_are_parked_until_there_is_one() {
     let stays = format!("instance {} stays on host1, token {token}: {}", instance(1), Stay::NoReservedHost);
     assert_eq!(lead(&mut rig), [stays, format!("recovery of host1 finished, token {token}: 0 started, 2 parked")]);
     assert_eq!((decided(&rig), asked(&rig)), (Vec::new(), Vec::new()));
-    assert_eq!(said(&mut rig, step(4, ServiceStep::Reserve)), NOTHING);
+    assert_eq!(messages(&mut rig, step(4, ServiceStep::Reserve)), NOTHING);
     assert_eq!(lead(&mut rig), [stands_in(4, 1)]);
-    tell(&mut rig, 4, ENABLED);
+    update(&mut rig, 4, ENABLED);
     assert!(
         matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.is_retry),
         "its host may be on by now"
@@ -157,7 +157,7 @@ fn nobody_stands_in_for_a_host_that_lives_again() {
     let mut rig = site(cloud(Platform::Nova), ReservedHost);
     planned(&mut rig, 1, vec![running(1)]);
     rig.report(1, 11, &[]);
-    assert_eq!(said(&mut rig, step(1, ServiceStep::Replace)), NOTHING);
+    assert_eq!(messages(&mut rig, step(1, ServiceStep::Replace)), NOTHING);
 }
 
 #[test]
@@ -173,7 +173,7 @@ fn the_reserve_is_given_back_when_the_dead_host_returns_or_leaves() {
     assert_eq!(back(&mut after(Ending::On(host(4))), 11), swapped);
     assert_eq!(back(&mut after(Ending::Unclear), 11), swapped, "it may be there");
     assert_eq!(back(&mut after(Ending::NoHost(8)), 11), ["host host3 is reserved", "host host4 is reserved"]);
-    assert_eq!(said(&mut after(Ending::On(host(4))), Change::HostRelease { host: host(1) })[1..], swapped[..2]);
+    assert_eq!(messages(&mut after(Ending::On(host(4))), Change::HostRelease { host: host(1) })[1..], swapped[..2]);
 }
 
 /// Host 1 of libvirt is fenced with instances of these sizes. Hosts 2 and 3 have 960 MiB free, host 4 has 1024.
@@ -242,7 +242,7 @@ fn whoever_waited_long_for_a_reserved_host_listens_for_the_dead_one_first() {
         planned(&mut rig, 1, vec![running(1)]);
         lead(&mut rig);
         rig.clock += waited;
-        tell(&mut rig, 3, ENABLED);
+        update(&mut rig, 3, ENABLED);
         assert!(matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.is_retry == listens), "{waited}");
     }
 }
@@ -272,7 +272,7 @@ fn the_reserve_is_neither_consumed_nor_missed_for_tags_that_nobody_read() {
     for has_reserve in [true, false] {
         let mut rig = site(cloud(Platform::Nova), ReservedHost);
         if !has_reserve {
-            [3, 4].into_iter().for_each(|number| drop(said(&mut rig, step(number, ServiceStep::Unreserve))));
+            [3, 4].into_iter().for_each(|number| drop(messages(&mut rig, step(number, ServiceStep::Unreserve))));
         }
         let token = planned(&mut rig, 1, vec![NovaInstance { tags_unread: true, ..running(1) }]);
         assert_eq!(decided(&rig), []);

@@ -2,7 +2,7 @@
 
 use super::evacuation::cloud;
 use super::rig::{Rig, boot, host, instance};
-use super::service::{NOTHING, rule, said};
+use super::service::{NOTHING, messages, rule};
 use crate::{
     Change, ClusterTime, Finding, LogIndex, Millis, Notice, NoticeKind, Platform, Reason, Rejected, Remedy,
     RestartEnding, RestartStep, RestartWork, Rules, Verdict, WallMillis, Work,
@@ -25,7 +25,7 @@ fn report(of: impl ToString, what: &str, generated: u64) -> Change {
 
 fn crash(rig: &mut Rig, of: impl ToString) -> Vec<String> {
     rig.clock += 1;
-    said(rig, report(of, "STOPPED_FAILED", rig.clock))
+    messages(rig, report(of, "STOPPED_FAILED", rig.clock))
 }
 
 fn work(rig: &Rig) -> Vec<RestartWork> {
@@ -39,7 +39,7 @@ fn step(rig: &Rig, step: RestartStep) -> Change {
 }
 
 fn take(rig: &mut Rig, next: RestartStep) -> Vec<String> {
-    said(rig, step(rig, next))
+    messages(rig, step(rig, next))
 }
 
 /// Asks for an intent as soon as one is given, and returns the seconds that this took.
@@ -172,7 +172,7 @@ fn a_shutdown_is_no_crash_and_a_segment_has_to_ask_for_restarts() {
     let mut usual = cloud(Platform::Nova);
     assert_eq!(crash(&mut usual, instance(1)), NOTHING);
     let mut rig = restarting(10);
-    assert_eq!(said(&mut rig, report(instance(1), "STOPPED_SHUTDOWN", 0)), NOTHING);
+    assert_eq!(messages(&mut rig, report(instance(1), "STOPPED_SHUTDOWN", 0)), NOTHING);
     assert!(usual.state.notifications().chain(rig.state.notifications()).all(|row| row.restart.is_none()));
     let many = Rules { max_restart_attempts: 11, ..Rules::default() };
     for rules in [many, Rules { restart_metadata_key: "a=b".into(), ..Rules::default() }] {

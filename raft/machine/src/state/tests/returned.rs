@@ -4,7 +4,7 @@ use super::recovery::{plan, to};
 use super::rig::{Rig, boot, host, operator};
 use crate::{AgentReport, Change, ClusterTime, Event, LogIndex, Millis, Reason, Rejected, Reply, Uncertainty, Verdict};
 
-fn says(boot_number: u8, as_of: u64) -> Change {
+fn boot_report(boot_number: u8, as_of: u64) -> Change {
     let report = AgentReport { as_of: Some(LogIndex(as_of)), ..Rig::list(boot_number, &[]) };
     Change::AgentReport { host: host(2), report }
 }
@@ -14,12 +14,12 @@ fn a_boot_is_the_later_one_when_its_agent_knows_of_the_last_ones_first_report() 
     let mut rig = Rig::green();
     let first = rig.state.new_boot_since(&host(2), boot(12)).unwrap();
     assert_eq!(rig.state.new_boot_since(&host(2), boot(2)), None, "it is the one that is known");
-    assert_eq!(rig.refused(says(12, first.0 - 1)), Rejected::WrongBoot(host(2)));
-    rig.ok(says(22, first.0));
+    assert_eq!(rig.refused(boot_report(12, first.0 - 1)), Rejected::WrongBoot(host(2)));
+    rig.ok(boot_report(22, first.0));
     assert_eq!(rig.last_event(), Event::HostRebooted { host: host(2), boot: boot(22) });
     let second = LogIndex(rig.index);
     assert_eq!(rig.state.new_boot_since(&host(2), boot(12)), Some(second));
-    rig.refused(says(12, second.0 - 1));
+    rig.refused(boot_report(12, second.0 - 1));
     let facts = rig.state.host(&host(2)).unwrap().agent.clone().unwrap();
     assert_eq!(
         (facts.boot, facts.boot_at, facts.earlier),

@@ -28,7 +28,7 @@ pub(super) fn step(number: u8, step: ServiceStep) -> Change {
 }
 
 /// Returns what the history says of a change that is taken.
-pub(super) fn said(rig: &mut Rig, change: Change) -> Vec<String> {
+pub(super) fn messages(rig: &mut Rig, change: Change) -> Vec<String> {
     let applied = rig.apply(change);
     applied.reply.unwrap();
     applied.events.iter().map(ToString::to_string).collect()
@@ -53,9 +53,9 @@ fn intend(rig: &mut Rig, number: u8) -> LogIndex {
     LogIndex(rig.index)
 }
 
-pub(super) fn tell(rig: &mut Rig, number: u8, outcome: Outcome<ServiceState>) -> Vec<String> {
+pub(super) fn update(rig: &mut Rig, number: u8, outcome: Outcome<ServiceState>) -> Vec<String> {
     let intent = intend(rig, number);
-    said(rig, step(number, ServiceStep::Result { intent, outcome }))
+    messages(rig, step(number, ServiceStep::Result { intent, outcome }))
 }
 
 /// Admits host 1 in another boot, and returns what is said of services.
@@ -63,9 +63,9 @@ pub(super) fn back(rig: &mut Rig, number: u8) -> Vec<String> {
     rig.clock += 400_000;
     rig.report(1, number, &[]);
     rig.vote_all(1, Verdict::Alive { boot: boot(number) });
-    let mut said = said(rig, Change::HostAdmit { host: host(1), boot: boot(number) }).split_off(1);
-    said.retain(|line| line.starts_with("host "));
-    said
+    let mut messages = messages(rig, Change::HostAdmit { host: host(1), boot: boot(number) }).split_off(1);
+    messages.retain(|line| line.starts_with("host "));
+    messages
 }
 
 fn taken_down(rig: &mut Rig, state: NovaState) {
@@ -78,7 +78,7 @@ fn taken_down(rig: &mut Rig, state: NovaState) {
 pub(super) fn report(rig: &mut Rig, number: u8, process: &str, event: &str) -> Vec<String> {
     let details = [("process_name".into(), process.into()), ("event".into(), event.into())].into();
     let generated = WallMillis(rig.index * 1_000_000);
-    said(
+    messages(
         rig,
         Change::NotificationCreate {
             notice: Notice { host: host(number), kind: NoticeKind::Process, generated, details },
@@ -97,7 +97,7 @@ fn rules_are_for_nova_and_go_with_each_survey() {
     assert_eq!(libvirt.to_string(), "change how segment default recovers");
     assert!(matches!(rig.refused(libvirt), Rejected::Invalid(_)));
     let words = "segment cloud recovers by method auto, with evacuate_all_instances=false, metadata_key=a:b";
-    assert_eq!(said(&mut rig, rule(keyed("a:b"))), [words]);
+    assert_eq!(messages(&mut rig, rule(keyed("a:b"))), [words]);
     rig.fence(1);
     assert!(matches!(rig.state.work().as_slice(), [Work::Survey(work)] if work.rules == keyed("a:b")));
 }
@@ -137,11 +137,11 @@ fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until
     assert_eq!(due(&rig, 1), Some((Duty::Works, true, 60_000)), "and the same probation");
     let hindrances = [ServiceState::NotRestarted, ServiceState::Silent, ServiceState::ForcedDown].into_iter().cycle();
     for (seconds, state) in [1, 2, 4, 8, 16, 32, 64, 64].into_iter().zip(hindrances) {
-        assert_eq!(tell(&mut rig, 1, Outcome::Observed(state)), NOTHING);
+        assert_eq!(update(&mut rig, 1, Outcome::Observed(state)), NOTHING);
         assert_eq!(due(&rig, 1), Some((Duty::Works, true, seconds * 1000)));
         assert_eq!(reasons(&rig, 1), [Reason::WaitsForService { why: Outcome::Observed(state) }]);
     }
-    assert_eq!(tell(&mut rig, 1, ENABLED), ["host host1 has a compute service that is enabled"]);
+    assert_eq!(update(&mut rig, 1, ENABLED), ["host host1 has a compute service that is enabled"]);
     assert_eq!(rig.state.host(&host(1)).unwrap().service, crate::Availability::default());
 }
 
@@ -181,7 +181,7 @@ fn the_next_errand_waits_until_no_call_of_the_last_one_can_arrive() {
         let intent = (0..intents).map(|_| intend(&mut rig, 3)).max().unwrap();
         assert_eq!(due(&rig, 3), Some((Duty::Reserved, false, 0)), "a new leader repeats it at once");
         rig.ok(step(3, ServiceStep::Unreserve));
-        assert_eq!(said(&mut rig, step(3, ServiceStep::Result { intent, outcome })), NOTHING);
+        assert_eq!(messages(&mut rig, step(3, ServiceStep::Result { intent, outcome })), NOTHING);
         assert_eq!(due(&rig, 3), Some((Duty::Works, false, waits)));
     }
 }
@@ -211,11 +211,11 @@ fn a_compute_service_is_disabled_while_its_process_is_stopped() {
     let finding = |rig: &Rig, clock| rig.state.finding(&row, ClusterTime(clock));
     assert_eq!((finding(&rig, 0), finding(&rig, 86_400_000)), (None, Some(Finding::Expired)));
     assert_eq!((due(&rig, 1), rig.state.reported_dead().count()), (Some((Duty::Stopped, false, 0)), 0));
-    tell(&mut rig, 1, DISABLED);
+    update(&mut rig, 1, DISABLED);
     assert_eq!(finding(&rig, 0), Some(Finding::NovaKnows));
     report(&mut rig, 1, "nova-compute", "STARTED");
     assert_eq!(due(&rig, 1), Some((Duty::Works, false, 0)));
-    tell(&mut rig, 1, Outcome::Observed(ServiceState::DisabledByOthers));
+    update(&mut rig, 1, Outcome::Observed(ServiceState::DisabledByOthers));
     assert_eq!(due(&rig, 1), None, "their word stays");
 }
 
@@ -290,14 +290,14 @@ fn a_report_of_a_start_ends_the_pause_of_a_return_that_waits_for_it_and_no_other
     taken_down(&mut rig, NovaState::Stopped);
     back(&mut rig, 11);
     assert_eq!(started(&mut rig), 60_000, "it is on probation");
-    tell(&mut rig, 1, Outcome::Refused(Refusal::Credentials));
+    update(&mut rig, 1, Outcome::Refused(Refusal::Credentials));
     let pause = due(&rig, 1).unwrap().2;
     assert_eq!((started(&mut rig), pause > 0), (pause, true), "a login that is tried often may be locked");
     for _ in 0..6 {
-        tell(&mut rig, 1, Outcome::Observed(ServiceState::NotRestarted));
+        update(&mut rig, 1, Outcome::Observed(ServiceState::NotRestarted));
     }
     assert_eq!(started(&mut rig), 0);
-    tell(&mut rig, 1, Outcome::Observed(ServiceState::Silent));
+    update(&mut rig, 1, Outcome::Observed(ServiceState::Silent));
     assert_eq!(due(&rig, 1).unwrap().2, 8000, "three failures still count, for which a reserve is passed over");
     report(&mut rig, 1, "nova-compute", "STARTED");
     assert_eq!(due(&rig, 1).unwrap().2, 0);

@@ -2,7 +2,7 @@
 
 use super::migrated::{answer, left_as, list, owner, report};
 use super::rig::{OFF, Rig, boot, host, instance};
-use crate::state::waits_for_lists;
+use crate::state::awaited_inventories;
 use crate::{Change, HostState, InstanceState, LogIndex, Rejected, Token, Uncertainty, Verdict};
 
 fn is_recovered(rig: &Rig, number: u8) -> bool {
@@ -110,7 +110,7 @@ fn what_lives_has_died_with_none_of_two_hosts() {
     let token = |rig: &Rig| rig.state.instance(&instance(2)).unwrap().token;
     let before = token(&rig);
     rig.report(2, 2, &[2]);
-    assert_eq!(waits_for_lists(&rig.state).next(), None);
+    assert_eq!(awaited_inventories(&rig.state).next(), None);
     rig.report(4, 4, &[]);
     assert_eq!((owner(&rig, 2), token(&rig)), ((host(2), InstanceState::Running), before), "nobody gives it to itself");
     assert!(before < Token(LogIndex(rig.index)));
@@ -308,7 +308,7 @@ fn an_owner_that_is_lost_does_not_say_that_it_ended() {
     rig.fence(3);
     rig.lose(2);
     report(&mut rig, 2, list(2, InstanceState::Stopped, &[]));
-    assert_eq!(waits_for_lists(&rig.state).count(), 1, "nobody knows");
+    assert_eq!(awaited_inventories(&rig.state).count(), 1, "nobody knows");
     rig.vote_all(2, Verdict::Alive { boot: boot(2) });
     report(&mut rig, 2, list(2, InstanceState::Migrated, &[]));
     answer(&mut rig);

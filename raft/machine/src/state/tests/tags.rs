@@ -10,11 +10,11 @@ fn unread(number: u8) -> NovaInstance {
     NovaInstance { tags_unread: true, ..running(number) }
 }
 
-fn said(token: Token, takes_part: Outcome<bool>) -> Change {
+fn tags_result(token: Token, takes_part: Outcome<bool>) -> Change {
     Change::EvacuationTags { token, instance: instance(1), takes_part }
 }
 
-fn told(token: Token, why: Stay, parked: u32) -> Vec<Event> {
+fn stay_events(token: Token, why: Stay, parked: u32) -> Vec<Event> {
     let stays = Event::InstanceStays { instance: instance(1), host: host(1), token, why };
     vec![stays, Event::RecoveryFinished { host: host(1), token, started: 0, parked }]
 }
@@ -27,10 +27,14 @@ fn reads(rig: &Rig) -> usize {
 fn nobody_calls_until_the_tags_are_read() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![unread(1)]);
-    let events = [(); 4].map(|()| rig.apply(said(token, UNREAD)).events);
-    assert_eq!(events, [vec![], vec![], told(token, Stay::TagsUnread, 1), vec![]], "it is parked at the third try");
+    let events = [(); 4].map(|()| rig.apply(tags_result(token, UNREAD)).events);
+    assert_eq!(
+        events,
+        [vec![], vec![], stay_events(token, Stay::TagsUnread, 1), vec![]],
+        "it is parked at the third try"
+    );
     assert_eq!((reads(&rig), intend(&mut rig, token, 1)), (1, Err(Rejected::NoAssignment(instance(1)))));
-    rig.ok(said(token, Outcome::Observed(true)));
+    rig.ok(tags_result(token, Outcome::Observed(true)));
     intend(&mut rig, token, 1).unwrap();
     assert_eq!(rig.last_event(), Event::EvacuationBegun { instance: instance(1), host: host(1), token });
 }
@@ -41,9 +45,9 @@ fn after_a_late_yes_the_dead_host_is_listened_for() {
         let mut rig = cloud(Platform::Nova);
         rig.clock += 100_000;
         let token = planned(&mut rig, 1, vec![unread(1)]);
-        rig.ok(said(token, UNREAD));
+        rig.ok(tags_result(token, UNREAD));
         rig.clock += waited;
-        rig.ok(said(token, Outcome::Observed(true)));
+        rig.ok(tags_result(token, Outcome::Observed(true)));
         let work = rig.state.work();
         assert!(
             matches!(work.as_slice(), [Work::Evacuate(work)] if work.is_retry == listens && work.not_before.0 == 0)
@@ -56,10 +60,10 @@ fn the_first_answer_counts_for_good_and_a_no_is_not_missed() {
     for is_yes in [false, true] {
         let mut rig = cloud(Platform::Nova);
         let token = planned(&mut rig, 1, vec![unread(1)]);
-        let events = rig.apply(said(token, Outcome::Observed(is_yes))).events;
-        assert_eq!(events, if is_yes { vec![] } else { told(token, Stay::NotOptedIn, 0) });
+        let events = rig.apply(tags_result(token, Outcome::Observed(is_yes))).events;
+        assert_eq!(events, if is_yes { vec![] } else { stay_events(token, Stay::NotOptedIn, 0) });
         for late in [Outcome::Observed(!is_yes), UNREAD] {
-            assert_eq!(rig.refused(said(token, late)), Rejected::NoAssignment(instance(1)));
+            assert_eq!(rig.refused(tags_result(token, late)), Rejected::NoAssignment(instance(1)));
         }
         assert_eq!((reads(&rig), asked(&rig).len()), (0, usize::from(is_yes)));
     }
@@ -78,7 +82,7 @@ fn the_tags_of_what_would_stay_anyway_are_not_read() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![NovaInstance { has_local_disk: true, ..unread(1) }]);
     assert_eq!(reads(&rig), 0);
-    assert_eq!(rig.refused(said(token, Outcome::Observed(true))), Rejected::NoAssignment(instance(1)));
+    assert_eq!(rig.refused(tags_result(token, Outcome::Observed(true))), Rejected::NoAssignment(instance(1)));
 }
 
 #[test]
@@ -86,6 +90,6 @@ fn only_what_tells_of_unread_tags_needs_the_third_version() {
     let token = Token(LogIndex(41));
     let plan =
         |one| Change::EvacuationPlan { token, instances: Outcome::Observed(vec![running(1), one]), settled: None };
-    let changes = [plan(running(2)), plan(unread(2)), said(token, UNREAD)];
+    let changes = [plan(running(2)), plan(unread(2)), tags_result(token, UNREAD)];
     assert_eq!(changes.map(|change| change.since()), [2, 3, 3].map(Version));
 }

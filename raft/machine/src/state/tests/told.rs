@@ -2,7 +2,7 @@
 
 use super::recovery::{plan, to};
 use super::rig::{OFF, Rig, boot, host, instance};
-use crate::state::waits_for_lists;
+use crate::state::awaited_inventories;
 use crate::{AgentReport, Change, HostId, HostState, InstanceState, LogIndex, Rejected, Token, Verdict, Version};
 
 fn as_of(at: LogIndex, boot_number: u8, running: &[u8]) -> AgentReport {
@@ -42,8 +42,8 @@ fn what_ends_on_its_host_is_not_given_to_one_that_listed_it_before() {
     let (mut rig, given, before) = moved_on();
     assert_eq!(rig.state.unlisted(), [(host(3), given)].into(), "it is asked what is there now");
     let list = |at| as_of(at, 3, &[2, 3]);
-    assert!(!rig.state.is_told_anew(&host(3), &list(before)));
-    assert!(rig.state.is_told_anew(&host(3), &list(given)));
+    assert!(!rig.state.refreshes_inventory(&host(3), &list(before)));
+    assert!(rig.state.refreshes_inventory(&host(3), &list(given)));
     report(&mut rig, 1, as_of(given, 1, &[1]));
     assert_eq!(owner(&rig, 2), (host(1), InstanceState::Stopped));
     report(&mut rig, 3, list(before));
@@ -57,7 +57,7 @@ fn what_ends_on_its_host_is_not_given_to_one_that_listed_it_before() {
 fn what_has_listed_it_since_gets_what_its_owner_lets_go() {
     let (mut rig, given, _) = moved_on();
     report(&mut rig, 3, as_of(given, 3, &[2, 3]));
-    assert!(!rig.state.is_told_anew(&host(3), &as_of(LogIndex(rig.index), 3, &[2, 3])), "it is known");
+    assert!(!rig.state.refreshes_inventory(&host(3), &as_of(LogIndex(rig.index), 3, &[2, 3])), "it is known");
     report(&mut rig, 1, as_of(given, 1, &[1]));
     assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
 }
@@ -106,7 +106,7 @@ fn what_the_log_gave_away_after_a_boot_was_over_did_not_die_with_it_whatever_the
         rig.ok(Change::FenceDecide { host: host(3), lost_at: at });
         let token = Token(LogIndex(rig.index));
         rig.ok(Change::FenceNewBoot { token, boot: boot(13) });
-        assert_eq!(waits_for_lists(&rig.state).count(), 0, "{running:?}");
+        assert_eq!(awaited_inventories(&rig.state).count(), 0, "{running:?}");
     }
 }
 
@@ -121,8 +121,8 @@ fn what_a_list_showed_that_was_on_its_way_meanwhile_may_have_died_there() {
     report(&mut rig, 1, as_of(given, 1, &[1]));
     assert_eq!(owner(&rig, 2), (host(1), InstanceState::Stopped), "the list is from before the proof");
     assert_eq!(rig.state.unlisted().get(&host(1)), Some(&proven), "it is asked for another");
-    assert!(!rig.state.tells_of_a_death(&host(1), &as_of(given, 1, &[1])));
-    assert!(rig.state.tells_of_a_death(&host(1), &as_of(proven, 1, &[1])));
+    assert!(!rig.state.advances_claim(&host(1), &as_of(given, 1, &[1])));
+    assert!(rig.state.advances_claim(&host(1), &as_of(proven, 1, &[1])));
     report(&mut rig, 1, as_of(proven, 1, &[1]));
     rig.ok(plan(token, 2, to(1, 1)));
 }
@@ -137,8 +137,8 @@ fn a_host_that_is_heard_again_lists_anew_before_anything_is_settled_with_it() {
     let heard = rig.state.host(&host(2)).unwrap().agent.as_ref().unwrap().heard_again_at;
     assert!(heard > before);
     assert_eq!(rig.state.unlisted(), [(host(2), heard)].into());
-    assert!(!rig.state.is_told_anew(&host(2), &as_of(before, 2, &[])));
-    assert!(rig.state.is_told_anew(&host(2), &as_of(heard, 2, &[])));
+    assert!(!rig.state.refreshes_inventory(&host(2), &as_of(before, 2, &[])));
+    assert!(rig.state.refreshes_inventory(&host(2), &as_of(heard, 2, &[])));
     let old = AgentReport { memory_mib: 2048, ..as_of(before, 2, &[]) };
     report(&mut rig, 2, old);
     assert_eq!(owner(&rig, 2).0, host(2), "its list is from before it was heard again");
@@ -171,7 +171,7 @@ fn where_nobody_knows_who_listed_it_last_each_is_asked() {
     assert_eq!(rig.state.unlisted(), [(host(1), second), (host(3), first)].into());
     rig.lose(1);
     assert_eq!(rig.state.unlisted(), [(host(3), first)].into(), "who is lost is not asked");
-    assert!(rig.state.is_told_anew(&host(3), &as_of(first, 3, &[2, 3])));
+    assert!(rig.state.refreshes_inventory(&host(3), &as_of(first, 3, &[2, 3])));
     report(&mut rig, 3, as_of(first, 3, &[2, 3]));
     assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
     assert_eq!(rig.state.unlisted().get(&host(3)), None);
@@ -207,13 +207,13 @@ fn a_host_that_died_since_it_listed_it_may_have_had_it_last() {
     report(&mut rig, 2, as_of(proven, 2, &[]));
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped), "host 1 listed it earlier");
     assert_eq!(rig.state.unlisted().get(&host(1)), Some(&proven));
-    assert!(waits_for_lists(&rig.state).eq([(&host(3), &host(1))]), "host 2 has told");
+    assert!(awaited_inventories(&rig.state).eq([(&host(3), &host(1))]), "host 2 has told");
     rig.ok(Change::ClusterUpgrade { to: Version::NEWEST });
     for needed in [host(1), host(3)] {
         assert!(matches!(rig.refused(Change::HostRelease { host: needed }), Rejected::Conflict(_)));
     }
     report(&mut rig, 1, as_of(proven, 1, &[1]));
-    assert!(waits_for_lists(&rig.state).eq([(&host(3), &host(2))]));
+    assert!(awaited_inventories(&rig.state).eq([(&host(3), &host(2))]));
     report(&mut rig, 2, as_of(proven, 2, &[]));
     rig.ok(plan(token, 2, to(1, 1)));
 }
@@ -227,7 +227,7 @@ fn what_a_migration_brings_or_a_third_host_has_seen_crash_settles_no_death() {
         let mut list = as_of(LogIndex(rig.index), 1, &[1, 2]);
         list.instances[1].state = state;
         let lives = state == InstanceState::Running;
-        assert_eq!(rig.state.tells_of_a_death(&host(1), &list), lives, "{state:?}");
+        assert_eq!(rig.state.advances_claim(&host(1), &list), lives, "{state:?}");
         report(&mut rig, 1, list);
         list_now(&mut rig, 1, 1, &[1]);
         list_now(&mut rig, 2, 2, &[]);
@@ -242,10 +242,10 @@ fn what_its_owner_has_seen_crash_did_not_die_elsewhere_and_a_lost_host_settles_n
     list_now(&mut rig, 3, 3, &[2, 3]);
     let token = rig.fence(3);
     rig.lose(1);
-    assert!(!rig.state.tells_of_a_death(&host(1), &as_of(LogIndex(rig.index), 1, &[1, 2])));
+    assert!(!rig.state.advances_claim(&host(1), &as_of(LogIndex(rig.index), 1, &[1, 2])));
     let mut list = as_of(LogIndex(rig.index), 2, &[2]);
     list.instances[0].state = InstanceState::Crashed;
-    assert!(rig.state.tells_of_a_death(&host(2), &list));
+    assert!(rig.state.advances_claim(&host(2), &list));
     report(&mut rig, 2, list);
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Crashed));
     assert_eq!(rig.refused(plan(token, 2, to(2, 2))), Rejected::NoAssignment(instance(2)));
@@ -309,7 +309,7 @@ fn a_list_from_before_the_order_does_not_say_that_it_was_carried_out() {
     assert_eq!(rig.state.unlisted().get(&host(3)), Some(&ordered), "it is asked");
     report(&mut rig, 3, as_of(before, 3, &[2, 3]));
     assert!(is_open(&rig));
-    assert!(rig.state.is_told_anew(&host(3), &as_of(ordered, 3, &[2, 3])));
+    assert!(rig.state.refreshes_inventory(&host(3), &as_of(ordered, 3, &[2, 3])));
     report(&mut rig, 3, as_of(ordered, 3, &[2, 3]));
     assert!(!is_open(&rig));
     assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
@@ -356,7 +356,7 @@ fn what_died_while_its_owner_was_not_heard_is_recovered_when_the_owner_lists() {
     let list = |at| as_of(at, 2, &[]);
     report(&mut rig, 2, list(LogIndex(proven.0 - 1)));
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped), "it may have been moved back since");
-    assert!(rig.state.tells_of_a_death(&host(2), &list(proven)));
+    assert!(rig.state.advances_claim(&host(2), &list(proven)));
     report(&mut rig, 2, list(proven));
     assert_eq!(owner(&rig, 2), (host(3), InstanceState::Running));
     rig.ok(plan(token, 2, to(1, 1)));
@@ -407,9 +407,9 @@ fn what_a_third_host_may_run_is_not_settled_before_that_one_tells() {
     let now = LogIndex(rig.index);
     report(&mut rig, 2, as_of(now, 2, &[]));
     assert_eq!(owner(&rig, 2), (host(2), InstanceState::Stopped), "host 1 may run it");
-    assert!(!rig.state.tells_of_a_death(&host(2), &as_of(now, 2, &[])));
+    assert!(!rig.state.advances_claim(&host(2), &as_of(now, 2, &[])));
     list_now(&mut rig, 1, 1, &[1, 3]);
-    assert!(rig.state.tells_of_a_death(&host(2), &as_of(now, 2, &[])), "the same list tells now");
+    assert!(rig.state.advances_claim(&host(2), &as_of(now, 2, &[])), "the same list tells now");
     report(&mut rig, 2, as_of(now, 2, &[]));
     rig.ok(plan(token, 2, to(3, 13)));
 }

@@ -37,13 +37,13 @@ impl Hash for Route {
 impl Route {
     /// Records a failed attempt, and returns whether to try the next candidate at once. After the last a new round
     /// begins.
-    pub(super) fn goes_on(&mut self, why: Stay, ways: &BTreeSet<Option<HostId>>) -> bool {
+    pub(super) fn try_next(&mut self, why: Stay, candidates: &BTreeSet<Option<HostId>>) -> bool {
         // `Unsupported` is Nova's answer for an unknown host.
         if !matches!(why, Stay::NoHost | Stay::Failed | Stay::Refused(Refusal::Unsupported)) {
             return false;
         }
         self.tried.insert(self.to.take());
-        let is_over = ways.is_subset(&self.tried);
+        let is_over = candidates.is_subset(&self.tried);
         if is_over {
             self.tried.clear();
         }
@@ -52,38 +52,39 @@ impl Route {
 }
 
 /// The candidate targets for one dead host, best first: a reserved host, or `None` for the scheduler's choice.
-pub(super) struct Ways<'a>(Vec<Option<&'a Host>>);
+pub(super) struct Candidates<'a>(Vec<Option<&'a Host>>);
 
-impl<'a> Ways<'a> {
+impl<'a> Candidates<'a> {
     pub(super) fn of(state: &'a State, dead: &HostId) -> Self {
         let Some(segment) = state.segment_of(dead) else { return Self(Vec::new()) };
         let may_stand_in = |host: &&Host| {
             let is_willing = host.service.errand.as_ref().is_none_or(|errand| errand.failures < ENABLE_FAILURES_MAX);
-            host.segment() == Some(&segment.id) && host.is_at_hand() && !host.service.is_stopped && is_willing
+            host.segment() == Some(&segment.id) && host.is_available() && !host.service.is_stopped && is_willing
         };
-        let mut ways = Vec::new();
+        let mut candidates = Vec::new();
         for pool in segment.method.pools() {
             match pool {
-                Pool::Ordinary => ways.push(None),
+                Pool::Ordinary => candidates.push(None),
                 Pool::Reserved => {
                     let rank = |host: &&Host| pool.rank(&host.service.reserve, dead);
                     let mut hosts: Vec<&Host> =
                         state.hosts().filter(|host| rank(host).is_some()).filter(may_stand_in).collect();
                     hosts.sort_by_key(rank);
-                    ways.extend(hosts.into_iter().map(Some));
+                    candidates.extend(hosts.into_iter().map(Some));
                 }
             }
         }
-        Self(ways)
+        Self(candidates)
     }
 
     pub(super) fn names(&self) -> BTreeSet<Option<HostId>> {
-        self.0.iter().map(|way| way.map(|host| host.id.clone())).collect()
+        self.0.iter().map(|candidate| candidate.map(|host| host.id.clone())).collect()
     }
 
     /// Returns the reserved host that an instance is sent to next, if it is sent to one.
     pub(super) fn target(&self, evacuee: &Evacuee) -> Option<&'a Host> {
-        let untried = self.0.iter().find(|way| !evacuee.route.tried.contains(&way.map(|host| host.id.clone())));
+        let untried =
+            self.0.iter().find(|candidate| !evacuee.route.tried.contains(&candidate.map(|host| host.id.clone())));
         *untried.or(self.0.first())?
     }
 
@@ -95,25 +96,25 @@ impl<'a> Ways<'a> {
 }
 
 /// The step that an evacuation is blocked on.
-enum Need {
+enum ReserveStep {
     /// Activate this reserved host.
     StandIn(HostId),
     /// Park the waiting instances: there is no candidate.
     Parking,
 }
 
-fn need(state: &State, row: &Evacuation) -> Option<Need> {
+fn need(state: &State, row: &Evacuation) -> Option<ReserveStep> {
     if !may_begin(state, row) {
         return None;
     }
-    let ways = Ways::of(state, &row.host);
-    let mut due = row.evacuees.values().filter(|evacuee| evacuee.wants_a_way());
-    if ways.0.is_empty() {
-        return due.any(|evacuee| evacuee.stays() != Some(Stay::NoReservedHost)).then_some(Need::Parking);
+    let candidates = Candidates::of(state, &row.host);
+    let mut due = row.evacuees.values().filter(|evacuee| evacuee.needs_target());
+    if candidates.0.is_empty() {
+        return due.any(|evacuee| evacuee.stays() != Some(Stay::NoReservedHost)).then_some(ReserveStep::Parking);
     }
     let reserved =
-        due.filter_map(|evacuee| ways.target(evacuee)).find(|host| host.service.reserve == Reserve::Reserved);
-    reserved.map(|host| Need::StandIn(host.id.clone()))
+        due.filter_map(|evacuee| candidates.target(evacuee)).find(|host| host.service.reserve == Reserve::Reserved);
+    reserved.map(|host| ReserveStep::StandIn(host.id.clone()))
 }
 
 impl State {
@@ -129,11 +130,11 @@ pub(in crate::state) fn replace(state: &mut State, at: LogIndex, dead: &HostId) 
     let (token, why) = (row.fence, Stay::NoReservedHost);
     match need(state, row) {
         None => Vec::new(),
-        Some(Need::StandIn(host)) => reserve::consume(state, at, &host, dead).into_iter().collect(),
-        Some(Need::Parking) => {
+        Some(ReserveStep::StandIn(host)) => reserve::consume(state, at, &host, dead).into_iter().collect(),
+        Some(ReserveStep::Parking) => {
             let evacuees = state.evacuations.get_mut(&token).into_iter().flat_map(|row| row.evacuees.values_mut());
             let mut events = Vec::new();
-            for evacuee in evacuees.filter(|evacuee| evacuee.wants_a_way() && evacuee.stays() != Some(why)) {
+            for evacuee in evacuees.filter(|evacuee| evacuee.needs_target() && evacuee.stays() != Some(why)) {
                 (evacuee.stage, evacuee.told) = (EvacuationStage::Stays(why), Some(why));
                 events.push(Event::InstanceStays { instance: evacuee.instance.id, host: dead.clone(), token, why });
             }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Evacuation, Evacuee, Ways, has_reserve, may_begin, may_look, tags};
+use super::{Candidates, Evacuation, Evacuee, has_reserve, may_begin, may_list, tags};
 use crate::{ClusterTime, EvacuateWork, Millis, NovaState, State, SurveyWork, Token, Work};
 
 /// Evacuations in flight at once, over all hosts. Nova carries them out one after the other on each target, so more
@@ -16,7 +16,7 @@ const PLAN_IS_FRESH: Millis = Millis(30_000);
 
 /// Returns what Nova is to be asked now.
 pub(crate) fn work(state: &State) -> Vec<Work> {
-    let surveys = state.evacuations.values().filter(|row| row.planned_at.is_none() && may_look(state, row));
+    let surveys = state.evacuations.values().filter(|row| row.planned_at.is_none() && may_list(state, row));
     let surveys = surveys.map(|row| {
         let takes_down = may_begin(state, row);
         let rules = state.segment_of(&row.host).map(|segment| segment.rules.clone()).unwrap_or_default();
@@ -58,10 +58,12 @@ pub(super) fn next(state: &State) -> impl Iterator<Item = (&Evacuation, &Evacuee
     let in_flight = begun.iter().filter(|(_, evacuee)| !evacuee.hangs(clock)).count();
     let mut groups: BTreeSet<&str> = begun.iter().filter_map(|(_, row)| row.instance.group.as_deref()).collect();
     let open = state.evacuations.values().filter(|row| may_begin(state, row));
-    let open: BTreeMap<Token, Ways<'_>> = open.map(|row| (row.fence, Ways::of(state, &row.host))).collect();
-    let has_way = |row: &Evacuation, evacuee: &Evacuee| open.get(&row.fence).is_some_and(|ways| ways.is_open(evacuee));
+    let open: BTreeMap<Token, Candidates<'_>> = open.map(|row| (row.fence, Candidates::of(state, &row.host))).collect();
+    let has_target = |row: &Evacuation, evacuee: &Evacuee| {
+        open.get(&row.fence).is_some_and(|candidates| candidates.is_open(evacuee))
+    };
     let mut due: Vec<(&Evacuation, &Evacuee)> =
-        all().filter(|(row, evacuee)| evacuee.wants_a_way() && has_way(row, evacuee)).collect();
+        all().filter(|(row, evacuee)| evacuee.needs_target() && has_target(row, evacuee)).collect();
     due.sort_by_key(|(_, evacuee)| {
         let instance = &evacuee.instance;
         (evacuee.not_before.max(evacuee.quiet_from), Reverse(instance.priority), instance.id)

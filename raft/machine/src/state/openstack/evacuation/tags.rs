@@ -22,7 +22,7 @@ impl Evacuee {
     }
 
     /// Returns whether it is due and known to take part: for no other one is Nova called, or a reserved host consumed.
-    pub(super) fn wants_a_way(&self) -> bool {
+    pub(super) fn needs_target(&self) -> bool {
         self.is_due() && !self.waits_for_tags()
     }
 
@@ -64,7 +64,7 @@ pub(in crate::state) fn tags_read(
         Outcome::Observed(false) => Stay::NotOptedIn,
         Outcome::Refused(_) | Outcome::Unknown(_) => Stay::TagsUnread,
     };
-    let is_news = evacuee.failed(why, &settings, clock);
+    let emits_event = evacuee.failed(why, &settings, clock);
     let stays = Event::InstanceStays { instance: id, host: row.host.clone(), token, why };
-    Ok((Reply::Done, if is_news { and_finished(state, token, stays) } else { Vec::new() }))
+    Ok((Reply::Done, if emits_event { and_finished(state, token, stays) } else { Vec::new() }))
 }
