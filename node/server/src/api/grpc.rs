@@ -44,13 +44,13 @@ use crate::service::{Error, Node};
 
 type Reply<T> = Result<Response<T>, Status>;
 type ReplyStream<T> = BoxStream<'static, Result<T, Status>>;
-type Face = Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
+type Handler = Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Response<Body>> + Send + Sync>;
 
 /// All services of a controller, by name.
 ///
 /// Not tonic's `Routes`: that is a router for the web, and copies itself and each layer for every request.
 pub struct Faces {
-    faces: Vec<(&'static str, Face)>,
+    handlers: Vec<(&'static str, Handler)>,
     register: Arc<Register>,
 }
 
@@ -68,25 +68,25 @@ impl Faces {
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
             .build_v1()
             .expect("the build made these descriptions");
-        let faces = vec![
-            face(InterceptedService::new(raft, with_certificates)),
-            face(cluster),
-            face(join),
-            face(RenewalServer::new(renewal::RenewalService { node: Arc::clone(node) })),
-            face(TimingServer::new(timing::TimingService { node: Arc::clone(node) })),
-            face(HealthServer::new(health::HealthService { node: Arc::clone(node) })),
-            face(InterceptedService::new(reflection, members_only)),
+        let handlers = vec![
+            handler(InterceptedService::new(raft, with_certificates)),
+            handler(cluster),
+            handler(join),
+            handler(RenewalServer::new(renewal::RenewalService { node: Arc::clone(node) })),
+            handler(TimingServer::new(timing::TimingService { node: Arc::clone(node) })),
+            handler(HealthServer::new(health::HealthService { node: Arc::clone(node) })),
+            handler(InterceptedService::new(reflection, members_only)),
         ];
-        Self { faces, register: Arc::clone(&node.register) }
+        Self { handlers, register: Arc::clone(&node.register) }
     }
 
     /// Hands a request to the service that its path names.
     pub async fn answer(&self, request: http::Request<Body>) -> http::Response<Body> {
         let service = request.uri().path().split('/').nth(1);
-        let Some((_, face)) = self.faces.iter().find(|(name, _)| Some(*name) == service) else {
+        let Some((_, handler)) = self.handlers.iter().find(|(name, _)| Some(*name) == service) else {
             return Status::unimplemented("this controller has no such service").into_http();
         };
-        let mut answer = face(request).await;
+        let mut answer = handler(request).await;
         if let Some(changed) = self.register.authority_changed() {
             answer.headers_mut().insert(RENEW_HEADER, changed.0.into());
         }
@@ -96,11 +96,11 @@ impl Faces {
 
 impl fmt::Debug for Faces {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.faces.iter().map(|(name, _)| name)).finish()
+        f.debug_list().entries(self.handlers.iter().map(|(name, _)| name)).finish()
     }
 }
 
-fn face<S, B>(service: S) -> (&'static str, Face)
+fn handler<S, B>(service: S) -> (&'static str, Handler)
 where
     S: Service<http::Request<Body>, Response = http::Response<B>, Error = Infallible, Future: Send>,
     S: NamedService + Clone + Send + Sync + 'static,

@@ -46,7 +46,7 @@ use self::certificates::ClientCertificate;
 use self::discovery::Microversion;
 use self::fault::Fault;
 use self::keystone::Keystone;
-use self::rate_limit::{Kind, Rates};
+use self::rate_limit::{RateLimiter, RequestClass};
 use self::tokens::Tokens;
 use crate::service::{Caller, Node};
 
@@ -61,13 +61,13 @@ const NO_TOKEN: &str = "notused";
 const REQUEST_ID: HeaderName = HeaderName::from_static("x-openstack-request-id");
 
 /// The name of unauthenticated callers in the history, and the prefix of all others.
-const ANYBODY: &str = "masakari";
+const ACTOR_NAME: &str = "masakari";
 
 /// State shared by all handlers.
 pub struct Desk<E: Environment> {
     node: Arc<Node<E>>,
-    doors: Doors,
-    rates: Rates,
+    authenticators: Doors,
+    limiter: RateLimiter,
     /// The platform of segments that clients create.
     platform: Platform,
 }
@@ -85,8 +85,8 @@ pub struct Doors {
 
 impl<E: Environment> Desk<E> {
     /// Creates the state for one listener.
-    pub fn new(node: Arc<Node<E>>, doors: Doors, platform: Platform) -> Self {
-        Self { node, doors, rates: Rates::default(), platform }
+    pub fn new(node: Arc<Node<E>>, authenticators: Doors, platform: Platform) -> Self {
+        Self { node, authenticators, limiter: RateLimiter::default(), platform }
     }
 
     fn cluster(&self) -> ClusterId {
@@ -98,8 +98,8 @@ impl<E: Environment> Desk<E> {
     }
 
     /// Waits until the rate limiter admits the caller.
-    async fn in_turn(&self, caller: Caller, kind: Kind) -> Result<Caller, Fault> {
-        let wait = self.rates.wait(&caller, kind, self.node.clock.now())?;
+    async fn throttle(&self, caller: Caller, kind: RequestClass) -> Result<Caller, Fault> {
+        let wait = self.limiter.wait(&caller, kind, self.node.clock.now())?;
         if !wait.is_zero() {
             E::Runtime::sleep(wait).await;
         }
@@ -108,8 +108,8 @@ impl<E: Environment> Desk<E> {
 }
 
 /// Returns all routes. Each also exists under a project id, as in OpenStack catalogs; the id is ignored.
-pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
-    let desk = Arc::new(desk);
+pub fn routes<E: Environment>(app: Desk<E>) -> Router {
+    let app = Arc::new(app);
     let (mut api, mut described) = (Router::new(), Vec::new());
     for (operation, answer) in operations::all::<E>() {
         api = api.route(operation.path, answer);
@@ -119,8 +119,8 @@ pub fn routes<E: Environment>(desk: Desk<E>) -> Router {
     let api = api
         .method_not_allowed_fallback(not_allowed)
         .layer(DefaultBodyLimit::max(BODY_BYTES_MAX))
-        .layer(from_fn_with_state(Arc::clone(&desk), attend::<E>))
-        .with_state(desk);
+        .layer(from_fn_with_state(Arc::clone(&app), common_middleware::<E>))
+        .with_state(app);
     Router::new()
         .route("/", any(discovery::versions))
         .route("/v1", get(discovery::version))
@@ -141,12 +141,16 @@ async fn missing() -> Fault {
 }
 
 /// Middleware: authenticates, limits the rate, negotiates the microversion and sets the common response headers.
-async fn attend<E: Environment>(State(desk): State<Arc<Desk<E>>>, mut request: Request, next: Next) -> Response {
-    let version = Microversion::asked(request.headers());
+async fn common_middleware<E: Environment>(
+    State(app): State<Arc<Desk<E>>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let version = Microversion::requested(request.headers());
     let certificate = request.extensions().get::<ClientCertificate>();
-    let kind = Kind::of(request.method(), request.uri().path());
-    let caller = caller(&desk, request.uri(), request.headers(), certificate);
-    let caller = caller.and_then(|caller| desk.in_turn(caller, kind)).await;
+    let kind = RequestClass::of(request.method(), request.uri().path());
+    let caller = caller(&app, request.uri(), request.headers(), certificate);
+    let caller = caller.and_then(|caller| app.throttle(caller, kind)).await;
     let mut response = match (version.clone(), caller, check_content_type(request.headers())) {
         (_, Err(fault), _) | (Err(fault), _, _) | (_, _, Err(fault)) => fault.into_response(),
         (Ok(version), Ok(caller), Ok(())) => {
@@ -166,23 +170,23 @@ async fn attend<E: Environment>(State(desk): State<Arc<Desk<E>>>, mut request: R
 }
 
 async fn caller<E: Environment>(
-    desk: &Desk<E>,
+    app: &Desk<E>,
     uri: &Uri,
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Caller, Fault> {
-    let Doors { tokens, takes_certificates, keystone } = &desk.doors;
+    let Doors { tokens, takes_certificates, keystone } = &app.authenticators;
     if tokens.is_none() && !takes_certificates && keystone.is_none() {
-        return anybody(uri, headers);
+        return anonymous(uri, headers);
     }
-    let shown = headers.get(TOKEN).and_then(|token| token.to_str().ok()).filter(|token| *token != NO_TOKEN);
+    let presented = headers.get(TOKEN).and_then(|token| token.to_str().ok()).filter(|token| *token != NO_TOKEN);
     // A browser sends certificates and passwords automatically, whichever site's page makes the request.
     if !headers.contains_key(TOKEN) && headers.contains_key(ORIGIN) {
         return Err(Fault::new(StatusCode::FORBIDDEN, "Pages of a browser may use this API with a token only."));
     }
-    let named = |name: &str| Caller::Peer(Peer::Operator(format!("{ANYBODY}/{name}")));
-    let known = |name: &PersonId, may_only_report: bool, what: &str| {
-        let caller = if may_only_report { Caller::Monitor(format!("{ANYBODY}/{name}")) } else { named(name.as_str()) };
+    let named = |name: &str| Caller::Peer(Peer::Operator(format!("{ACTOR_NAME}/{name}")));
+    let known = |name: &PersonId, is_monitor: bool, what: &str| {
+        let caller = if is_monitor { Caller::Monitor(format!("{ACTOR_NAME}/{name}")) } else { named(name.as_str()) };
         // The operation checks this too; refusing here puts the 403 before any complaint about the request.
         if caller.authorize_read().is_err() && !uri.path().starts_with("/notifications") {
             let why = format!("The {what} of '{name}' is a monitor's: it may send and read notifications.");
@@ -190,43 +194,43 @@ async fn caller<E: Environment>(
         }
         Ok(caller)
     };
-    if let Some(bearer) = tokens.as_ref().and_then(|tokens| tokens.bearer(headers)) {
-        return known(&bearer.name, bearer.may_only_report, "token");
+    if let Some(entry) = tokens.as_ref().and_then(|tokens| tokens.entry(headers)) {
+        return known(&entry.name, entry.is_monitor, "token");
     }
-    if let Some(certificate) = certificate.filter(|_| *takes_certificates && shown.is_none()) {
+    if let Some(certificate) = certificate.filter(|_| *takes_certificates && presented.is_none()) {
         let holder = certificate.holder()?;
-        return known(&holder.name, holder.may_only_report, "certificate");
+        return known(&holder.name, holder.is_monitor, "certificate");
     }
-    let (Some(keystone), Some(token)) = (keystone, shown) else { return Err(Fault::nobody()) };
-    let now = desk.node.clock.now();
-    keystone.admin(token, now, desk.wall()).await.map(|name| named(&name))
+    let (Some(keystone), Some(token)) = (keystone, presented) else { return Err(Fault::unauthenticated()) };
+    let now = app.node.clock.now();
+    keystone.admin(token, now, app.wall()).await.map(|name| named(&name))
 }
 
 /// A loopback address keeps other machines out, but not pages in a local browser. With DNS rebinding, a page's reads
 /// carry no `Origin`, but its own name in `Host`.
-fn anybody(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
-    if headers.contains_key(ORIGIN) || !asks_this_machine(uri, headers) {
+fn anonymous(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
+    if headers.contains_key(ORIGIN) || !targets_loopback(uri, headers) {
         let why = "Pages of a browser may not use this API, which asks nobody for a token. Ask for localhost or a loopback address.";
         return Err(Fault::new(StatusCode::FORBIDDEN, why));
     }
-    Ok(Caller::Peer(Peer::Operator(ANYBODY.into())))
+    Ok(Caller::Peer(Peer::Operator(ACTOR_NAME.into())))
 }
 
 /// Returns whether a request is addressed to a loopback host. One without a host is not from a browser.
-fn asks_this_machine(uri: &Uri, headers: &HeaderMap) -> bool {
-    let said = headers.get(HOST).map(|host| Authority::try_from(host.as_bytes()).ok());
-    let said = said.or_else(|| uri.authority().cloned().map(Some));
+fn targets_loopback(uri: &Uri, headers: &HeaderMap) -> bool {
+    let header = headers.get(HOST).map(|host| Authority::try_from(host.as_bytes()).ok());
+    let header = header.or_else(|| uri.authority().cloned().map(Some));
     let is_local = |host: &str| {
         let address = host.trim_start_matches('[').trim_end_matches(']').parse::<IpAddr>();
         host.eq_ignore_ascii_case("localhost") || address.is_ok_and(|address| address.is_loopback())
     };
-    said.is_none_or(|authority| authority.is_some_and(|authority| is_local(authority.host())))
+    header.is_none_or(|authority| authority.is_some_and(|authority| is_local(authority.host())))
 }
 
 fn check_content_type(headers: &HeaderMap) -> Result<(), Fault> {
     const KNOWN: [&str; 4] = ["", "text/plain", "application/json", "application/vnd.openstack.masakari+json"];
-    let said = headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or("?")).unwrap_or_default();
-    let kind = said.split(';').next().unwrap_or_default().trim();
+    let header = headers.get(CONTENT_TYPE).map(|value| value.to_str().unwrap_or("?")).unwrap_or_default();
+    let kind = header.split(';').next().unwrap_or_default().trim();
     if KNOWN.contains(&kind) {
         return Ok(());
     }
@@ -235,6 +239,6 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Fault> {
 
 impl<E: Environment> fmt::Debug for Desk<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Desk").field("node", &self.node).field("doors", &self.doors).finish()
+        f.debug_struct("AppState").field("node", &self.node).field("authenticators", &self.authenticators).finish()
     }
 }

@@ -11,7 +11,7 @@ use quorumfence_raft::Audited;
 use super::{Caller, Error, Node};
 
 /// Events that are copied out of the state at once.
-const PORTION: usize = 256;
+const BATCH_SIZE: usize = 256;
 
 /// Returns the events from number `from` on, each with the link of the one before it.
 ///
@@ -24,14 +24,14 @@ pub async fn list<E: Environment>(
     caller.authorize_read()?;
     let pb::AuditListRequest { from, local } = request;
     node.read_barrier(local).await?;
-    let portions = stream::unfold((Arc::clone(node), from), |(node, next)| async move {
-        let portion = node.controller.replica().audited(next, PORTION);
-        let next = portion.last()?.record.sequence + 1;
-        let events = portion.into_iter().map(|Audited { previous, record }| pb::AuditedEvent {
+    let batches = stream::unfold((Arc::clone(node), from), |(node, next)| async move {
+        let batch = node.controller.replica().audited(next, BATCH_SIZE);
+        let next = batch.last()?.record.sequence + 1;
+        let events = batch.into_iter().map(|Audited { previous, record }| pb::AuditedEvent {
             record: Some(record.into()),
             previous: previous.0.into(),
         });
         Some((stream::iter(events.collect::<Vec<_>>()), (node, next)))
     });
-    Ok(Box::pin(portions.flatten()))
+    Ok(Box::pin(batches.flatten()))
 }

@@ -16,7 +16,7 @@ use super::mutation::{propose, request_id};
 use super::{Caller, Error, Node};
 
 /// Members in one entry. Even with the longest names, this is far below the size limit of an entry.
-const SHOWN_MAX: usize = 1024;
+const MEMBERS_PER_ENTRY: usize = 1024;
 
 impl<E: Environment> Node<E> {
     /// Returns the authority that signs, as far as this controller has applied the log.
@@ -39,7 +39,7 @@ impl<E: Environment> Node<E> {
                 if *own.peer() == peer { Some(own.bearer()) } else { shown.get(&peer).map(|last| &last.bearer) };
             bearer.is_some_and(|bearer| bearer.as_of >= begun)
         });
-        for members in members.chunks(SHOWN_MAX) {
+        for members in members.chunks(MEMBERS_PER_ENTRY) {
             let change = Change::Authority(AuthorityStep::Shown { begun, members: members.into() });
             replica.propose(Actor::Controller(replica.id()), None, change).await?;
         }
@@ -76,7 +76,7 @@ pub async fn rotate<E: Environment>(
         let reply = first.reply?;
         return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
     }
-    step(node, by, request.mutation.as_ref(), beginning(node, request.brought)?).await
+    step(node, by, request.mutation.as_ref(), begin_rotation(node, request.brought)?).await
 }
 
 /// Ends a rotation by retiring the old CA.
@@ -92,7 +92,10 @@ pub async fn retire<E: Environment>(
 }
 
 /// Returns the change that lets the next authority sign.
-pub(super) fn beginning<E: Environment>(node: &Node<E>, brought: Option<pb::ClearAuthority>) -> Result<Change, Error> {
+pub(super) fn begin_rotation<E: Environment>(
+    node: &Node<E>,
+    brought: Option<pb::ClearAuthority>,
+) -> Result<Change, Error> {
     let unusable = |error: authority::Error| Error::InvalidArgument(error.to_string());
     let now = SystemTime::now();
     let next = match brought {

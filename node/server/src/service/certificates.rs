@@ -31,7 +31,7 @@ pub async fn list<E: Environment>(
         let agents = state.hosts().map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));
         people.chain(controllers).chain(agents).collect()
     });
-    let said = Arc::clone(&node.register.said().borrow());
+    let revocations = Arc::clone(&node.register.said().borrow());
     let mut shown = node.register.shown();
     let own = node.identity.get();
     shown.insert(own.peer().clone(), Shown { bearer: own.bearer().clone(), at: SystemTime::now() });
@@ -42,7 +42,7 @@ pub async fn list<E: Environment>(
     let report = |(of, joined): (Actor, bool)| {
         let last = shown.get(&Peer::from(of.clone()));
         let refused =
-            last.is_some_and(|last| said.get(&of).is_some_and(|row| row.refusal(last.bearer.as_of).is_some()));
+            last.is_some_and(|last| revocations.get(&of).is_some_and(|row| row.refusal(last.bearer.as_of).is_some()));
         pb::CertificateReport {
             of: Some(of.into()),
             joined,

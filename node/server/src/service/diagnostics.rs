@@ -11,7 +11,7 @@ use quorumfence_raft::{Clock, Peer};
 use super::{Caller, Error, Node, hosts};
 
 /// A member that does not answer in this time counts as silent.
-const PATIENCE: Duration = Duration::from_secs(2);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns this controller's clock, its contact with the other members and its view of the hosts.
 pub async fn collect<E: Environment>(
@@ -37,7 +37,7 @@ pub async fn collect<E: Environment>(
 }
 
 async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
-    let kind = match node.controller.replica().reach(peer, PATIENCE).await {
+    let kind = match node.controller.replica().reach(peer, CONTACT_TIMEOUT).await {
         Ok(time) => Kind::AnsweredAfterMs(time.0),
         Err(error) => Kind::Silent(error.to_string()),
     };

@@ -19,7 +19,7 @@ pub async fn run<E: Environment>(
     let by = caller.authorize_change()?;
     node.leader_read_barrier(false).await?;
     let known = Version(request.known_version);
-    let mut reply = of_wish(node, by, request.wish).await?;
+    let mut reply = dispatch(node, by, request.wish).await?;
     // An older client fails on an event that it cannot read.
     let is_known = |event: &pb::Event| Event::try_from(event.clone()).is_ok_and(|event| event.is_known_in(known));
     reply.events.retain(is_known);
@@ -27,20 +27,20 @@ pub async fn run<E: Environment>(
     Ok(reply)
 }
 
-async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Error> {
+async fn dispatch<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) -> Result<pb::ForeseeReply, Error> {
     let change: Change = match wish {
         Some(Wish::Change(change)) => change.try_into()?,
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
-        Some(Wish::Request(name)) => return unanswered(node, RequestId(convert::uuid(name, "request")?)),
+        Some(Wish::Request(name)) => return check_unused_id(node, RequestId(convert::uuid(name, "request")?)),
         Some(Wish::HostCredentials(request)) => enrolment::login_change(node, request).await?,
-        Some(Wish::AuthorityRotate(request)) => authority::beginning(node, request.brought)?,
-        Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::foresee(node, by, wish).await,
+        Some(Wish::AuthorityRotate(request)) => authority::begin_rotation(node, request.brought)?,
+        Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::dry_run(node, by, wish).await,
         Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {
             Some(to) => Change::ClusterUpgrade { to },
             None => return Ok(pb::ForeseeReply::default()),
         },
         Some(Wish::LeaderTransfer(pb::LeaderTransferRequest { wish: Some(wish), .. })) => {
-            return members::foresee_transfer(node, wish).await;
+            return members::dry_run_transfer(node, wish).await;
         }
         Some(Wish::Member(pb::MemberWish { wish: None }) | Wish::LeaderTransfer(_)) | None => {
             return Err(Error::missing_field("wish"));
@@ -57,11 +57,11 @@ async fn of_wish<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>) 
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }
-    told(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
+    evaluate(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
 }
 
 /// Refuses a request id that was used before, and reports its outcome.
-fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Error> {
+fn check_unused_id<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::ForeseeReply, Error> {
     let Some(first) = node.controller.replica().read(|state| state.answered(&request).cloned()) else {
         return Ok(pb::ForeseeReply::default());
     };
@@ -74,19 +74,19 @@ fn unanswered<E: Environment>(node: &Node<E>, request: RequestId) -> Result<pb::
 }
 
 /// Runs a dry run on the blocking pool, because it can be slow.
-pub(super) async fn told<E: Environment>(
+pub(super) async fn evaluate<E: Environment>(
     node: &Node<E>,
     steps: Vec<String>,
-    look: impl FnOnce(&Controller<E>) -> Result<Foresight, Rejected> + Send + 'static,
+    run: impl FnOnce(&Controller<E>) -> Result<Foresight, Rejected> + Send + 'static,
 ) -> Result<pb::ForeseeReply, Error> {
     let controller = node.controller.clone();
-    let foreseen = E::Runtime::spawn_blocking(move || look(&controller)).await;
-    let foreseen = foreseen.map_err(|error| Error::Internal(error.to_string()))?;
-    let foresight = foreseen?;
+    let result = E::Runtime::spawn_blocking(move || run(&controller)).await;
+    let result = result.map_err(|error| Error::Internal(error.to_string()))?;
+    let outcome = result?;
     Ok(pb::ForeseeReply {
-        events: foresight.events.into_iter().map(Into::into).collect(),
-        next: foresight.next.into_iter().map(Into::into).collect(),
+        events: outcome.events.into_iter().map(Into::into).collect(),
+        next: outcome.next.into_iter().map(Into::into).collect(),
         steps,
-        arm_effects: foresight.arm_effects,
+        arm_effects: outcome.arm_effects,
     })
 }

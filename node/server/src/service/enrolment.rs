@@ -27,13 +27,13 @@ use super::{Caller, Error, Node, hosts};
 use crate::production::probes::{Probe, ProbeError};
 
 /// Time for one attempt at a new probe.
-const PROBE_LIMIT: Duration = Duration::from_millis(1500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Time for one BMC to be found, logged in to and read: some take seconds for each suite that they lack.
-const ENROL_LIMIT: Duration = Duration::from_secs(8);
+const ENROL_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// Time to find a BMC's address by its name.
-const RESOLVE_LIMIT: Duration = Duration::from_secs(3);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Devices in one request; the state machine has a limit of its own.
 const DEVICES_MAX: usize = 64;
@@ -56,10 +56,10 @@ pub async fn enrol<E: Environment>(
     }
     let edit = checked(node, request).await?;
     // The checks take seconds, so the merge uses what the host has now, and this controller merges one change at a time.
-    let _turn = if current(node, &edit.host).is_some() {
-        let turn = node.settings_turn.lock().await;
+    let _guard = if current(node, &edit.host).is_some() {
+        let guard = node.settings_turn.lock().await;
         replica.linearizable().await?;
-        Some(turn)
+        Some(guard)
     } else {
         None
     };
@@ -106,7 +106,7 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) 
     for level in request.levels {
         let mut devices = Vec::with_capacity(level.devices.len());
         for device in level.devices {
-            devices.push(learn(node, &edit.host, machine, device).await?);
+            devices.push(verify_device(node, &edit.host, machine, device).await?);
         }
         edit.levels.push(Level { devices });
     }
@@ -116,10 +116,10 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) 
 /// Refuses probes that get no answer: they would not protect the host from a power-off.
 async fn try_probes<E: Environment>(node: &Node<E>, probes: Vec<(String, Probe)>) -> Result<(), Error> {
     let tried = probes.into_iter().map(|(name, probe)| async move {
-        let mut result = probe.send(PROBE_LIMIT).await;
+        let mut result = probe.send(PROBE_TIMEOUT).await;
         // One lost packet is no reason to refuse.
         if matches!(result, Err(ProbeError::Silent(_))) {
-            result = probe.send(PROBE_LIMIT).await;
+            result = probe.send(PROBE_TIMEOUT).await;
         }
         result.err().map(|error| format!("{name}: {error}"))
     });
@@ -144,7 +144,7 @@ pub async fn change_login<E: Environment>(
     let mutation = request.mutation.take();
     request_id(mutation.as_ref())?;
     let change = login_change(node, request).await?;
-    let _turn = node.settings_turn.lock().await;
+    let _guard = node.settings_turn.lock().await;
     propose(node, by, mutation.as_ref(), change).await
 }
 
@@ -165,7 +165,7 @@ pub(super) async fn login_change<E: Environment>(
         let devices: Vec<Device> = levels.flat_map(|level| &level.devices).cloned().collect();
         Ok::<_, Error>((devices, state.machine(host)))
     })?;
-    let known = only(&host, &devices, wanted.as_deref())?;
+    let known = select_device(&host, &devices, wanted.as_deref())?;
     let clear = pb::ClearDevice {
         driver: pb::Driver::from(known.driver).into(),
         address: known.address.clone(),
@@ -173,19 +173,19 @@ pub(super) async fn login_change<E: Environment>(
         password: request.password,
     };
     let Device { address, user, sealed_password, suite, .. } =
-        learn(node, &host, machine.or(known.identity), clear).await?;
+        verify_device(node, &host, machine.or(known.identity), clear).await?;
     Ok(Change::DeviceCredentials { host, address, user, sealed_password, suite })
 }
 
 /// Returns the device at an address; without one, the only device.
-fn only<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Result<&'a Device, Error> {
+fn select_device<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Result<&'a Device, Error> {
     let mut found = devices.iter().filter(|device| wanted.is_none_or(|wanted| wanted == device.address));
     // One device may be in several levels.
     if let Some(device) = found.next().filter(|device| found.all(|other| other.address == device.address)) {
         return Ok(device);
     }
     let known: BTreeSet<&str> = devices.iter().map(|device| device.address.as_str()).collect();
-    let words = if known.is_empty() {
+    let message = if known.is_empty() {
         format!("host {host} has no fencing device, so nothing was changed; give it one with 'quorumfence host enrol'")
     } else {
         let known: Vec<&str> = known.into_iter().collect();
@@ -194,10 +194,10 @@ fn only<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Resul
             known.join(", ")
         )
     };
-    Err(Error::FailedPrecondition(words))
+    Err(Error::FailedPrecondition(message))
 }
 
-async fn learn<E: Environment>(
+async fn verify_device<E: Environment>(
     node: &Node<E>,
     host: &HostId,
     machine: Option<SystemUuid>,
@@ -216,7 +216,7 @@ async fn learn<E: Environment>(
     let password = Secret::new(clear.password.into_bytes());
     let access = DeviceAccess { address, user: clear.user.clone(), password: password.clone(), kg: None, suite: None };
     let bmc = Bmc::new(access).map_err(|error| Error::InvalidArgument(error.to_string()))?;
-    let learnt = answered(&clear.address, &clear.user, bmc.enrol(ENROL_LIMIT).await)?;
+    let learnt = answered(&clear.address, &clear.user, bmc.enrol(ENROL_TIMEOUT).await)?;
     if let (Some(found), Some(machine)) = (learnt.identity, machine)
         && !same_machine(found, machine)
     {
@@ -238,7 +238,7 @@ async fn learn<E: Environment>(
 
 /// Resolves the address once. The log stores the IP address, so a DNS change cannot redirect a fence.
 async fn resolve(address: &str) -> Result<SocketAddr, Error> {
-    let found = tokio::time::timeout(RESOLVE_LIMIT, tokio::net::lookup_host(address)).await;
+    let found = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(address)).await;
     let first = found.ok().and_then(Result::ok).and_then(|mut addresses| addresses.next());
     first.ok_or_else(|| {
         Error::FailedPrecondition(format!(
@@ -248,7 +248,7 @@ async fn resolve(address: &str) -> Result<SocketAddr, Error> {
 }
 
 fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Result<ipmi::Enrolment, Error> {
-    let words = match learnt {
+    let message = match learnt {
         Outcome::Observed(learnt) => return Ok(learnt),
         Outcome::Refused(Refusal::Credentials) => format!(
             "the BMC at {address} refused user {user}, so nothing was changed; correct the name or the password file. \
@@ -263,7 +263,7 @@ fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Resu
             format!("the BMC at {address} gave no clear answer: {why}; nothing was changed, try again")
         }
     };
-    Err(Error::FailedPrecondition(words))
+    Err(Error::FailedPrecondition(message))
 }
 
 fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {

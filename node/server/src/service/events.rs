@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::{Caller, Error, Node};
 
 /// Events that are copied out of the state at once.
-const PORTION: usize = 256;
+const BATCH_SIZE: usize = 256;
 
 /// Returns the events from number `from` on; with `follow`, later ones as they happen until the caller goes.
 pub async fn list<E: Environment>(
@@ -31,7 +31,7 @@ pub async fn list<E: Environment>(
         follow,
         known: Version(known_version),
         next: from,
-        portion: VecDeque::new(),
+        batch: VecDeque::new(),
     };
     Ok(Box::pin(stream::unfold(reader, |mut reader| async move {
         let record = reader.next().await?;
@@ -45,13 +45,13 @@ struct Reader<E: Environment> {
     follow: bool,
     known: Version,
     next: u64,
-    portion: VecDeque<EventRecord>,
+    batch: VecDeque<EventRecord>,
 }
 
 impl<E: Environment> Reader<E> {
     async fn next(&mut self) -> Option<EventRecord> {
         loop {
-            while let Some(record) = self.portion.pop_front() {
+            while let Some(record) = self.batch.pop_front() {
                 self.next = record.sequence + 1;
                 if record.event.is_known_in(self.known) {
                     return Some(record);
@@ -60,9 +60,9 @@ impl<E: Environment> Reader<E> {
             // Marked as seen before the read, so that a later event wakes the wait below.
             self.newest.borrow_and_update();
             let first = self.next;
-            let portion = |state: &State| state.events_from(first).take(PORTION).cloned().collect();
-            self.portion = self.node.controller.replica().read(portion);
-            if self.portion.is_empty() {
+            let batch = |state: &State| state.events_from(first).take(BATCH_SIZE).cloned().collect();
+            self.batch = self.node.controller.replica().read(batch);
+            if self.batch.is_empty() {
                 if !self.follow {
                     return None;
                 }

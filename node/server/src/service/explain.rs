@@ -31,7 +31,7 @@ pub async fn show<E: Environment>(
         Some(row) => InstanceId(convert::uuid(row.id.clone(), "instance")?).to_string(),
         None => host.to_string(),
     };
-    let mut events = node.controller.replica().read(|state| named(state, &needle));
+    let mut events = node.controller.replica().read(|state| events_naming(state, &needle));
     events.retain(|record| record.event.is_known_in(Version(request.known_version)));
     Ok(pb::ExplainReply {
         host: Some(hosts::report(node, found)),
@@ -42,14 +42,14 @@ pub async fn show<E: Environment>(
 }
 
 /// Returns the newest kept events that name a host or an instance, oldest first.
-fn named(state: &State, name: &str) -> Vec<EventRecord> {
+fn events_naming(state: &State, name: &str) -> Vec<EventRecord> {
     let names = |record: &&EventRecord| {
-        let words = record.event.to_string();
-        words
+        let description = record.event.to_string();
+        description
             .split(|letter: char| !(letter.is_ascii_alphanumeric() || "-_.".contains(letter)))
             .any(|word| word.trim_end_matches('.') == name)
     };
-    let mut named: Vec<EventRecord> = state.events_from(0).filter(names).cloned().collect();
-    named.drain(..named.len().saturating_sub(EVENTS_MAX));
-    named
+    let mut events_naming: Vec<EventRecord> = state.events_from(0).filter(names).cloned().collect();
+    events_naming.drain(..events_naming.len().saturating_sub(EVENTS_MAX));
+    events_naming
 }

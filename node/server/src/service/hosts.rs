@@ -33,14 +33,15 @@ pub async fn list<E: Environment>(
 }
 
 pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
-    let (report, mut sights, now) = (reasons(node), node.controller.sights(), Now::at(node));
+    let (report, mut health_by_host, now) = (reasons(node), node.controller.sights(), Now::at(node));
     let (hosts, mut found) = node.controller.replica().read(|state| {
         let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host))).collect();
-        (hosts, problems::of_all(state, &sights, now))
+        (hosts, problems::of_all(state, &health_by_host, now))
     });
     let reports = hosts.into_iter().map(|(host, fence)| {
-        let (sight, found) = (sights.remove(&host.id).unwrap_or_default(), found.remove(&host.id).unwrap_or_default());
-        host_report(host, &sight, &report, &found, fence)
+        let (health, found) =
+            (health_by_host.remove(&host.id).unwrap_or_default(), found.remove(&host.id).unwrap_or_default());
+        host_report(host, &health, &report, &found, fence)
     });
     reports.collect()
 }
@@ -67,11 +68,11 @@ pub async fn show<E: Environment>(
 
 /// Returns a host with its reasons and what this controller sees of it.
 pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostReport {
-    let sight = node.controller.sight(&host.id);
+    let health = node.controller.sight(&host.id);
     let now = Now::at(node);
-    let read = |state: &State| (problems::of_host(state, &host, &sight, now), FenceFacts::of(state, &host));
+    let read = |state: &State| (problems::of_host(state, &host, &health, now), FenceFacts::of(state, &host));
     let (found, fence) = node.controller.replica().read(read);
-    host_report(host, &sight, &reasons(node), &found, fence)
+    host_report(host, &health, &reasons(node), &found, fence)
 }
 
 /// Returns the host, or an error if it is unknown.
@@ -121,22 +122,22 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     })
 }
 
-fn host_report(host: Host, sight: &Glimpse, report: &Report, found: &[Problem], fence: FenceFacts) -> pb::HostReport {
+fn host_report(host: Host, health: &Glimpse, report: &Report, found: &[Problem], fence: FenceFacts) -> pb::HostReport {
     let reasons = report.hosts.get(&host.id).cloned().unwrap_or_default();
     pb::HostReport {
-        hypervisor_down: sight.hypervisor_down && host.up_boot().is_some(),
+        hypervisor_down: health.hypervisor_down && host.up_boot().is_some(),
         problems: found.iter().map(|problem| problem.message(&host.id)).collect(),
-        probes: problems::probes(&host, sight).map(probe).collect(),
+        probes: problems::probes(&host, health).map(probe).collect(),
         paused_fence: fence.paused,
         bounds: fence.bounds,
         host: Some(host.into()),
         reasons: reasons.into_iter().map(Into::into).collect(),
-        heartbeat_age_ms: sight.heartbeat_age.map(|age| age.0),
-        lease_left_ms: sight.lease_left.map(|left| left.0),
-        attending: sight.attending,
-        laboratory: sight.laboratory,
-        autostarts: sight.autostarts,
-        readiness: sight.readiness.as_ref().map(|readiness| pb::Readiness {
+        heartbeat_age_ms: health.heartbeat_age.map(|age| age.0),
+        lease_left_ms: health.lease_left.map(|left| left.0),
+        attending: health.attending,
+        laboratory: health.laboratory,
+        autostarts: health.autostarts,
+        readiness: health.readiness.as_ref().map(|readiness| pb::Readiness {
             at_ms: readiness.at.0,
             fenceable_at_ms: readiness.fenceable_at.map(|at| at.0),
             devices: readiness.outcomes.iter().map(reading).collect(),
@@ -165,7 +166,7 @@ fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {
     pb::OwnedInstance {
         id: instance.id.0.to_vec(),
         name: instance.name.clone(),
-        state: pb::InstanceState::from(instances::shown_state(instance, presence)).into(),
+        state: pb::InstanceState::from(instances::reported_state(instance, presence)).into(),
         presence: pb::Presence::from(presence).into(),
         ha_enabled: instance.ha_enabled,
         recovery: instance.recovery.clone().map(Into::into),

@@ -11,7 +11,7 @@ use super::mutation::request_id;
 use super::{Error, Node};
 
 /// The record to commit for one request.
-pub(super) struct Receipt<'a, E: Environment> {
+pub(super) struct IdempotencyRecord<'a, E: Environment> {
     node: &'a Node<E>,
     by: Actor,
     request: RequestId,
@@ -19,7 +19,7 @@ pub(super) struct Receipt<'a, E: Environment> {
     wish: String,
 }
 
-impl<'a, E: Environment> Receipt<'a, E> {
+impl<'a, E: Environment> IdempotencyRecord<'a, E> {
     pub(super) fn new(
         node: &'a Node<E>,
         by: Actor,
@@ -40,7 +40,7 @@ impl<'a, E: Environment> Receipt<'a, E> {
         if leadership.lead_term.is_none() {
             return Err(Error::NotLeader(leadership.leader));
         }
-        if let Some(at) = self.earlier()? {
+        if let Some(at) = self.previous_result()? {
             return Ok(pb::MutationReply { at: at.0, reply: Some(Reply::Done.into()) });
         }
         let reply = change.await?;
@@ -49,7 +49,7 @@ impl<'a, E: Environment> Receipt<'a, E> {
     }
 
     /// Returns the entry that answered this request before, or fails as that did.
-    pub(super) fn earlier(&self) -> Result<Option<LogIndex>, Error> {
+    pub(super) fn previous_result(&self) -> Result<Option<LogIndex>, Error> {
         let first = self.node.controller.replica().read(|state| state.answered(&self.request).cloned());
         first.map(|first| first.reply.map(|_| first.at).map_err(Error::Rejected)).transpose()
     }

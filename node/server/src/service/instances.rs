@@ -32,7 +32,7 @@ pub async fn list<E: Environment>(
     let rows = |state: &State| state.instances().map(|row| (row.clone(), presence(state, &down, row))).collect();
     let rows: Vec<_> = node.controller.replica().read(rows);
     let key = node.cluster_key.clone();
-    Ok(Box::pin(stream::iter(rows.into_iter().map(move |(row, presence)| shown(&key, row, presence)))))
+    Ok(Box::pin(stream::iter(rows.into_iter().map(move |(row, presence)| redacted(&key, row, presence)))))
 }
 
 /// Returns an instance, by UUID or name.
@@ -75,7 +75,7 @@ pub(super) fn report<E: Environment>(node: &Node<E>, request: &pb::InstanceReque
     let down = node.controller.hypervisors_down();
     let found = |state: &State| find(state, request).map(|row| (row.clone(), presence(state, &down, row)));
     let (row, presence) = node.controller.replica().read(found)?;
-    Ok(shown(&node.cluster_key, row, presence))
+    Ok(redacted(&node.cluster_key, row, presence))
 }
 
 /// Returns an instance with its whole definition.
@@ -138,15 +138,15 @@ pub(super) fn presence(state: &State, down: &BTreeSet<HostId>, row: &Instance) -
 }
 
 /// Returns the state to report, so that a client unaware of `presence` never shows a down guest as running.
-pub(super) fn shown_state(row: &Instance, presence: Presence) -> InstanceState {
+pub(super) fn reported_state(row: &Instance, presence: Presence) -> InstanceState {
     if presence == Presence::Down { InstanceState::Crashed } else { row.state }
 }
 
 /// Returns an instance without the passwords in its definition, or without a definition if that cannot be read.
-fn shown(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
+fn redacted(key: &ClusterKey, row: Instance, presence: Presence) -> pb::Instance {
     let opened = key.open_definition(row.id, &row.definition);
     let definition = opened.ok().and_then(|xml| definition::without_passwords(&xml).ok()).unwrap_or_default();
-    let row = Instance { definition: definition.into(), state: shown_state(&row, presence), ..row };
+    let row = Instance { definition: definition.into(), state: reported_state(&row, presence), ..row };
     pb::Instance { presence: pb::Presence::from(presence).into(), ..row.into() }
 }
 
@@ -213,10 +213,10 @@ pub async fn drain_plan<E: Environment>(
     let host: HostId = convert::name(request.host, "host")?;
     let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
     let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
-    let sights = node.controller.sights();
-    let trouble = |id: &HostId| match sights.get(id).filter(|sight| sight.attending) {
+    let health_by_host = node.controller.sights();
+    let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.attending) {
         None => Some("has an agent that is not connected"),
-        Some(sight) => sight.hypervisor_down.then_some("has a hypervisor that does not answer"),
+        Some(health) => health.hypervisor_down.then_some("has a hypervisor that does not answer"),
     };
     let excluded = |id: &HostId| {
         if targets.is_empty() || targets.contains(id) { trouble(id) } else { Some("is not a chosen target") }

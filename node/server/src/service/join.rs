@@ -14,7 +14,7 @@ use tokio::sync::Semaphore;
 use super::{Error, Node};
 
 /// Concurrent joins. Others wait, so that unauthenticated peers cannot crowd out the log's other work.
-const JOINS_AT_ONCE: usize = 4;
+const CONCURRENT_JOINS_MAX: usize = 4;
 
 /// Limits the joins in progress. A controller has one.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub struct JoinLimiter(Semaphore);
 
 impl Default for JoinLimiter {
     fn default() -> Self {
-        Self(Semaphore::new(JOINS_AT_ONCE))
+        Self(Semaphore::new(CONCURRENT_JOINS_MAX))
     }
 }
 
@@ -49,7 +49,7 @@ pub async fn join<E: Environment>(
     convert::uuid(request.request.clone(), "request")?;
     let bound = bound_request(&request);
     let replica = node.controller.replica();
-    let _turn = limiter.0.acquire().await.expect("nobody closes the semaphore");
+    let _permit = limiter.0.acquire().await.expect("nobody closes the semaphore");
     let known = replica.linearizable().await?;
     let first = replica.read(|state| state.answered(&bound).map(|stored| (stored.at, stored.reply.clone())));
     let is_repeated = first.is_some();
@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_by_the_same_name_for_something_else_is_another_request() {
+    fn the_request_id_depends_on_the_host_and_the_key() {
         let agent = |host: &str| Some(pb::Joiner { kind: Some(pb::joiner::Kind::Agent(host.into())) });
         let first = pb::JoinRequest {
             request: vec![1; 16],

@@ -45,9 +45,9 @@ pub async fn confirm_dead<E: Environment>(
     let by = caller.authorize_change()?;
     let reason = reason(request.mutation.as_ref())?;
     let host: HostId = convert::name(request.host, "host")?;
-    let said = request.boot.map(|boot| convert::uuid(boot, "boot")).transpose()?.map(BootId);
+    let given = request.boot.map(|boot| convert::uuid(boot, "boot")).transpose()?.map(BootId);
     let known = || node.controller.replica().read(|state| state.host(&host)?.agent.as_ref().map(|agent| agent.boot));
-    let boot = said.or_else(known);
+    let boot = given.or_else(known);
     let change = Change::HostConfirmDead { host, reason, boot };
     propose(node, by, request.mutation.as_ref(), change).await
 }

@@ -11,8 +11,8 @@ use quorumfence_proto::pb::member_wish;
 use quorumfence_raft::{MembershipError, Peer, Status as RaftStatus, VoteChange};
 use tokio::time::{Instant, sleep};
 
-use super::dry_run::told;
-use super::idempotency::Receipt;
+use super::dry_run::evaluate;
+use super::idempotency::IdempotencyRecord;
 use super::mutation::{propose, record_reason};
 use super::{Caller, Error, Node};
 
@@ -81,7 +81,7 @@ pub async fn replace<E: Environment>(
 /// Returns every controller that joined, with its Raft role.
 pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     let replica = node.controller.replica();
-    let seen = Seen {
+    let view = MembershipView {
         raft: replica.status(),
         answering: replica.answering(),
         answered: replica.answered(),
@@ -90,21 +90,21 @@ pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::Member> {
     let joined = |row: &Controller| (row.id, row.address.clone());
     let mut all: BTreeMap<ControllerId, String> = replica.read(|state| state.controllers().map(joined).collect());
     // A removal that was interrupted must show.
-    let members = seen.raft.voters.iter().chain(&seen.raft.learners);
+    let members = view.raft.voters.iter().chain(&view.raft.learners);
     all.extend(members.map(|peer| (peer.id, peer.address.clone())));
-    all.into_iter().map(|(id, address)| member(&seen, Peer { id, address })).collect()
+    all.into_iter().map(|(id, address)| member(&view, Peer { id, address })).collect()
 }
 
 /// This controller's view of the members. A follower knows only who votes and who leads.
-struct Seen {
+struct MembershipView {
     raft: RaftStatus,
     answering: BTreeSet<ControllerId>,
     answered: BTreeMap<ControllerId, Millis>,
     quorum_silence: Option<Duration>,
 }
 
-fn member(seen: &Seen, controller: Peer) -> pb::Member {
-    let Seen { raft, answering, answered, quorum_silence } = seen;
+fn member(view: &MembershipView, controller: Peer) -> pb::Member {
+    let MembershipView { raft, answering, answered, quorum_silence } = view;
     let id = controller.id;
     let is_among = |peers: &[Peer]| peers.iter().any(|peer| peer.id == id);
     let role = if is_among(&raft.voters) {
@@ -114,19 +114,19 @@ fn member(seen: &Seen, controller: Peer) -> pb::Member {
     } else {
         pb::MemberRole::Outside
     };
-    let told = pb::Member {
+    let base = pb::Member {
         leader: raft.leader.as_ref().is_some_and(|leader| leader.id == id),
         peer: Some(pb::Peer { id: id.0, address: controller.address }),
         role: role.into(),
         ..Default::default()
     };
     if !raft.leads || role == pb::MemberRole::Outside {
-        return told;
+        return base;
     }
     if id == raft.id {
         let answered_ms = quorum_silence.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
         let matched = raft.last_log.map(|last| last.0);
-        return pb::Member { matched, behind: Some(0), answers: Some(true), answered_ms, ..told };
+        return pb::Member { matched, behind: Some(0), answers: Some(true), answered_ms, ..base };
     }
     let follower = raft.followers.get(&id);
     pb::Member {
@@ -137,7 +137,7 @@ fn member(seen: &Seen, controller: Peer) -> pb::Member {
             .map(|sent| pb::SnapshotSent { bytes: sent.bytes, of_bytes: sent.of }),
         answers: Some(answering.contains(&id)),
         answered_ms: answered.get(&id).map(|age| age.0),
-        ..told
+        ..base
     }
 }
 
@@ -151,22 +151,22 @@ async fn joined<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer
     });
     match joined {
         Some(Controller { address, .. }) => Ok(Peer { id, address }),
-        None => Err(if Some(id) <= last { retired(id) } else { stranger(id) }),
+        None => Err(if Some(id) <= last { retired(id) } else { not_joined(id) }),
     }
 }
 
 /// Returns a controller that joined, if it could follow the log.
-async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
+async fn compatible_peer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Peer, Error> {
     let replica = node.controller.replica();
     let peer = joined(node, id).await?;
     let (leads, in_force) = (replica.status().leads, replica.version());
     // A controller that does not answer learns the version from the log, and stops there if it does not support it.
     if leads
-        && let Ok(speaks) = replica.ask_version(&peer).await
-        && speaks < in_force
+        && let Ok(supported) = replica.ask_version(&peer).await
+        && supported < in_force
     {
         return Err(Error::FailedPrecondition(format!(
-            "{id} runs an older release, which speaks cluster version {speaks} at most, and version {in_force} is in force; \
+            "{id} runs an older release, which speaks cluster version {supported} at most, and version {in_force} is in force; \
              install the release there that the others run"
         )));
     }
@@ -175,11 +175,11 @@ async fn newcomer<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<Pe
 
 /// Makes a joined controller a learner; one that is a member already stays what it is.
 async fn add_learner<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Error> {
-    let peer = newcomer(node, id).await?;
+    let peer = compatible_peer(node, id).await?;
     done(node.controller.replica().add_learner(peer).await)
 }
 
-fn stranger(id: ControllerId) -> Error {
+fn not_joined(id: ControllerId) -> Error {
     Error::NotFound(format!("{id} has not joined; let it in with 'quorumfence token create --role controller'"))
 }
 
@@ -207,7 +207,7 @@ async fn await_first_answers<E: Environment>(node: &Node<E>) {
 async fn demote_voter<E: Environment>(node: &Node<E>, id: ControllerId) -> Result<pb::MutationReply, Error> {
     await_first_answers(node).await;
     match node.controller.replica().demote(id).await {
-        Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
+        Err(MembershipError::Leads(_)) => Err(hand_over_and_redirect(node, None).await),
         changed => done(changed),
     }
 }
@@ -220,7 +220,7 @@ async fn replace_voter<E: Environment>(
 ) -> Result<pb::MutationReply, Error> {
     await_first_answers(node).await;
     match node.controller.replica().replace(old, new).await {
-        Err(MembershipError::Leads(_)) => Err(succeeded(node, None).await),
+        Err(MembershipError::Leads(_)) => Err(hand_over_and_redirect(node, None).await),
         changed => done(changed),
     }
 }
@@ -235,29 +235,29 @@ pub async fn transfer<E: Environment>(
     let pb::LeaderTransferRequest { mutation, wish } = request;
     let wish = wish.ok_or_else(|| Error::missing_field("wish"))?;
     node.leader_read_barrier(false).await?;
-    let words = match wish {
+    let description = match wish {
         Wish::To(id) => format!("let {} lead", ControllerId(id)),
         Wish::AwayFrom(id) => format!("let another than {} lead", ControllerId(id)),
     };
-    let receipt = Receipt::new(node, by, mutation.as_ref(), words)?;
+    let record = IdempotencyRecord::new(node, by, mutation.as_ref(), description)?;
     let replica = node.controller.replica();
     let leadership = replica.leadership().borrow().clone();
     let leader = leadership.leader.as_ref().map(peer);
     let Some(term) = leadership.lead_term else { return Err(Error::NotLeader(leadership.leader)) };
     let me = replica.id().0;
     let reply = pb::LeaderTransferReply { leader, term: term.0 };
-    if receipt.earlier()?.is_some() {
+    if record.previous_result()?.is_some() {
         return Ok(reply);
     }
     match wish {
-        Wish::To(id) if id != me => Err(succeeded(node, Some(ControllerId(id))).await),
-        Wish::AwayFrom(id) if id == me => Err(succeeded(node, None).await),
-        Wish::To(_) | Wish::AwayFrom(_) => receipt.commit().await.map(|()| reply),
+        Wish::To(id) if id != me => Err(hand_over_and_redirect(node, Some(ControllerId(id))).await),
+        Wish::AwayFrom(id) if id == me => Err(hand_over_and_redirect(node, None).await),
+        Wish::To(_) | Wish::AwayFrom(_) => record.commit().await.map(|()| reply),
     }
 }
 
 /// Returns to whom this leader would hand over, or why it would not.
-pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Error> {
+pub(super) async fn dry_run_transfer<E: Environment>(node: &Node<E>, wish: Wish) -> Result<pb::ForeseeReply, Error> {
     await_first_answers(node).await;
     let replica = node.controller.replica();
     let me = replica.id();
@@ -271,7 +271,7 @@ pub(super) async fn foresee_transfer<E: Environment>(node: &Node<E>, wish: Wish)
 }
 
 /// Hands over the leadership. Returns the redirect to the successor, or why the handover failed.
-async fn succeeded<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Error {
+async fn hand_over_and_redirect<E: Environment>(node: &Node<E>, to: Option<ControllerId>) -> Error {
     await_first_answers(node).await;
     let replica = node.controller.replica();
     match replica.hand_over(to).await {
@@ -300,7 +300,7 @@ pub async fn remove<E: Environment>(
 }
 
 /// Returns what a change of the members would do, or why it would be refused.
-pub(super) async fn foresee<E: Environment>(
+pub(super) async fn dry_run<E: Environment>(
     node: &Node<E>,
     by: Actor,
     wish: member_wish::Wish,
@@ -317,7 +317,7 @@ pub(super) async fn foresee<E: Environment>(
         Wish::Add(id) => {
             let id = ControllerId(id);
             let is_member = is_among(&members.voters, id) || is_among(&members.learners, id);
-            let steps = if is_member { Vec::new() } else { vec![follows(newcomer(node, id).await?.id)] };
+            let steps = if is_member { Vec::new() } else { vec![learner_step(compatible_peer(node, id).await?.id)] };
             Ok(pb::ForeseeReply { steps, ..Default::default() })
         }
         Wish::Remove(id) => {
@@ -325,38 +325,41 @@ pub(super) async fn foresee<E: Environment>(
             if is_among(&members.voters, id) {
                 return Err(Error::from(MembershipError::StillVotes(id)));
             }
-            let leaves = is_among(&members.learners, id).then(|| stops(id));
+            let leaves = is_among(&members.learners, id).then(|| removal_step(id));
             let leaves = leaves.into_iter().collect();
-            told(node, leaves, move |controller| controller.foresee_members(by, None, Some(id))).await
+            evaluate(node, leaves, move |controller| controller.foresee_members(by, None, Some(id))).await
         }
-        Wish::Promote(id) => foresee_votes(node, by, VoteChange::Give(ControllerId(id))).await,
-        Wish::Demote(id) => foresee_votes(node, by, VoteChange::Take(ControllerId(id))).await,
+        Wish::Promote(id) => dry_run_votes(node, by, VoteChange::Give(ControllerId(id))).await,
+        Wish::Demote(id) => dry_run_votes(node, by, VoteChange::Take(ControllerId(id))).await,
         Wish::Replace(pb::MemberReplaceRequest { old, new, .. }) => {
             let (old, new) = (ControllerId(old), ControllerId(new));
             let last = replica.read(|state| state.cluster().map(|cluster| cluster.last_controller));
             if Some(old) > last {
-                return Err(stranger(old));
+                return Err(not_joined(old));
             }
             let is_learner = is_among(&members.learners, new);
             if !is_learner && !is_among(&members.voters, new) {
                 // It becomes a learner first, whether or not it then gets the vote.
-                let new = newcomer(node, new).await?.id;
+                let new = compatible_peer(node, new).await?.id;
                 let refused = match members.voters.as_slice() {
                     voters if !is_among(voters, old) => Some(MembershipError::NoVoteToGive { old, new }),
                     [_] => Some(MembershipError::LastVoter(old)),
                     _ => None,
                 };
-                return refused.map_or_else(|| Ok(later(old, new, vec![follows(new)])), |why| Err(Error::from(why)));
+                return refused.map_or_else(
+                    || Ok(deferred_replacement(old, new, vec![learner_step(new)])),
+                    |why| Err(Error::from(why)),
+                );
             }
             match replica.voters_after(VoteChange::Pass { old, new }) {
-                Err(MembershipError::NotCaughtUp { .. }) => Ok(later(old, new, Vec::new())),
-                _ => foresee_votes(node, by, VoteChange::Pass { old, new }).await,
+                Err(MembershipError::NotCaughtUp { .. }) => Ok(deferred_replacement(old, new, Vec::new())),
+                _ => dry_run_votes(node, by, VoteChange::Pass { old, new }).await,
             }
         }
     }
 }
 
-async fn foresee_votes<E: Environment>(
+async fn dry_run_votes<E: Environment>(
     node: &Node<E>,
     by: Actor,
     change: VoteChange,
@@ -377,24 +380,24 @@ async fn foresee_votes<E: Environment>(
         VoteChange::Pass { old, .. } => {
             let status = replica.status();
             let is_member = status.voters.iter().chain(&status.learners).any(|peer| peer.id == old);
-            steps.extend(is_member.then(|| stops(old)));
+            steps.extend(is_member.then(|| removal_step(old)));
             Some(old)
         }
     };
-    told(node, steps, move |controller| controller.foresee_members(by, voters.as_ref(), gone)).await
+    evaluate(node, steps, move |controller| controller.foresee_members(by, voters.as_ref(), gone)).await
 }
 
 /// What `member replace` does once the newcomer has caught up: by then others may vote and lead.
-fn later(old: ControllerId, new: ControllerId, mut steps: Vec<String>) -> pb::ForeseeReply {
+fn deferred_replacement(old: ControllerId, new: ControllerId, mut steps: Vec<String>) -> pb::ForeseeReply {
     steps.push(format!("once {new} has caught up, it votes in place of {old}, which leaves for good"));
     pb::ForeseeReply { steps, ..Default::default() }
 }
 
-fn follows(id: ControllerId) -> String {
+fn learner_step(id: ControllerId) -> String {
     format!("{id} follows the log as a learner")
 }
 
-fn stops(id: ControllerId) -> String {
+fn removal_step(id: ControllerId) -> String {
     format!("{id} stops receiving the log")
 }
 
@@ -412,7 +415,7 @@ async fn change_members<E: Environment>(
     change: impl Future<Output = Result<pb::MutationReply, Error>>,
 ) -> Result<pb::MutationReply, Error> {
     record_reason(node, &by, mutation, || wish.clone()).await?;
-    Receipt::new(node, by, mutation, wish)?.once(change).await
+    IdempotencyRecord::new(node, by, mutation, wish)?.once(change).await
 }
 
 /// Converts a Raft peer to its message.

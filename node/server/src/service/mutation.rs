@@ -71,8 +71,8 @@ pub(super) fn reason(mutation: Option<&pb::Mutation>) -> Result<String, Error> {
 pub(super) fn checked_reason(reason: &str) -> Result<String, Error> {
     let reason = reason.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        let words = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it stands in the history");
-        return Err(Error::InvalidArgument(words));
+        let message = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it stands in the history");
+        return Err(Error::InvalidArgument(message));
     }
     Ok(reason.into())
 }

@@ -50,11 +50,11 @@ pub struct Node<E: Environment> {
 impl<E: Environment> Node<E> {
     /// Waits until the state holds every change acknowledged before this call. Concurrent calls share a round.
     pub(super) async fn linearizable(&self) -> Result<LogIndex, ReadError> {
-        let question = || {
+        let read_index = || {
             let replica = self.controller.replica().clone();
             async move { replica.linearizable().await }.boxed()
         };
-        self.rounds.join(question).await
+        self.rounds.join(read_index).await
     }
 
     /// Makes the next read linearizable, unless the caller accepts this controller's `local` state.

@@ -28,7 +28,7 @@ const CONFIRM_DEAD: &str = "No fencing level has proven it off. Repair the devic
 
 /// A kind of problem, worst first.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Kind {
+pub(crate) enum ProblemKind {
     Condition(ConditionKind),
     Fenced,
     HypervisorDown,
@@ -37,7 +37,7 @@ pub(crate) enum Kind {
     NoFencingDevice,
 }
 
-impl Kind {
+impl ProblemKind {
     /// Returns its name in metrics and in JSON.
     pub(crate) fn name(self) -> &'static str {
         match self {
@@ -72,7 +72,7 @@ impl Kind {
 /// One problem of one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Problem {
-    pub(crate) kind: Kind,
+    pub(crate) kind: ProblemKind,
     pub(crate) lasted: Option<Millis>,
     pub(crate) needs_person: bool,
     /// What to do; `{host}` stands for the host's name.
@@ -110,20 +110,20 @@ impl Now {
     }
 }
 
-pub(crate) fn of_all(state: &State, sights: &BTreeMap<HostId, Glimpse>, now: Now) -> Problems {
+pub(crate) fn of_all(state: &State, health_by_host: &BTreeMap<HostId, Glimpse>, now: Now) -> Problems {
     let conditions = state.host_conditions(now.cluster).into_iter();
     let conditions: BTreeMap<&HostId, HostCondition> = conditions.map(|(host, found)| (&host.id, found)).collect();
     let unseen = Glimpse::default();
     let found = state.hosts().filter_map(|host| {
-        let sight = sights.get(&host.id).unwrap_or(&unseen);
-        let problems = find(state, host, conditions.get(&host.id).copied(), sight, now);
+        let health = health_by_host.get(&host.id).unwrap_or(&unseen);
+        let problems = find(state, host, conditions.get(&host.id).copied(), health, now);
         (!problems.is_empty()).then(|| (host.id.clone(), problems))
     });
     found.collect()
 }
 
-pub(crate) fn of_host(state: &State, host: &Host, sight: &Glimpse, now: Now) -> Vec<Problem> {
-    find(state, host, state.host_condition(host, now.cluster), sight, now)
+pub(crate) fn of_host(state: &State, host: &Host, health: &Glimpse, now: Now) -> Vec<Problem> {
+    find(state, host, state.host_condition(host, now.cluster), health, now)
 }
 
 /// Returns one group for each problem and advice, so the answer does not grow with the number of hosts.
@@ -145,10 +145,10 @@ pub(crate) fn grouped(problems: &Problems) -> Vec<pb::HostProblemGroup> {
     groups.collect()
 }
 
-fn find(state: &State, host: &Host, condition: Option<HostCondition>, sight: &Glimpse, now: Now) -> Vec<Problem> {
+fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &Glimpse, now: Now) -> Vec<Problem> {
     let Some(enrolment) = &host.enrolment else { return Vec::new() };
     let logged = condition.map(|condition| Problem {
-        kind: Kind::Condition(condition.kind),
+        kind: ProblemKind::Condition(condition.kind),
         lasted: Some(now.cluster.since(condition.since)),
         needs_person: condition.needs_person,
         advice: advice(state, host, condition),
@@ -164,29 +164,29 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, sight: &Gl
         problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice });
     };
     // Without heartbeats, the last reported hypervisor status is stale.
-    let is_heard = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
-    if let Some(lasted) = sight.hypervisor_down_for.filter(|_| is_heard) {
+    let has_heartbeats = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
+    if let Some(lasted) = health.hypervisor_down_for.filter(|_| has_heartbeats) {
         let advice = "Run 'virsh list' on {host}, and restart libvirtd if that fails.";
-        add(Kind::HypervisorDown, Some(lasted), lasted > HYPERVISOR_RESTART, advice);
+        add(ProblemKind::HypervisorDown, Some(lasted), lasted > HYPERVISOR_RESTART, advice);
     }
     if enrolment.levels.is_empty() {
         let advice = "Add one with 'quorumfence host enrol {host} --bmc ADDRESS --user USER --password-file FILE'.";
-        add(Kind::NoFencingDevice, None, false, advice);
-    } else if let Some(since) = sight.readiness.as_ref().and_then(|readiness| readiness.unfenceable_since) {
+        add(ProblemKind::NoFencingDevice, None, false, advice);
+    } else if let Some(since) = health.readiness.as_ref().and_then(|readiness| readiness.unfenceable_since) {
         let advice = "'quorumfence fence test {host}' shows what each device answers; repair it or the route to it.";
-        add(Kind::Unfenceable, Some(Millis(now.wall.0.saturating_sub(since.0))), true, advice);
+        add(ProblemKind::Unfenceable, Some(Millis(now.wall.0.saturating_sub(since.0))), true, advice);
     }
-    if probes(host, sight).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {
-        add(Kind::ProbesNotSent, None, true, "'quorumfence doctor' names the controllers and the cause.");
+    if probes(host, health).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {
+        add(ProblemKind::ProbesNotSent, None, true, "'quorumfence doctor' names the controllers and the cause.");
     }
     problems.sort_by_key(|problem| (!problem.needs_person, problem.kind));
     problems
 }
 
 /// Returns the last results of the probes that the host still has.
-pub(crate) fn probes<'a>(host: &'a Host, sight: &'a Glimpse) -> impl Iterator<Item = &'a (String, Outcome<bool>)> {
+pub(crate) fn probes<'a>(host: &'a Host, health: &'a Glimpse) -> impl Iterator<Item = &'a (String, Outcome<bool>)> {
     let enrolled = || host.enrolment.iter().flat_map(|enrolment| enrolment.pings().chain(enrolment.health_checks()));
-    sight.probes.iter().filter(move |(address, _)| enrolled().any(|known| known == address))
+    health.probes.iter().filter(move |(address, _)| enrolled().any(|known| known == address))
 }
 
 fn fenced(state: &State, host: &Host, now: Now) -> Option<Problem> {
@@ -210,7 +210,7 @@ fn fenced(state: &State, host: &Host, now: Now) -> Option<Problem> {
         };
         (!is_expected, advice)
     };
-    Some(Problem { kind: Kind::Fenced, lasted: Some(lasted), needs_person, advice })
+    Some(Problem { kind: ProblemKind::Fenced, lasted: Some(lasted), needs_person, advice })
 }
 
 fn advice(state: &State, host: &Host, condition: HostCondition) -> &'static str {

@@ -13,7 +13,7 @@ use quorumfence_raft::ReadError;
 use tokio::time::timeout;
 
 /// Longest wait for the previous round, which may hang on a lost leader.
-const TURN_WITHIN: Duration = Duration::from_millis(20);
+const PREVIOUS_ROUND_TIMEOUT: Duration = Duration::from_millis(20);
 
 type Confirmed = Result<LogIndex, ReadError>;
 type Round = WeakShared<BoxFuture<'static, Confirmed>>;
@@ -23,7 +23,7 @@ type Round = WeakShared<BoxFuture<'static, Confirmed>>;
 pub struct Rounds {
     /// The round that has not started yet. It lives as long as a read waits for it.
     next: Arc<Mutex<Option<Round>>>,
-    turn: Arc<tokio::sync::Mutex<()>>,
+    running: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl Rounds {
@@ -32,19 +32,19 @@ impl Rounds {
     /// The future from `read_index` MUST send nothing before it is polled.
     pub(crate) fn join(
         &self,
-        question: impl FnOnce() -> BoxFuture<'static, Confirmed>,
+        read_index: impl FnOnce() -> BoxFuture<'static, Confirmed>,
     ) -> impl Future<Output = Confirmed> {
         let mut open = lock(&self.next);
         if let Some(round) = open.as_ref().and_then(WeakShared::upgrade) {
             return round;
         }
-        let (next, turn, question) = (Arc::clone(&self.next), Arc::clone(&self.turn), question());
+        let (next, running, read_index) = (Arc::clone(&self.next), Arc::clone(&self.running), read_index());
         let round = async move {
-            let _turn = timeout(TURN_WITHIN, turn.lock()).await;
+            let _guard = timeout(PREVIOUS_ROUND_TIMEOUT, running.lock()).await;
             // Lets requests that have already arrived join this round.
             tokio::task::yield_now().await;
             *lock(&next) = None;
-            question.await
+            read_index.await
         };
         let round = round.boxed().shared();
         *open = round.downgrade();
@@ -69,7 +69,7 @@ mod tests {
     /// that answered it, and when.
     async fn answers(takes: u64, readers: &[(u64, u64)]) -> Vec<Option<(u64, u128)>> {
         let (rounds, asked, began) = (Rounds::default(), Arc::new(AtomicU64::new(0)), Instant::now());
-        let question = || {
+        let read_index = || {
             let asked = Arc::clone(&asked);
             let answer = async move {
                 let number = asked.fetch_add(1, Ordering::SeqCst) + 1;
@@ -80,25 +80,25 @@ mod tests {
         };
         let read = async |(comes, goes): (u64, u64)| {
             sleep(Duration::from_millis(comes)).await;
-            let answer = timeout(Duration::from_millis(goes - comes), rounds.join(question)).await.ok()?;
+            let answer = timeout(Duration::from_millis(goes - comes), rounds.join(read_index)).await.ok()?;
             Some((answer.expect("the quorum answers").0, began.elapsed().as_millis()))
         };
         join_all(readers.iter().copied().map(read)).await
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_comes_while_a_question_is_under_way_shares_the_next_one() {
+    async fn reads_that_arrive_during_a_round_share_the_next_one() {
         let readers = [0, 1, 9, 11, 50].map(|comes| (comes, 1000));
         assert_eq!(answers(10, &readers).await, [(1, 10), (2, 20), (2, 20), (3, 30), (4, 60)].map(Some));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_question_that_hangs_holds_the_next_one_up_for_a_moment_only() {
+    async fn a_hanging_round_delays_the_next_one_only_briefly() {
         assert_eq!(answers(500, &[(0, 1000), (5, 1000)]).await, [(1, 500), (2, 525)].map(Some));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn who_gives_up_takes_nobodys_answer_along() {
+    async fn a_cancelled_read_does_not_cancel_the_others() {
         assert_eq!(answers(10, &[(0, 99), (1, 15), (2, 99)]).await, [Some((1, 10)), None, Some((2, 20))]);
         assert_eq!(answers(10, &[(0, 5), (1, 2), (3, 99)]).await, [None, None, Some((2, 15))]);
     }

@@ -26,14 +26,14 @@ pub async fn set<E: Environment>(
     if leadership.lead_term.is_none() {
         return Err(Error::NotLeader(leadership.leader));
     }
-    let _turn = node.settings_turn.lock().await;
+    let _guard = node.settings_turn.lock().await;
     replica.linearizable().await?;
     let name = request_id(request.mutation.as_ref())?;
     let (in_force, is_repeated) = replica.read(|state| (state.settings(), state.answered(&name).is_some()));
     if in_force != from && !is_repeated {
-        let words = "the settings were changed by somebody else meanwhile, so nothing was changed; look at 'quorumfence \
+        let message = "the settings were changed by somebody else meanwhile, so nothing was changed; look at 'quorumfence \
                      settings show' and give the command again";
-        return Err(Error::Aborted(words.into()));
+        return Err(Error::Aborted(message.into()));
     }
     propose(node, by, request.mutation.as_ref(), change).await
 }

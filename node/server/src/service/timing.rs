@@ -22,7 +22,7 @@ pub fn list<E: Environment>(
     caller.authorize_read()?;
     let pb::MomentListRequest { from, follow } = request;
     let newest = node.controller.moments();
-    let reader = Reader { node: Arc::clone(node), newest, follow, next: from, portion: VecDeque::new() };
+    let reader = Reader { node: Arc::clone(node), newest, follow, next: from, batch: VecDeque::new() };
     Ok(Box::pin(stream::unfold(reader, |mut reader| async move { Some((to_wire(reader.next().await?), reader)) })))
 }
 
@@ -31,20 +31,20 @@ struct Reader<E: Environment> {
     newest: watch::Receiver<u64>,
     follow: bool,
     next: u64,
-    portion: VecDeque<Moment>,
+    batch: VecDeque<Moment>,
 }
 
 impl<E: Environment> Reader<E> {
     async fn next(&mut self) -> Option<Moment> {
         loop {
-            if let Some(moment) = self.portion.pop_front() {
+            if let Some(moment) = self.batch.pop_front() {
                 self.next = moment.sequence + 1;
                 return Some(moment);
             }
             // Marked as seen before the read, so that a later event wakes the wait below.
             self.newest.borrow_and_update();
-            self.portion = self.node.controller.moments_from(self.next).into();
-            if self.portion.is_empty() {
+            self.batch = self.node.controller.moments_from(self.next).into();
+            if self.batch.is_empty() {
                 if !self.follow {
                     return None;
                 }

@@ -25,14 +25,14 @@ pub async fn create<E: Environment>(
     if life == Millis::ZERO || life > LIFE_MAX || request.uses == 0 {
         return Err(Error::InvalidArgument("a join token lives from 1 ms to 366 days and has at least one use".into()));
     }
-    let (id, secret) = drawn(node, name);
+    let (id, secret) = derive_token(node, name);
     let secret_hash = SecretHash::of(&secret).0;
     let change = Change::JoinTokenCreate { id: id.clone(), secret_hash, role, life, uses: request.uses };
     let chosen = request.remembered_as.map(|name| convert::uuid(name, "remembered_as")).transpose()?.map(RequestId);
     let proposed = node.controller.replica().propose(by, chosen.or(Some(name)), change).await;
     let (at, _) = proposed?;
     if chosen.is_some() {
-        require_kept(node, secret_hash).await?;
+        require_stored(node, secret_hash).await?;
     }
     let ca_fingerprint = node.authority()?.fingerprint().0.to_vec();
     Ok(pb::TokenCreateReply { at: at.0, id: id.into(), secret, ca_fingerprint })
@@ -50,7 +50,7 @@ pub async fn revoke<E: Environment>(
 }
 
 /// Refuses to return a secret that was not stored: the result may be that of an earlier request with the same id.
-async fn require_kept<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Error> {
+async fn require_stored<E: Environment>(node: &Node<E>, secret_hash: [u8; 32]) -> Result<(), Error> {
     node.linearizable().await.map_err(|error| Error::OutcomeUnknown(error.to_string()))?;
     if node.controller.replica().read(|state| state.join_tokens().any(|token| token.secret_hash == secret_hash)) {
         return Ok(());
@@ -97,7 +97,7 @@ fn report(token: &JoinToken, clock: ClusterTime) -> pb::JoinTokenReport {
 /// Derives id and secret from the unguessable request id and the cluster key, which all controllers have.
 ///
 /// A retry at any controller therefore returns the token whose hash is in the log.
-fn drawn<E: Environment>(node: &Node<E>, request: RequestId) -> (JoinTokenId, String) {
+fn derive_token<E: Environment>(node: &Node<E>, request: RequestId) -> (JoinTokenId, String) {
     let part = |label: &[u8]| -> String {
         let mut hash = Sha256::new();
         hash.update(node.cluster_key.expose());

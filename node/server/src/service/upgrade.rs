@@ -4,7 +4,7 @@ use quorumfence_machine::{Change, Version};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 
-use super::idempotency::Receipt;
+use super::idempotency::IdempotencyRecord;
 use super::mutation::propose;
 use super::{Caller, Error, Node};
 
@@ -17,13 +17,14 @@ pub async fn upgrade<E: Environment>(
     let by = caller.authorize_change()?;
     node.leader_read_barrier(false).await?;
     let in_force = || pb::UpgradeReply { version: node.controller.replica().version().0, at: None };
-    let receipt = Receipt::new(node, by.clone(), Some(&request), "have the newest cluster version in force".into())?;
-    if receipt.earlier()?.is_some() {
+    let record =
+        IdempotencyRecord::new(node, by.clone(), Some(&request), "have the newest cluster version in force".into())?;
+    if record.previous_result()?.is_some() {
         return Ok(in_force());
     }
     let Some(to) = next(node).await? else {
         // Without a record, a retry after the next release would upgrade again, which cannot be undone.
-        return receipt.commit().await.map(|()| in_force());
+        return record.commit().await.map(|()| in_force());
     };
     let reply = propose(node, by, Some(&request), Change::ClusterUpgrade { to }).await?;
     Ok(pb::UpgradeReply { version: to.0, at: Some(reply.at) })
@@ -35,22 +36,22 @@ pub async fn upgrade<E: Environment>(
 /// does not understand.
 pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Version>, Error> {
     let replica = node.controller.replica();
-    let mut spoken = Vec::new();
+    let mut versions = Vec::new();
     for (id, answer) in replica.ask_versions().await {
-        spoken.push((answer.map_err(|why| Error::Aborted(format!(
+        versions.push((answer.map_err(|why| Error::Aborted(format!(
             "{id} does not answer, so nobody knows which cluster versions it speaks, and nothing was changed; start it, or take it \
              out with 'quorumfence member demote' and 'remove' ({why})"
         )))?, id));
     }
     let in_force = replica.version();
-    let to = spoken.iter().map(|(speaks, _)| *speaks).min().unwrap_or(in_force);
+    let to = versions.iter().map(|(supported, _)| *supported).min().unwrap_or(in_force);
     if to > in_force {
         return Ok(Some(to));
     }
-    if spoken.iter().all(|(speaks, _)| *speaks <= in_force) {
+    if versions.iter().all(|(supported, _)| *supported <= in_force) {
         return Ok(None);
     }
-    let older = spoken.iter().filter(|(speaks, _)| *speaks <= in_force).map(|(_, id)| id.to_string());
+    let older = versions.iter().filter(|(supported, _)| *supported <= in_force).map(|(_, id)| id.to_string());
     Err(Error::FailedPrecondition(format!(
         "an older release runs on {}, which speaks cluster version {in_force} at most, so nothing was changed; install the newest \
          one there first, one controller after the other",

@@ -17,7 +17,7 @@ use super::auth;
 use crate::service::Node;
 
 /// How often `Watch` checks for a change.
-const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reports this controller's readiness to cluster members.
 #[derive(Debug)]
@@ -37,9 +37,9 @@ impl<E: Environment> Health for HealthService<E> {
     async fn watch(&self, request: Request<HealthCheckRequest>) -> Result<Response<Self::WatchStream>, Status> {
         admit(&request)?;
         let node = Arc::clone(&self.node);
-        Ok(Response::new(Box::pin(stream::unfold((node, None), |(node, told)| async move {
-            let news = changed(&node, told).boxed().await;
-            Some((Ok(response(news)), (node, Some(news))))
+        Ok(Response::new(Box::pin(stream::unfold((node, None), |(node, last_sent)| async move {
+            let current = changed(&node, last_sent).boxed().await;
+            Some((Ok(response(current)), (node, Some(current))))
         }))))
     }
 }
@@ -59,13 +59,13 @@ async fn status<E: Environment>(node: &Node<E>) -> ServingStatus {
 }
 
 /// Waits until the status differs from the last one sent.
-async fn changed<E: Environment>(node: &Node<E>, told: Option<ServingStatus>) -> ServingStatus {
+async fn changed<E: Environment>(node: &Node<E>, last_sent: Option<ServingStatus>) -> ServingStatus {
     loop {
-        let seen = status(node).await;
-        if told != Some(seen) {
-            return seen;
+        let current = status(node).await;
+        if last_sent != Some(current) {
+            return current;
         }
-        E::Runtime::sleep(LOOK_INTERVAL).await;
+        E::Runtime::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::fault::Fault;
 
 /// Initial buffer size; most responses fit without reallocation.
-const ANSWER_BYTES: usize = 4096;
+const RESPONSE_CAPACITY: usize = 4096;
 
 /// Masakari's limit on the characters in a name.
 const NAME_LETTERS_MAX: usize = 255;
@@ -24,7 +24,7 @@ pub(super) struct Json<T>(pub(super) T);
 impl<T: Serialize, const N: usize> IntoResponse for Json<[(&'static str, T); N]> {
     fn into_response(self) -> Response {
         let object = BTreeMap::from(self.0);
-        let mut text = Vec::with_capacity(ANSWER_BYTES);
+        let mut text = Vec::with_capacity(RESPONSE_CAPACITY);
         serde_json::to_writer(&mut text, &object).expect("its keys are words, and no value fails");
         ([(CONTENT_TYPE, "application/json")], text).into_response()
     }
@@ -78,13 +78,13 @@ impl<'de> Deserialize<'de> for Flag {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         #[derive(Deserialize)]
         #[serde(untagged, expecting = "a boolean, or a word such as 'True' or 'no'")]
-        enum Said {
+        enum RawFlag {
             Flag(bool),
             Word(String),
         }
-        match Said::deserialize(deserializer)? {
-            Said::Flag(flag) => Ok(Self(flag)),
-            Said::Word(word) => {
+        match RawFlag::deserialize(deserializer)? {
+            RawFlag::Flag(flag) => Ok(Self(flag)),
+            RawFlag::Word(word) => {
                 Self::of(&word).ok_or_else(|| D::Error::custom(format!("'{word}' is neither true nor false")))
             }
         }

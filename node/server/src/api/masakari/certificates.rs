@@ -23,7 +23,7 @@ pub struct ClientCertificate(pub Arc<[u8]>);
 pub(super) struct Holder {
     pub(super) name: PersonId,
     /// Whether it is a monitor.
-    pub(super) may_only_report: bool,
+    pub(super) is_monitor: bool,
 }
 
 impl ClientCertificate {
@@ -37,12 +37,12 @@ impl ClientCertificate {
         let name = name.ok_or_else(|| refused("it has no common name"))?;
         let name = name.parse().map_err(|error: quorumfence_machine::ParseError| refused(&error.to_string()))?;
         let mut units = subject.iter_organizational_unit().map(|unit| unit.as_str());
-        let may_only_report = match units.next() {
+        let is_monitor = match units.next() {
             None => false,
             Some(Ok(MONITOR)) if units.next().is_none() => true,
             Some(_) => return Err(refused("its unit (OU) may be 'monitor' or missing")),
         };
-        Ok(Holder { name, may_only_report })
+        Ok(Holder { name, is_monitor })
     }
 }
 
@@ -73,16 +73,16 @@ mod tests {
     fn a_certificate_says_who_and_whether_it_is_a_monitor() {
         let name = |text: &str| text.parse().expect("a name");
         let ada = [(DnType::CommonName, "ada")];
-        assert_eq!(holder(&ada), Ok(Holder { name: name("ada"), may_only_report: false }));
+        assert_eq!(holder(&ada), Ok(Holder { name: name("ada"), is_monitor: false }));
         let monitor = [(DnType::CommonName, "compute01"), (DnType::OrganizationalUnitName, "monitor")];
-        assert_eq!(holder(&monitor), Ok(Holder { name: name("compute01"), may_only_report: true }));
+        assert_eq!(holder(&monitor), Ok(Holder { name: name("compute01"), is_monitor: true }));
     }
 
     #[test]
     fn a_certificate_without_a_usable_name_lets_nobody_in() {
         let misspelt = [(DnType::CommonName, "compute01"), (DnType::OrganizationalUnitName, "monitors")];
-        let nobody = [(DnType::OrganizationalUnitName, "monitor")];
-        for names in [&[][..], &[(DnType::CommonName, "Ada Lovelace")], &nobody, &misspelt] {
+        let unauthenticated = [(DnType::OrganizationalUnitName, "monitor")];
+        for names in [&[][..], &[(DnType::CommonName, "Ada Lovelace")], &unauthenticated, &misspelt] {
             assert!(holder(names).is_err(), "{names:?}");
         }
         assert!(ClientCertificate([1, 2, 3].as_slice().into()).holder().is_err());

@@ -26,13 +26,13 @@ impl Microversion {
     pub(super) const NEWEST: Self = Self(3);
 
     /// Returns the supported header values.
-    pub(super) fn spoken() -> Vec<String> {
+    pub(super) fn supported() -> Vec<String> {
         let numbers = (Self::FIRST.0..=Self::NEWEST.0).map(|minor| Self(minor).to_string());
         numbers.chain(["latest".into()]).map(|version| format!("{SERVICE} {version}")).collect()
     }
 
     /// Returns the requested microversion; the default is the first.
-    pub(super) fn asked(headers: &HeaderMap) -> Result<Self, Fault> {
+    pub(super) fn requested(headers: &HeaderMap) -> Result<Self, Fault> {
         let values = headers.get_all(MICROVERSION_HEADER).iter().filter_map(|value| value.to_str().ok());
         let words = values.flat_map(|value| value.split(',')).filter_map(|value| value.trim().split_once(' '));
         let mut ours = words.filter(|(service, _)| service.eq_ignore_ascii_case(SERVICE));
@@ -134,12 +134,12 @@ pub(super) async fn version(headers: HeaderMap) -> Response {
 mod tests {
     use super::*;
 
-    fn asked(values: &[&'static str]) -> Result<Microversion, Fault> {
+    fn requested(values: &[&'static str]) -> Result<Microversion, Fault> {
         let mut headers = HeaderMap::new();
         for value in values {
             headers.append(MICROVERSION_HEADER, HeaderValue::from_static(value));
         }
-        Microversion::asked(&headers)
+        Microversion::requested(&headers)
     }
 
     #[test]
@@ -155,7 +155,7 @@ mod tests {
             (&["instance-ha 1.1", "instance-ha 1.3"], 3),
         ];
         for (values, minor) in table {
-            assert_eq!(asked(values), Ok(Microversion(minor)), "{values:?}");
+            assert_eq!(requested(values), Ok(Microversion(minor)), "{values:?}");
         }
     }
 
@@ -165,11 +165,11 @@ mod tests {
             let why = format!("Version {text} is not supported by the API. Minimum is 1.0 and maximum is 1.3.");
             Err(Fault::new(StatusCode::NOT_ACCEPTABLE, why))
         };
-        assert_eq!(asked(&["instance-ha 1.4"]), not_spoken("1.4"));
-        assert_eq!(asked(&["instance-ha 2.0"]), not_spoken("2.0"));
-        assert_eq!(asked(&["instance-ha 1.99999999999"]), not_spoken("1.99999999999"));
+        assert_eq!(requested(&["instance-ha 1.4"]), not_spoken("1.4"));
+        assert_eq!(requested(&["instance-ha 2.0"]), not_spoken("2.0"));
+        assert_eq!(requested(&["instance-ha 1.99999999999"]), not_spoken("1.99999999999"));
         for text in ["instance-ha 0.9", "instance-ha abc", "instance-ha 1", "instance-ha 1.", "instance-ha 1.x"] {
-            assert!(asked(&[text]).is_err_and(|fault| fault != not_spoken("").unwrap_err()), "{text}");
+            assert!(requested(&[text]).is_err_and(|fault| fault != not_spoken("").unwrap_err()), "{text}");
         }
     }
 }

@@ -30,7 +30,7 @@ pub(super) struct Extension {
 }
 
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PathParams {
     alias: String,
 }
 
@@ -53,7 +53,7 @@ pub(super) async fn list() -> Response {
     Json([("extensions", all().collect::<Vec<_>>())]).into_response()
 }
 
-pub(super) async fn show(Path(Named { alias }): Path<Named>) -> Result<Response, Fault> {
+pub(super) async fn show(Path(PathParams { alias }): Path<PathParams>) -> Result<Response, Fault> {
     let extension = all().find(|extension| extension.alias == alias);
     let extension = extension.ok_or_else(|| Fault::missing(format!("Extension with name {alias} does not exist")))?;
     Ok(Json([("extension", extension)]).into_response())

@@ -24,7 +24,7 @@ impl Fault {
     }
 
     /// The request has no valid credentials.
-    pub(super) fn nobody() -> Self {
+    pub(super) fn unauthenticated() -> Self {
         Self::new(StatusCode::UNAUTHORIZED, "The request you have made requires authentication.")
     }
 
@@ -59,7 +59,7 @@ impl Fault {
 
 #[derive(Serialize, JsonSchema)]
 #[schemars(rename = "Words", deny_unknown_fields)]
-pub(super) struct Words<'a> {
+pub(super) struct FaultBody<'a> {
     code: u16,
     #[serde(skip_serializing_if = "Option::is_none")]
     title: Option<&'a str>,
@@ -69,16 +69,16 @@ pub(super) struct Words<'a> {
 impl IntoResponse for Fault {
     fn into_response(self) -> Response {
         let code = self.status.as_u16();
-        let mut words = Words { code, title: None, message: &self.message };
+        let mut body = FaultBody { code, title: None, message: &self.message };
         if self.status == StatusCode::TOO_MANY_REQUESTS {
-            return (self.status, [(RETRY_AFTER, "1")], Json([(self.key(), words)])).into_response();
+            return (self.status, [(RETRY_AFTER, "1")], Json([(self.key(), body)])).into_response();
         }
         if self.status != StatusCode::UNAUTHORIZED {
-            return (self.status, Json([(self.key(), words)])).into_response();
+            return (self.status, Json([(self.key(), body)])).into_response();
         }
         // In Masakari, a 401 comes from keystonemiddleware, which uses another format.
-        words.title = Some("Unauthorized");
-        let mut response = (self.status, Json([("error", words)])).into_response();
+        body.title = Some("Unauthorized");
+        let mut response = (self.status, Json([("error", body)])).into_response();
         response.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Token realm=\"quorumfence\""));
         response
     }

@@ -13,13 +13,13 @@ use quorumfence_node_core::environment::Environment;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::body::{self, Flag, Json, check_change, check_text, required};
+use super::body::{self, Flag, Json, check_change, check_text, nullable, required};
 use super::fault::Fault;
-use super::listing::{Cell, Row, Stamp, Wanted};
+use super::listing::{Cell, ListQuery, Row, Stamp};
 use super::{Desk, schema, segments};
 use crate::service::Caller;
-use crate::service::masakari::hosts::{self, Member};
-use crate::service::masakari::ids::{Identity, Kind};
+use crate::service::masakari::hosts::{self, SegmentHost};
+use crate::service::masakari::ids::{ObjectId, ObjectKind};
 
 /// Longest `type` of a host.
 const TYPE_BYTES_MAX: usize = 255;
@@ -27,7 +27,7 @@ const TYPE_BYTES_MAX: usize = 255;
 /// A host as clients see it.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 #[schemars(rename = "Host", deny_unknown_fields)]
-pub(super) struct Shown {
+pub(super) struct View {
     #[serde(flatten)]
     stamp: Stamp,
     #[schemars(with = "schema::Uuid")]
@@ -36,7 +36,7 @@ pub(super) struct Shown {
     name: String,
     #[schemars(with = "schema::Uuid")]
     failover_segment_id: String,
-    failover_segment: segments::Shown,
+    failover_segment: segments::View,
     #[serde(rename = "type")]
     kind: String,
     reserved: bool,
@@ -44,13 +44,13 @@ pub(super) struct Shown {
     on_maintenance: bool,
 }
 
-impl Shown {
-    fn of(cluster: ClusterId, segment: &segments::Shown, member: Member) -> Self {
-        let identity = Identity::of(cluster, Kind::Host, member.id.as_str());
+impl View {
+    fn of(cluster: ClusterId, segment: &segments::View, member: SegmentHost) -> Self {
+        let object_id = ObjectId::of(cluster, ObjectKind::Host, member.id.as_str());
         let Label { kind, text, made, changed } = member.label;
         Self {
-            stamp: Stamp::new(&identity, segments::known(made), changed),
-            uuid: identity.uuid,
+            stamp: Stamp::new(&object_id, segments::known(made), changed),
+            uuid: object_id.uuid,
             name: member.id.into(),
             failover_segment_id: segment.uuid.clone(),
             failover_segment: segment.clone(),
@@ -62,7 +62,7 @@ impl Shown {
     }
 }
 
-impl Row for Shown {
+impl Row for View {
     fn stamp(&self) -> &Stamp {
         &self.stamp
     }
@@ -126,31 +126,31 @@ impl Fields {
 
 /// Path parameters.
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PathParams {
     segment: String,
     host: String,
 }
 
-fn respond(cluster: ClusterId, status: StatusCode, (segment, member): (Segment, Member)) -> Response {
-    let segment = segments::Shown::of(cluster, &segment);
-    (status, Json([("host", Shown::of(cluster, &segment, member))])).into_response()
+fn respond(cluster: ClusterId, status: StatusCode, (segment, member): (Segment, SegmentHost)) -> Response {
+    let segment = segments::View::of(cluster, &segment);
+    (status, Json([("host", View::of(cluster, &segment, member))])).into_response()
 }
 
 pub(super) async fn list<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<segments::Named>,
+    Path(path): Path<segments::PathParams>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
-    let wanted = Wanted::of(query.as_deref())?;
+    let wanted = ListQuery::of(query.as_deref())?;
     let (reserved, on_maintenance) = (wanted.flag("reserved")?, wanted.flag("on_maintenance")?);
-    let (segment, members) = hosts::list(&desk.node, &caller, &named.segment).await?;
-    let segment = segments::Shown::of(desk.cluster(), &segment);
-    let mut rows: Vec<Shown> = members.into_iter().map(|member| Shown::of(desk.cluster(), &segment, member)).collect();
+    let (segment, members) = hosts::list(&app.node, &caller, &path.segment).await?;
+    let segment = segments::View::of(app.cluster(), &segment);
+    let mut rows: Vec<View> = members.into_iter().map(|member| View::of(app.cluster(), &segment, member)).collect();
     rows.retain(|row| {
-        wanted.picks("type", &row.kind)
-            && wanted.picks("name", &row.name)
-            && wanted.picks("control_attributes", &row.control_attributes)
+        wanted.passes("type", &row.kind)
+            && wanted.passes("name", &row.name)
+            && wanted.passes("control_attributes", &row.control_attributes)
             && reserved.is_none_or(|reserved| reserved == row.reserved)
             && on_maintenance.is_none_or(|on_maintenance| on_maintenance == row.on_maintenance)
     });
@@ -158,18 +158,18 @@ pub(super) async fn list<E: Environment>(
 }
 
 pub(super) async fn show<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
 ) -> Result<Response, Fault> {
-    let host = hosts::show(&desk.node, &caller, &named.segment, &named.host).await?;
-    Ok(respond(desk.cluster(), StatusCode::OK, host))
+    let host = hosts::show(&app.node, &caller, &path.segment, &path.host).await?;
+    Ok(respond(app.cluster(), StatusCode::OK, host))
 }
 
 pub(super) async fn create<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<segments::Named>,
+    Path(path): Path<segments::PathParams>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body)?;
@@ -177,7 +177,7 @@ pub(super) async fn create<E: Environment>(
     let label = Label {
         kind: required(fields.kind, "type")?,
         text: required(fields.control_attributes, "control_attributes")?,
-        made: desk.wall(),
+        made: app.wall(),
         changed: None,
     };
     let new = hosts::NewHost {
@@ -186,14 +186,14 @@ pub(super) async fn create<E: Environment>(
         reserved: fields.reserved.map(bool::from),
         on_maintenance: fields.on_maintenance.map(bool::from),
     };
-    let host = hosts::create(&desk.node, &caller, &named.segment, new).await?;
-    Ok(respond(desk.cluster(), StatusCode::CREATED, host))
+    let host = hosts::create(&app.node, &caller, &path.segment, new).await?;
+    Ok(respond(app.cluster(), StatusCode::CREATED, host))
 }
 
 pub(super) async fn update<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body)?;
@@ -205,15 +205,15 @@ pub(super) async fn update<E: Environment>(
         reserved: fields.reserved.map(bool::from),
         on_maintenance: fields.on_maintenance.map(bool::from),
     };
-    let host = hosts::update(&desk.node, &caller, &named.segment, &named.host, update).await?;
-    Ok(respond(desk.cluster(), StatusCode::OK, host))
+    let host = hosts::update(&app.node, &caller, &path.segment, &path.host, update).await?;
+    Ok(respond(app.cluster(), StatusCode::OK, host))
 }
 
 pub(super) async fn delete<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
 ) -> Result<StatusCode, Fault> {
-    hosts::delete(&desk.node, &caller, &named.segment, &named.host).await?;
+    hosts::delete(&app.node, &caller, &path.segment, &path.host).await?;
     Ok(StatusCode::NO_CONTENT)
 }

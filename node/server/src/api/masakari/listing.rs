@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::body::{Flag, Json};
 use super::fault::Fault;
 use super::schema;
-use crate::service::masakari::ids::Identity;
+use crate::service::masakari::ids::ObjectId;
 
 /// Rows on one page, at most and by default.
 const PAGE_ROWS_MAX: usize = 1000;
@@ -33,9 +33,9 @@ pub(super) struct Stamp {
 }
 
 impl Stamp {
-    pub(super) fn new(identity: &Identity, made: Option<WallMillis>, changed: Option<WallMillis>) -> Self {
-        let (created_at, updated_at) = (made.map(written), changed.map(written));
-        Self { id: identity.number, created_at, updated_at, deleted_at: None, deleted: false }
+    pub(super) fn new(object_id: &ObjectId, made: Option<WallMillis>, changed: Option<WallMillis>) -> Self {
+        let (created_at, updated_at) = (made.map(format_time), changed.map(format_time));
+        Self { id: object_id.number, created_at, updated_at, deleted_at: None, deleted: false }
     }
 
     pub(super) fn number(&self) -> u64 {
@@ -44,7 +44,7 @@ impl Stamp {
 }
 
 /// Formats a time as Masakari does: in UTC, without a zone.
-pub(super) fn written(moment: WallMillis) -> String {
+pub(super) fn format_time(moment: WallMillis) -> String {
     let mut text = instant(moment);
     text.pop();
     text + "000"
@@ -96,9 +96,9 @@ enum Direction {
 
 /// The query parameters of a list. Unknown ones are ignored, as in Masakari.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Wanted(Vec<(String, String)>);
+pub(super) struct ListQuery(Vec<(String, String)>);
 
-impl Wanted {
+impl ListQuery {
     pub(super) fn of(query: Option<&str>) -> Result<Self, Fault> {
         let decoded = |text: &str| {
             let text = text.replace('+', " ");
@@ -123,7 +123,7 @@ impl Wanted {
     }
 
     /// Returns whether a value passes a text filter; any does if the filter is absent.
-    pub(super) fn picks(&self, name: &str, value: &str) -> bool {
+    pub(super) fn passes(&self, name: &str, value: &str) -> bool {
         self.filter(name).is_none_or(|wanted| wanted == value)
     }
 
@@ -178,8 +178,8 @@ impl Wanted {
         let begin = match self.filter("marker").filter(|marker| !marker.is_empty()) {
             None => 0,
             Some(marker) => {
-                let is_it = |row: &T| row.uuid() == marker || marker.parse() == Ok(row.stamp().id);
-                let last = rows.iter().position(is_it);
+                let matches = |row: &T| row.uuid() == marker || marker.parse() == Ok(row.stamp().id);
+                let last = rows.iter().position(matches);
                 last.ok_or_else(|| Fault::bad(format!("Marker {marker} could not be found.")))? + 1
             }
         };
@@ -202,7 +202,7 @@ mod tests {
     use quorumfence_machine::ClusterId;
 
     use super::*;
-    use crate::service::masakari::ids::Kind;
+    use crate::service::masakari::ids::ObjectKind;
 
     #[derive(Debug, Serialize)]
     struct Thing {
@@ -235,15 +235,15 @@ mod tests {
 
     fn things() -> Vec<Thing> {
         let thing = |(name, size, made)| {
-            let identity = Identity::of(ClusterId([1; 16]), Kind::Host, name);
-            let stamp = Stamp::new(&identity, Some(WallMillis(made)), None);
-            Thing { stamp, uuid: identity.uuid, name, size }
+            let object_id = ObjectId::of(ClusterId([1; 16]), ObjectKind::Host, name);
+            let stamp = Stamp::new(&object_id, Some(WallMillis(made)), None);
+            Thing { stamp, uuid: object_id.uuid, name, size }
         };
         [("a", 2, 10), ("b", 1, 30), ("c", 2, 20)].map(thing).into()
     }
 
     async fn names(query: &str) -> Result<String, Fault> {
-        let response = Wanted::of(Some(query))?.page("things", things())?;
+        let response = ListQuery::of(Some(query))?.page("things", things())?;
         let body = axum::body::to_bytes(response.into_body(), 1000).await.expect("it is short");
         let text = String::from_utf8(body.into()).expect("it is JSON");
         Ok(text.split('"').skip(5).step_by(4).collect())
@@ -294,8 +294,8 @@ mod tests {
 
     #[test]
     fn a_filter_is_decoded_and_a_flag_is_any_word_for_yes_or_no() {
-        let wanted = Wanted::of(Some("name=a%20b+c&on=False&off=maybe")).expect("it is a query");
-        assert!(wanted.picks("name", "a b c") && wanted.picks("else", "x") && !wanted.picks("name", "a"));
+        let wanted = ListQuery::of(Some("name=a%20b+c&on=False&off=maybe")).expect("it is a query");
+        assert!(wanted.passes("name", "a b c") && wanted.passes("else", "x") && !wanted.passes("name", "a"));
         assert_eq!((wanted.flag("on"), wanted.flag("else")), (Ok(Some(false)), Ok(None)));
         assert!(wanted.flag("off").is_err());
     }

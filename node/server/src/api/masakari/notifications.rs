@@ -21,17 +21,17 @@ use self::payload::Subject;
 use super::body::{self, Json};
 use super::discovery::Microversion;
 use super::fault::Fault;
-use super::listing::{Cell, Row, Stamp, Wanted, written};
+use super::listing::{Cell, ListQuery, Row, Stamp, format_time};
 use super::workflow::{self, Step};
 use super::{Desk, schema};
 use crate::service::Caller;
-use crate::service::masakari::ids::{Identity, Kind};
-use crate::service::masakari::notifications::{self, Report, identity};
+use crate::service::masakari::ids::{ObjectId, ObjectKind};
+use crate::service::masakari::notifications::{self, NotificationState, object_id};
 
 /// Masakari's limit on the length of a host name.
 const HOSTNAME_BYTES_MAX: usize = 255;
 
-fn status(report: &Report) -> &'static str {
+fn status(report: &NotificationState) -> &'static str {
     match report.row.settled.as_ref().map(|settled| settled.finding) {
         None if report.is_up && report.row.restart.is_none() => "new",
         None => "running",
@@ -48,7 +48,7 @@ fn status(report: &Report) -> &'static str {
     }
 }
 
-fn message(report: &Report) -> String {
+fn message(report: &NotificationState) -> String {
     match (&report.row.settled, &report.row.restart) {
         (Some(settled), _) => settled.finding.to_string(),
         (None, Some(restart)) => format!("the leader sees to instance {}", restart.instance),
@@ -77,7 +77,7 @@ pub(super) fn status_of(ending: RestartEnding) -> &'static str {
 /// A notification as clients see it.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 #[schemars(rename = "Notification", deny_unknown_fields)]
-pub(super) struct Shown {
+pub(super) struct View {
     #[serde(flatten)]
     stamp: Stamp,
     #[schemars(with = "schema::Uuid")]
@@ -100,17 +100,17 @@ pub(super) struct Shown {
     recovery_workflow_details: Option<Vec<Step>>,
 }
 
-impl Shown {
-    fn of(cluster: ClusterId, report: Report) -> Self {
+impl View {
+    fn of(cluster: ClusterId, report: NotificationState) -> Self {
         let (status, message) = (status(&report), message(&report));
         let Notification { at, notice, wall, settled, .. } = report.row;
-        let identity = identity(cluster, at);
-        let segment = report.segment.map(|id| Identity::of(cluster, Kind::Segment, id.as_str()).uuid);
+        let object_id = object_id(cluster, at);
+        let segment = report.segment.map(|id| ObjectId::of(cluster, ObjectKind::Segment, id.as_str()).uuid);
         Self {
-            stamp: Stamp::new(&identity, Some(wall), settled.map(|settled| settled.wall)),
-            notification_uuid: identity.uuid,
-            generated_time: written(notice.generated),
-            source_host_uuid: Identity::of(cluster, Kind::Host, notice.host.as_str()).uuid,
+            stamp: Stamp::new(&object_id, Some(wall), settled.map(|settled| settled.wall)),
+            notification_uuid: object_id.uuid,
+            generated_time: format_time(notice.generated),
+            source_host_uuid: ObjectId::of(cluster, ObjectKind::Host, notice.host.as_str()).uuid,
             kind: notifications::type_name(notice.kind),
             payload: notice.details,
             status,
@@ -121,7 +121,7 @@ impl Shown {
     }
 }
 
-impl Row for Shown {
+impl Row for View {
     fn stamp(&self) -> &Stamp {
         &self.stamp
     }
@@ -165,45 +165,45 @@ pub(super) struct Fields {
 
 /// Path parameters.
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PathParams {
     pub(super) notification: String,
 }
 
 pub(super) async fn list<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
-    let wanted = Wanted::of(query.as_deref())?;
+    let wanted = ListQuery::of(query.as_deref())?;
     let since = wanted
         .filter("generated-since")
         .map(|text| moment(text).ok_or_else(|| Fault::bad("Invalid generated-since value")));
     let since = since.transpose()?;
-    let mut reports = notifications::list(&desk.node, &caller).await?;
+    let mut reports = notifications::list(&app.node, &caller).await?;
     reports.retain(|report| since.is_none_or(|since| report.row.notice.generated >= since));
-    let mut rows: Vec<Shown> = reports.into_iter().map(|report| Shown::of(desk.cluster(), report)).collect();
+    let mut rows: Vec<View> = reports.into_iter().map(|report| View::of(app.cluster(), report)).collect();
     rows.retain(|row| {
-        wanted.picks("status", row.status)
-            && wanted.picks("type", row.kind)
-            && wanted.picks("source_host_uuid", &row.source_host_uuid)
+        wanted.passes("status", row.status)
+            && wanted.passes("type", row.kind)
+            && wanted.passes("source_host_uuid", &row.source_host_uuid)
     });
     wanted.page("notifications", rows)
 }
 
 pub(super) async fn show<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
 ) -> Result<Response, Fault> {
-    let (report, steps) = notifications::show(&desk.node, &caller, &named.notification, workflow::steps).await?;
-    let mut shown = Shown::of(desk.cluster(), report);
+    let (report, steps) = notifications::show(&app.node, &caller, &path.notification, workflow::steps).await?;
+    let mut shown = View::of(app.cluster(), report);
     shown.recovery_workflow_details = (version >= Microversion::SHOWS_WORKFLOWS).then_some(steps);
     Ok(Json([("notification", shown)]).into_response())
 }
 
 pub(super) async fn create<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
@@ -217,6 +217,6 @@ pub(super) async fn create<E: Environment>(
         generated.ok_or_else(|| Fault::invalid("generated_time", "It is no moment such as 2026-11-21T01:38:50."))?;
     let kind = subject.notice(&payload)?;
     let new = notifications::NewNotification { hostname, kind, generated, payload };
-    let report = notifications::create(&desk.node, &caller, new).await?;
-    Ok((StatusCode::ACCEPTED, Json([("notification", Shown::of(desk.cluster(), report))])).into_response())
+    let report = notifications::create(&app.node, &caller, new).await?;
+    Ok((StatusCode::ACCEPTED, Json([("notification", View::of(app.cluster(), report))])).into_response())
 }

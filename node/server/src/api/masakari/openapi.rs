@@ -11,9 +11,9 @@ use schemars::{Schema, SchemaGenerator, json_schema as object};
 
 use super::discovery::Microversion;
 use super::extensions::aliases;
-use super::fault::Words;
-use super::operations::{Kind, Operation};
-use super::schema::flag_words;
+use super::fault::FaultBody;
+use super::operations::{Operation, Signature};
+use super::schema::flag_spellings;
 
 /// Unauthenticated operations: path, id and summary.
 const OPEN: [(&str, &str, &str); 4] = [
@@ -58,7 +58,7 @@ pub(super) fn document(operations: &[Operation]) -> String {
         "type": "object",
         "minProperties": 1,
         "maxProperties": 1,
-        "additionalProperties": types.written.subschema_for::<Words<'_>>(),
+        "additionalProperties": types.written.subschema_for::<FaultBody<'_>>(),
     });
     let mut schemas = types.read.take_definitions(true);
     schemas.extend(types.written.take_definitions(true));
@@ -86,7 +86,7 @@ fn describe(operation: &Operation, all: &[Operation], types: &mut Types) -> Sche
     let mut parameters: Vec<Schema> = names_in(operation.path).chain(["version"]).map(shared).collect();
     let mut described = object!({ "operationId": operation.id, "summary": operation.summary });
     let (status, answer) = match &operation.kind {
-        Kind::List { key, row, filters } => {
+        Signature::List { key, row, filters } => {
             if let Some(filters) = filters {
                 parameters.extend(["limit", "marker", "sort_key", "sort_dir"].map(shared));
                 parameters.extend(filters.iter().map(|name| filter(name)));
@@ -94,10 +94,10 @@ fn describe(operation: &Operation, all: &[Operation], types: &mut Types) -> Sche
             let rows = object!({ "type": "array", "items": row(&mut types.written) });
             (StatusCode::OK, object!({ "description": "One page.", "content": under(key, &rows) }))
         }
-        Kind::Show { key, row } => {
+        Signature::Show { key, row } => {
             (StatusCode::OK, object!({ "description": "As it is.", "content": under(key, &row(&mut types.written)) }))
         }
-        Kind::Write { key, row, fields, required, status } => {
+        Signature::Write { key, row, fields, required, status } => {
             let fields = object!({ "allOf": [fields(&mut types.read)], "required": required });
             described
                 .insert("requestBody".into(), object!({ "required": true, "content": under(key, &fields) }).into());
@@ -105,7 +105,7 @@ fn describe(operation: &Operation, all: &[Operation], types: &mut Types) -> Sche
             let links = if operation.method == Method::POST { links(key, all) } else { BTreeMap::new() };
             (*status, object!({ "description": "It is committed.", "content": content, "links": links }))
         }
-        Kind::Delete => (StatusCode::NO_CONTENT, object!({ "description": "It is gone." })),
+        Signature::Delete => (StatusCode::NO_CONTENT, object!({ "description": "It is gone." })),
     };
     let fault = |status| (status, object!({ "$ref": "#/components/responses/Fault" }));
     let responses: BTreeMap<u16, Schema> = faults(operation).map(fault).chain([(status.as_u16(), answer)]).collect();
@@ -117,10 +117,10 @@ fn describe(operation: &Operation, all: &[Operation], types: &mut Types) -> Sche
 /// Returns the statuses with which an operation may fail.
 fn faults(operation: &Operation) -> impl Iterator<Item = u16> {
     let own: &[u16] = match operation.kind {
-        Kind::List { .. } if names_in(operation.path).next().is_none() => &[],
-        Kind::List { .. } | Kind::Show { .. } => &[404],
-        Kind::Write { .. } => &[404, 409, 413, 504],
-        Kind::Delete => &[404, 409, 504],
+        Signature::List { .. } if names_in(operation.path).next().is_none() => &[],
+        Signature::List { .. } | Signature::Show { .. } => &[404],
+        Signature::Write { .. } => &[404, 409, 413, 504],
+        Signature::Delete => &[404, 409, 504],
     };
     [400, 401, 403, 406, 415, 429, 503].into_iter().chain(own.iter().copied())
 }
@@ -144,7 +144,7 @@ fn names_in(path: &'static str) -> impl Iterator<Item = &'static str> {
 
 fn filter(name: &str) -> Schema {
     let schema = match name {
-        "enabled" | "reserved" | "on_maintenance" => object!({ "enum": flag_words() }),
+        "enabled" | "reserved" | "on_maintenance" => object!({ "enum": flag_spellings() }),
         "generated-since" => object!({ "type": "string", "format": "date-time" }),
         _ => object!({ "type": "string" }),
     };
@@ -175,7 +175,7 @@ fn shared_parameters() -> Schema {
             "name": "OpenStack-API-Version",
             "in": "header",
             "description": "The microversion; the first one where none is named.",
-            "schema": { "enum": Microversion::spoken() },
+            "schema": { "enum": Microversion::supported() },
         },
     })
 }

@@ -20,18 +20,18 @@ pub(super) struct Operation {
     /// Below the version, and the project where one is named.
     pub(super) path: &'static str,
     pub(super) summary: &'static str,
-    pub(super) kind: Kind,
+    pub(super) kind: Signature,
 }
 
 /// The request and response of an operation. Bodies hold their one value under `key`.
-pub(super) enum Kind {
+pub(super) enum Signature {
     List { key: &'static str, row: Describe, filters: Option<&'static [&'static str]> },
     Show { key: &'static str, row: Describe },
     Write { key: &'static str, row: Describe, fields: Describe, required: &'static [&'static str], status: StatusCode },
     Delete,
 }
 
-impl Kind {
+impl Signature {
     /// A paged list with these filter parameters.
     fn list<T: JsonSchema>(key: &'static str, filters: &'static [&'static str]) -> Self {
         Self::List { key, row: SchemaGenerator::subschema_for::<T>, filters: Some(filters) }
@@ -57,7 +57,7 @@ pub(super) type Route<E> = (Operation, MethodRouter<Arc<Desk<E>>>);
 fn route<E: Environment, T: 'static>(
     (method, path): (Method, &'static str),
     (id, summary): (&'static str, &'static str),
-    kind: Kind,
+    kind: Signature,
     answer: impl Handler<T, Arc<Desk<E>>>,
 ) -> Route<E> {
     let filter = MethodFilter::try_from(method.clone()).expect("it is one of HTTP's own");
@@ -69,61 +69,73 @@ pub(super) fn all<E: Environment>() -> impl Iterator<Item = Route<E>> {
 }
 
 fn of_segments<E: Environment>() -> [Route<E>; 5] {
-    use segments::{Fields, Shown, create, delete, list, show, update};
+    use segments::{Fields, View, create, delete, list, show, update};
     let (all, one) = ("/segments", "/segments/{segment}");
-    let listed = Kind::list::<Shown>("segments", &["recovery_method", "service_type", "enabled"]);
+    let listed = Signature::list::<View>("segments", &["recovery_method", "service_type", "enabled"]);
     let made =
-        Kind::write::<Fields, Shown>("segment", &["name", "recovery_method", "service_type"], StatusCode::CREATED);
-    let changed = Kind::write::<Fields, Shown>("segment", &[], StatusCode::OK);
+        Signature::write::<Fields, View>("segment", &["name", "recovery_method", "service_type"], StatusCode::CREATED);
+    let changed = Signature::write::<Fields, View>("segment", &[], StatusCode::OK);
     [
         route((Method::GET, all), ("listSegments", "Failover segments"), listed, list::<E>),
         route((Method::POST, all), ("createSegment", "Makes a segment"), made, create::<E>),
-        route((Method::GET, one), ("showSegment", "One segment"), Kind::show::<Shown>("segment"), show::<E>),
+        route((Method::GET, one), ("showSegment", "One segment"), Signature::show::<View>("segment"), show::<E>),
         route((Method::PUT, one), ("changeSegment", "Changes a segment; it keeps its name"), changed, update::<E>),
-        route((Method::DELETE, one), ("deleteSegment", "Deletes a segment without hosts"), Kind::Delete, delete::<E>),
+        route(
+            (Method::DELETE, one),
+            ("deleteSegment", "Deletes a segment without hosts"),
+            Signature::Delete,
+            delete::<E>,
+        ),
     ]
 }
 
 fn of_hosts<E: Environment>() -> [Route<E>; 5] {
-    use hosts::{Fields, Shown, create, delete, list, show, update};
+    use hosts::{Fields, View, create, delete, list, show, update};
     let (all, one) = ("/segments/{segment}/hosts", "/segments/{segment}/hosts/{host}");
-    let listed = Kind::list::<Shown>("hosts", &["type", "name", "control_attributes", "reserved", "on_maintenance"]);
-    let made = Kind::write::<Fields, Shown>("host", &["name", "type", "control_attributes"], StatusCode::CREATED);
-    let changed = Kind::write::<Fields, Shown>("host", &[], StatusCode::OK);
+    let listed =
+        Signature::list::<View>("hosts", &["type", "name", "control_attributes", "reserved", "on_maintenance"]);
+    let made = Signature::write::<Fields, View>("host", &["name", "type", "control_attributes"], StatusCode::CREATED);
+    let changed = Signature::write::<Fields, View>("host", &[], StatusCode::OK);
     let puts = "Puts a host, whose agent has joined the cluster, into a segment";
     let takes = "Takes a host out of its segment, and its fencing levels with it";
     [
         route((Method::GET, all), ("listHosts", "Hosts of a segment"), listed, list::<E>),
         route((Method::POST, all), ("createHost", puts), made, create::<E>),
-        route((Method::GET, one), ("showHost", "One host"), Kind::show::<Shown>("host"), show::<E>),
+        route((Method::GET, one), ("showHost", "One host"), Signature::show::<View>("host"), show::<E>),
         route((Method::PUT, one), ("changeHost", "Changes a host; it keeps its name"), changed, update::<E>),
-        route((Method::DELETE, one), ("deleteHost", takes), Kind::Delete, delete::<E>),
+        route((Method::DELETE, one), ("deleteHost", takes), Signature::Delete, delete::<E>),
     ]
 }
 
 fn of_notifications<E: Environment>() -> [Route<E>; 5] {
-    use notifications::{Fields, Shown, create, list, show};
+    use notifications::{Fields, View, create, list, show};
     let (all, one) = ("/notifications", "/notifications/{notification}");
-    let (ways, way) = ("/notifications/{notification}/vmoves", "/notifications/{notification}/vmoves/{vmove}");
-    let listed = Kind::list::<Shown>("notifications", &["status", "type", "source_host_uuid", "generated-since"]);
-    let taken = Kind::write::<Fields, Shown>("notification", &[], StatusCode::ACCEPTED);
-    let shown = Kind::show::<Shown>("notification");
-    let moves = Kind::list::<vmoves::Shown>("vmoves", &["status", "type"]);
-    let moved = Kind::show::<vmoves::Shown>("vmove");
+    let (all_vmoves, one_vmove) =
+        ("/notifications/{notification}/vmoves", "/notifications/{notification}/vmoves/{vmove}");
+    let listed = Signature::list::<View>("notifications", &["status", "type", "source_host_uuid", "generated-since"]);
+    let taken = Signature::write::<Fields, View>("notification", &[], StatusCode::ACCEPTED);
+    let shown = Signature::show::<View>("notification");
+    let moves = Signature::list::<vmoves::View>("vmoves", &["status", "type"]);
+    let moved = Signature::show::<vmoves::View>("vmove");
     let reports = "Reports about a host. It is evidence: a quorum of controllers looks for itself";
     [
         route((Method::GET, all), ("listNotifications", "What monitors have reported"), listed, list::<E>),
         route((Method::POST, all), ("createNotification", reports), taken, create::<E>),
         route((Method::GET, one), ("showNotification", "One, and what was done about it"), shown, show::<E>),
-        route((Method::GET, ways), ("listVMoves", "Where the instances of the host went"), moves, vmoves::list::<E>),
-        route((Method::GET, way), ("showVMove", "One instance's way"), moved, vmoves::show::<E>),
+        route(
+            (Method::GET, all_vmoves),
+            ("listVMoves", "Where the instances of the host went"),
+            moves,
+            vmoves::list::<E>,
+        ),
+        route((Method::GET, one_vmove), ("showVMove", "One instance's way"), moved, vmoves::show::<E>),
     ]
 }
 
 fn of_extensions<E: Environment>() -> [Route<E>; 2] {
     use extensions::{Extension, list, show};
-    let listed = Kind::List { key: "extensions", row: SchemaGenerator::subschema_for::<Extension>, filters: None };
-    let shown = Kind::show::<Extension>("extension");
+    let listed = Signature::List { key: "extensions", row: SchemaGenerator::subschema_for::<Extension>, filters: None };
+    let shown = Signature::show::<Extension>("extension");
     [
         route((Method::GET, "/extensions"), ("listExtensions", "Extensions"), listed, list),
         route((Method::GET, "/extensions/{alias}"), ("showExtension", "One extension"), shown, show),

@@ -16,13 +16,13 @@ use crate::service::Caller;
 
 /// Requests that share a rate, grouped by their cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Kind {
+pub(super) enum RequestClass {
     Read,
     Notification,
     Change,
 }
 
-impl Kind {
+impl RequestClass {
     /// `path` is what follows the version and the project.
     pub(super) fn of(method: &Method, path: &str) -> Self {
         match (method.is_safe(), path) {
@@ -45,15 +45,15 @@ impl Kind {
 
 /// For each caller and class, the time on this controller's clock until which its rate is used up.
 #[derive(Debug, Default)]
-pub(super) struct Rates(Mutex<BTreeMap<(String, Kind), Duration>>);
+pub(super) struct RateLimiter(Mutex<BTreeMap<(String, RequestClass), Duration>>);
 
-impl Rates {
+impl RateLimiter {
     /// Returns how long a request that arrives at `now` must wait, or the fault that refuses it.
-    pub(super) fn wait(&self, caller: &Caller, kind: Kind, now: Millis) -> Result<Duration, Fault> {
+    pub(super) fn wait(&self, caller: &Caller, kind: RequestClass, now: Millis) -> Result<Duration, Fault> {
         let (now, per_second) = (Duration::from(now), kind.per_second());
-        let mut rates = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        rates.retain(|_, taken_until| *taken_until > now);
-        let taken_until = rates.entry((caller.actor().to_string(), kind)).or_insert(now);
+        let mut limiter = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.retain(|_, taken_until| *taken_until > now);
+        let taken_until = limiter.entry((caller.actor().to_string(), kind)).or_insert(now);
         rate_limit::wait(taken_until, per_second, now).ok_or_else(|| {
             let why =
                 format!("More than {per_second} such requests a second; this one was not looked at. Send it again.");
@@ -76,9 +76,11 @@ mod tests {
 
     #[test]
     fn a_flood_counts_against_its_own_caller_and_kind_alone() {
-        let rates = Rates::default();
+        let limiter = RateLimiter::default();
         let taken = |(name, method, path): (&str, Method, &str)| {
-            (0..50_000).take_while(|_| rates.wait(&caller(name), Kind::of(&method, path), Millis(7)).is_ok()).count()
+            (0..50_000)
+                .take_while(|_| limiter.wait(&caller(name), RequestClass::of(&method, path), Millis(7)).is_ok())
+                .count()
         };
         let floods = [
             ("ada", Method::POST, "/segments"),
@@ -88,8 +90,8 @@ mod tests {
             ("bob", Method::PUT, "/segments/1"),
         ];
         assert_eq!(floods.map(taken), [216, 0, 10_016, 20_016, 216]);
-        let refused = rates.wait(&caller("bob"), Kind::Change, Millis(7)).unwrap_err().into_response();
+        let refused = limiter.wait(&caller("bob"), RequestClass::Change, Millis(7)).unwrap_err().into_response();
         assert_eq!((refused.status().as_u16(), refused.headers()[RETRY_AFTER].as_bytes()), (429, &b"1"[..]));
-        assert_eq!(rates.wait(&caller("bob"), Kind::Change, Millis(1007)), Ok(Duration::ZERO));
+        assert_eq!(limiter.wait(&caller("bob"), RequestClass::Change, Millis(1007)), Ok(Duration::ZERO));
     }
 }

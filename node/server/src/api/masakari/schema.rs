@@ -54,13 +54,13 @@ impl JsonSchema for Flag {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         json_schema!({
             "description": "Words are taken as Masakari takes them.",
-            "anyOf": [{ "type": "boolean" }, { "enum": flag_words() }],
+            "anyOf": [{ "type": "boolean" }, { "enum": flag_spellings() }],
         })
     }
 }
 
 /// Returns the spellings of true and false that clients send.
-pub(super) fn flag_words() -> BTreeSet<String> {
+pub(super) fn flag_spellings() -> BTreeSet<String> {
     let spellings = |word: &str| [word.into(), word.to_uppercase(), word[..1].to_uppercase() + &word[1..]];
     Flag::YES.into_iter().chain(Flag::NO).flat_map(spellings).collect()
 }

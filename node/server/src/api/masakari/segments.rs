@@ -13,19 +13,19 @@ use quorumfence_node_core::environment::Environment;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::body::{self, Flag, Json, check_change, check_name, check_text, required};
+use super::body::{self, Flag, Json, check_change, check_name, check_text, nullable, required};
 use super::discovery::Microversion;
 use super::fault::Fault;
-use super::listing::{Cell, Row, Stamp, Wanted};
+use super::listing::{Cell, ListQuery, Row, Stamp};
 use super::{Desk, schema};
 use crate::service::Caller;
-use crate::service::masakari::ids::{Identity, Kind};
+use crate::service::masakari::ids::{ObjectId, ObjectKind};
 use crate::service::masakari::segments;
 
 /// A segment as clients see it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, JsonSchema)]
 #[schemars(rename = "Segment", deny_unknown_fields)]
-pub(super) struct Shown {
+pub(super) struct View {
     #[serde(flatten)]
     stamp: Stamp,
     #[schemars(with = "schema::Uuid")]
@@ -39,13 +39,13 @@ pub(super) struct Shown {
     enabled: bool,
 }
 
-impl Shown {
+impl View {
     pub(super) fn of(cluster: ClusterId, segment: &Segment) -> Self {
-        let identity = Identity::of(cluster, Kind::Segment, segment.id.as_str());
+        let object_id = ObjectId::of(cluster, ObjectKind::Segment, segment.id.as_str());
         let Label { kind, text, made, changed } = segment.label.clone();
         Self {
-            stamp: Stamp::new(&identity, known(made), changed),
-            uuid: identity.uuid,
+            stamp: Stamp::new(&object_id, known(made), changed),
+            uuid: object_id.uuid,
             name: segment.id.as_str().into(),
             service_type: kind,
             description: Some(text).filter(|text| !text.is_empty()),
@@ -60,7 +60,7 @@ pub(super) fn known(made: WallMillis) -> Option<WallMillis> {
     (made != WallMillis(0)).then_some(made)
 }
 
-impl Row for Shown {
+impl Row for View {
     fn stamp(&self) -> &Stamp {
         &self.stamp
     }
@@ -131,42 +131,42 @@ impl Fields {
 
 /// Path parameters.
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PathParams {
     pub(super) segment: String,
 }
 
 fn respond(cluster: ClusterId, status: StatusCode, segment: &Segment) -> Response {
-    (status, Json([("segment", Shown::of(cluster, segment))])).into_response()
+    (status, Json([("segment", View::of(cluster, segment))])).into_response()
 }
 
 pub(super) async fn list<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
-    let wanted = Wanted::of(query.as_deref())?;
+    let wanted = ListQuery::of(query.as_deref())?;
     let enabled = wanted.flag("enabled")?;
-    let shown = |segment: &Segment| Shown::of(desk.cluster(), segment);
-    let mut rows: Vec<Shown> = segments::list(&desk.node, &caller).await?.iter().map(shown).collect();
+    let shown = |segment: &Segment| View::of(app.cluster(), segment);
+    let mut rows: Vec<View> = segments::list(&app.node, &caller).await?.iter().map(shown).collect();
     rows.retain(|row| {
-        wanted.picks("recovery_method", row.recovery_method)
-            && wanted.picks("service_type", &row.service_type)
+        wanted.passes("recovery_method", row.recovery_method)
+            && wanted.passes("service_type", &row.service_type)
             && enabled.is_none_or(|enabled| enabled == row.enabled)
     });
     wanted.page("segments", rows)
 }
 
 pub(super) async fn show<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
 ) -> Result<Response, Fault> {
-    let segment = segments::show(&desk.node, &caller, &named.segment).await?;
-    Ok(respond(desk.cluster(), StatusCode::OK, &segment))
+    let segment = segments::show(&app.node, &caller, &path.segment).await?;
+    Ok(respond(app.cluster(), StatusCode::OK, &segment))
 }
 
 pub(super) async fn create<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
     body: Result<Bytes, BytesRejection>,
@@ -179,20 +179,20 @@ pub(super) async fn create<E: Environment>(
     let label = Label {
         kind: required(fields.service_type, "service_type")?,
         text: fields.description.unwrap_or_default(),
-        made: desk.wall(),
+        made: app.wall(),
         changed: None,
     };
     let Flag(evacuation_enabled) = fields.enabled.unwrap_or(Flag(true));
-    let segment = Segment { id, evacuation_enabled, method, label, platform: desk.platform, ..Segment::default() };
-    let segment = segments::create(&desk.node, &caller, segment).await?;
-    Ok(respond(desk.cluster(), StatusCode::CREATED, &segment))
+    let segment = Segment { id, evacuation_enabled, method, label, platform: app.platform, ..Segment::default() };
+    let segment = segments::create(&app.node, &caller, segment).await?;
+    Ok(respond(app.cluster(), StatusCode::CREATED, &segment))
 }
 
 pub(super) async fn update<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {
     let fields = Fields::read(body, version)?;
@@ -200,15 +200,15 @@ pub(super) async fn update<E: Environment>(
     check_change(&fields)?;
     let Fields { name, service_type, description, enabled, .. } = fields;
     let update = segments::Update { name, service_type, description, enabled: enabled.map(bool::from), method };
-    let segment = segments::update(&desk.node, &caller, &named.segment, update).await?;
-    Ok(respond(desk.cluster(), StatusCode::OK, &segment))
+    let segment = segments::update(&app.node, &caller, &path.segment, update).await?;
+    Ok(respond(app.cluster(), StatusCode::OK, &segment))
 }
 
 pub(super) async fn delete<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<Named>,
+    Path(path): Path<PathParams>,
 ) -> Result<StatusCode, Fault> {
-    segments::delete(&desk.node, &caller, &named.segment).await?;
+    segments::delete(&app.node, &caller, &path.segment).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -53,15 +53,15 @@ pub enum Error {
 
 /// The accepted API tokens. Only their hashes are kept.
 #[derive(Clone)]
-pub struct Tokens(Vec<Bearer>);
+pub struct Tokens(Vec<TokenEntry>);
 
 /// One line of the token file.
 #[derive(Clone)]
-pub(super) struct Bearer {
+pub(super) struct TokenEntry {
     pub(super) name: PersonId,
     hash: [u8; 32],
     /// Whether it is a monitor.
-    pub(super) may_only_report: bool,
+    pub(super) is_monitor: bool,
 }
 
 impl Tokens {
@@ -82,46 +82,46 @@ impl Tokens {
     }
 
     /// Returns the entry that matches a request's token, if any.
-    pub(super) fn bearer(&self, headers: &HeaderMap) -> Option<&Bearer> {
+    pub(super) fn entry(&self, headers: &HeaderMap) -> Option<&TokenEntry> {
         let token = headers.get(super::TOKEN).map(|token| hash(token.as_bytes()));
         let token = token.or_else(|| authorization(headers, "bearer").map(|token| hash(token.as_bytes())));
         let basic = basic(headers);
-        let shown = token.or_else(|| basic.as_ref().map(|(_, password)| hash(password.as_bytes())));
+        let presented = token.or_else(|| basic.as_ref().map(|(_, password)| hash(password.as_bytes())));
         // All entries are compared, so that timing reveals nothing.
-        let bearer = self.0.iter().fold(None, |known, bearer| {
-            let is_it = shown.is_some_and(|shown| shown.ct_eq(&bearer.hash).into());
-            if is_it { Some(bearer) } else { known }
+        let entry = self.0.iter().fold(None, |known, entry| {
+            let matches = presented.is_some_and(|presented| presented.ct_eq(&entry.hash).into());
+            if matches { Some(entry) } else { known }
         });
-        bearer.filter(|bearer| token.is_some() || basic.is_some_and(|(user, _)| user == bearer.name.as_str()))
+        entry.filter(|entry| token.is_some() || basic.is_some_and(|(user, _)| user == entry.name.as_str()))
     }
 }
 
 /// Returns the user and password of HTTP basic authentication.
 fn basic(headers: &HeaderMap) -> Option<(String, String)> {
-    let shown = BASE64.decode(authorization(headers, "basic")?).ok()?;
-    let (user, password) = str::from_utf8(&shown).ok()?.split_once(':')?;
+    let presented = BASE64.decode(authorization(headers, "basic")?).ok()?;
+    let (user, password) = str::from_utf8(&presented).ok()?.split_once(':')?;
     Some((user.into(), password.into()))
 }
 
 /// Returns the credentials in the `Authorization` header, if it uses this scheme.
 fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
-    let (named, shown) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    named.eq_ignore_ascii_case(scheme).then_some(shown.trim())
+    let (named, presented) = headers.get(AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
+    named.eq_ignore_ascii_case(scheme).then_some(presented.trim())
 }
 
-fn parse(text: &str) -> Result<Bearer, String> {
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let (name, token, may_only_report) = match *words.as_slice() {
+fn parse(text: &str) -> Result<TokenEntry, String> {
+    let fields: Vec<&str> = text.split_whitespace().collect();
+    let (name, token, is_monitor) = match *fields.as_slice() {
         [name, token] => (name, token, false),
         [name, token, "monitor"] => (name, token, true),
         [_, _, role] => return Err(format!("'{role}' is no role; the only one is 'monitor'")),
-        _ => return Err(format!("{} word(s) stand there", words.len())),
+        _ => return Err(format!("{} word(s) stand there", fields.len())),
     };
     if token.len() < TOKEN_BYTES_MIN {
         return Err(format!("the token has fewer than {TOKEN_BYTES_MIN} characters, so it could be guessed"));
     }
     let name = name.parse().map_err(|error: quorumfence_machine::ParseError| error.to_string())?;
-    Ok(Bearer { name, hash: hash(token.as_bytes()), may_only_report })
+    Ok(TokenEntry { name, hash: hash(token.as_bytes()), is_monitor })
 }
 
 pub(super) fn hash(token: &[u8]) -> [u8; 32] {
@@ -130,7 +130,7 @@ pub(super) fn hash(token: &[u8]) -> [u8; 32] {
 
 impl fmt::Debug for Tokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.iter().map(|bearer| bearer.name.as_str())).finish()
+        f.debug_set().entries(self.0.iter().map(|entry| entry.name.as_str())).finish()
     }
 }
 
@@ -157,15 +157,15 @@ mod tests {
         let other = TOKEN.replace('f', "e");
         let text = format!("# who\n\nmonitors {TOKEN} monitor\n  ada   {other}  \n");
         let tokens = read(&text, 0o600).expect("they are read");
-        let bearer = |token: &str| {
+        let entry = |token: &str| {
             let headers =
                 HeaderMap::from_iter([("x-auth-token".parse().expect("a name"), token.parse().expect("a value"))]);
-            tokens.bearer(&headers).map(|bearer| (bearer.name.as_str(), bearer.may_only_report))
+            tokens.entry(&headers).map(|entry| (entry.name.as_str(), entry.is_monitor))
         };
-        assert_eq!(bearer(TOKEN), Some(("monitors", true)));
-        assert_eq!(bearer(&other), Some(("ada", false)));
-        assert_eq!([&TOKEN[1..], "", "monitors"].map(bearer), [None; 3]);
-        assert!(tokens.bearer(&HeaderMap::new()).is_none());
+        assert_eq!(entry(TOKEN), Some(("monitors", true)));
+        assert_eq!(entry(&other), Some(("ada", false)));
+        assert_eq!([&TOKEN[1..], "", "monitors"].map(entry), [None; 3]);
+        assert!(tokens.entry(&HeaderMap::new()).is_none());
         assert_eq!(format!("{tokens:?}"), "{\"monitors\", \"ada\"}");
     }
 
@@ -173,20 +173,20 @@ mod tests {
     fn a_token_is_also_the_password_of_its_name_alone() {
         let other = TOKEN.replace('f', "e");
         let tokens = read(&format!("ada {TOKEN}\nbob {other}\n"), 0o600).expect("they are read");
-        let bearer = |said: String| {
-            let headers = HeaderMap::from_iter([(AUTHORIZATION, said.parse().expect("a value"))]);
-            tokens.bearer(&headers).map(|bearer| bearer.name.as_str())
+        let entry = |header: String| {
+            let headers = HeaderMap::from_iter([(AUTHORIZATION, header.parse().expect("a value"))]);
+            tokens.entry(&headers).map(|entry| entry.name.as_str())
         };
-        let shows = |scheme: &str, text: &str| bearer(format!("{scheme} {}", BASE64.encode(text)));
+        let shows = |scheme: &str, text: &str| entry(format!("{scheme} {}", BASE64.encode(text)));
         assert_eq!(shows("Basic", &format!("ada:{TOKEN}")), Some("ada"));
         assert_eq!(shows("basic", &format!("bob:{other}")), Some("bob"));
         assert_eq!(shows("Basic", &format!("bob:{TOKEN}")), None, "it is another's");
         for text in [TOKEN, &format!("ada {TOKEN}"), "ada:", ":", ""] {
             assert_eq!(shows("Basic", text), None, "{text}");
         }
-        assert_eq!([TOKEN, &TOKEN[1..]].map(|token| bearer(format!("Bearer {token}"))), [Some("ada"), None]);
+        assert_eq!([TOKEN, &TOKEN[1..]].map(|token| entry(format!("Bearer {token}"))), [Some("ada"), None]);
         assert_eq!(shows("Bearer", &format!("ada:{TOKEN}")), None);
-        assert_eq!([bearer(format!("Basic ada:{TOKEN}")), bearer("Basic".into())], [None; 2], "it is not encoded");
+        assert_eq!([entry(format!("Basic ada:{TOKEN}")), entry("Basic".into())], [None; 2], "it is not encoded");
     }
 
     #[test]

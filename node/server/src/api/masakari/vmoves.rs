@@ -15,19 +15,19 @@ use serde::{Deserialize, Serialize};
 
 use super::body::Json;
 use super::fault::Fault;
-use super::listing::{Cell, Row, Stamp, Wanted, written};
+use super::listing::{Cell, ListQuery, Row, Stamp, format_time};
 use super::workflow::{fence, history};
 use super::{Desk, schema};
 use crate::service::Caller;
-use crate::service::masakari::ids::{Identity, Kind};
-use crate::service::masakari::notifications::{self, identity};
+use crate::service::masakari::ids::{ObjectId, ObjectKind};
+use crate::service::masakari::notifications::{self, object_id};
 
 /// Masakari's type for a move off a dead host.
 const EVACUATION: &str = "evacuation";
 
 /// One instance's move to another host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Way {
+struct VMove {
     name: String,
     source: String,
     target: Option<String>,
@@ -38,15 +38,15 @@ struct Way {
 }
 
 /// Returns the moves of all instances of a notification's host.
-fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<InstanceId, Way> {
-    let (host, mut ways) = (&row.notice.host, BTreeMap::new());
-    let Some(fence) = fence(state, row) else { return ways };
+fn vmoves(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<InstanceId, VMove> {
+    let (host, mut vmoves) = (&row.notice.host, BTreeMap::new());
+    let Some(fence) = fence(state, row) else { return vmoves };
     let name = |id: &InstanceId| match (state.instance(id), state.evacuee(&fence, id)) {
         (Some(instance), _) => instance.name.clone(),
         (None, Some(evacuee)) => evacuee.instance.name.clone(),
         (None, None) => String::new(),
     };
-    let waiting = |id: &InstanceId| Way {
+    let waiting = |id: &InstanceId| VMove {
         name: name(id),
         source: host.to_string(),
         target: None,
@@ -59,53 +59,53 @@ fn ways(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<Inst
         instance.owner == *host && instance.recovery.as_ref().is_some_and(|recovery| recovery.fence == fence)
     };
     for instance in state.instances().filter(of_fence) {
-        ways.insert(instance.id, waiting(&instance.id));
+        vmoves.insert(instance.id, waiting(&instance.id));
     }
     for evacuation in state.evacuations().filter(|evacuation| evacuation.fence == fence) {
-        ways.extend(evacuation.evacuees.keys().map(|id| (*id, waiting(id))));
+        vmoves.extend(evacuation.evacuees.keys().map(|id| (*id, waiting(id))));
     }
     for record in history(state, host, fence) {
         if let Event::RecoveryPlanned { instance, to, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
             match to {
                 Destination::Host { host, .. } => {
-                    way.began.get_or_insert(record.wall);
-                    (way.target, way.ended, way.message) = (Some(host.to_string()), None, None);
-                    way.status = "ongoing";
+                    vmove.began.get_or_insert(record.wall);
+                    (vmove.target, vmove.ended, vmove.message) = (Some(host.to_string()), None, None);
+                    vmove.status = "ongoing";
                 }
                 Destination::Parked(why) => {
-                    (way.target, way.ended, way.message) = (None, Some(record.wall), Some(why.to_string()));
-                    way.status = "failed";
+                    (vmove.target, vmove.ended, vmove.message) = (None, Some(record.wall), Some(why.to_string()));
+                    vmove.status = "failed";
                 }
             }
         } else if let Event::StartRefused { instance, refusal, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
-            (way.target, way.message, way.status) = (None, Some(refusal.to_string()), "pending");
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
+            (vmove.target, vmove.message, vmove.status) = (None, Some(refusal.to_string()), "pending");
         } else if let Event::InstanceStarted { instance, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
-            (way.ended, way.status) = (Some(record.wall), "succeeded");
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
+            (vmove.ended, vmove.status) = (Some(record.wall), "succeeded");
         } else if let Event::EvacuationBegun { instance, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
-            (way.began, way.status) = (Some(record.wall), "ongoing");
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
+            (vmove.began, vmove.status) = (Some(record.wall), "ongoing");
         } else if let Event::InstanceEvacuated { instance, to, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
-            (way.target, way.ended, way.message) = (Some(to.to_string()), Some(record.wall), None);
-            way.status = "succeeded";
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
+            (vmove.target, vmove.ended, vmove.message) = (Some(to.to_string()), Some(record.wall), None);
+            vmove.status = "succeeded";
         } else if let Event::InstanceStays { instance, why: Stay::NotOptedIn, .. } = &record.event {
             // Masakari has no vmove for an instance that did not opt in.
-            ways.remove(instance);
+            vmoves.remove(instance);
         } else if let Event::InstanceStays { instance, why, .. } = &record.event {
-            let way = ways.entry(*instance).or_insert_with(|| waiting(instance));
-            (way.ended, way.message, way.status) = (Some(record.wall), Some(why.to_string()), "failed");
+            let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
+            (vmove.ended, vmove.message, vmove.status) = (Some(record.wall), Some(why.to_string()), "failed");
         }
     }
-    ways
+    vmoves
 }
 
 /// A vmove as clients see it.
 #[derive(Debug, Clone, Serialize, JsonSchema)]
 #[schemars(rename = "VMove", deny_unknown_fields)]
-pub(super) struct Shown {
+pub(super) struct View {
     #[serde(flatten)]
     stamp: Stamp,
     #[schemars(with = "schema::Uuid")]
@@ -130,27 +130,27 @@ pub(super) struct Shown {
     message: Option<String>,
 }
 
-impl Shown {
-    fn of(cluster: ClusterId, row: &Notification, instance: InstanceId, way: Way) -> Self {
-        let identity_of_way = Identity::of(cluster, Kind::Vmove, &format!("{}/{instance}", row.at.0));
+impl View {
+    fn of(cluster: ClusterId, row: &Notification, instance: InstanceId, vmove: VMove) -> Self {
+        let id = ObjectId::of(cluster, ObjectKind::Vmove, &format!("{}/{instance}", row.at.0));
         Self {
-            stamp: Stamp::new(&identity_of_way, way.began, way.ended),
-            uuid: identity_of_way.uuid,
-            notification_uuid: identity(cluster, row.at).uuid,
+            stamp: Stamp::new(&id, vmove.began, vmove.ended),
+            uuid: id.uuid,
+            notification_uuid: object_id(cluster, row.at).uuid,
             instance_uuid: instance.to_string(),
-            instance_name: way.name,
-            source_host: way.source,
-            dest_host: way.target,
-            start_time: way.began.map(written),
-            end_time: way.ended.map(written),
+            instance_name: vmove.name,
+            source_host: vmove.source,
+            dest_host: vmove.target,
+            start_time: vmove.began.map(format_time),
+            end_time: vmove.ended.map(format_time),
             kind: EVACUATION,
-            status: way.status,
-            message: way.message,
+            status: vmove.status,
+            message: vmove.message,
         }
     }
 }
 
-impl Row for Shown {
+impl Row for View {
     fn stamp(&self) -> &Stamp {
         &self.stamp
     }
@@ -176,40 +176,40 @@ impl Row for Shown {
     }
 }
 
-async fn rows<E: Environment>(desk: &Desk<E>, caller: &Caller, notification: &str) -> Result<Vec<Shown>, Fault> {
-    let (report, ways) = notifications::show(&desk.node, caller, notification, ways).await?;
+async fn rows<E: Environment>(app: &Desk<E>, caller: &Caller, notification: &str) -> Result<Vec<View>, Fault> {
+    let (report, vmoves) = notifications::show(&app.node, caller, notification, vmoves).await?;
     if !report.row.notice.kind.is_about_a_host() {
         return Err(Fault::bad(format!("This notification {notification} without vm moves.")));
     }
-    let shown = |(instance, way)| Shown::of(desk.cluster(), &report.row, instance, way);
-    Ok(ways.into_iter().map(shown).collect())
+    let shown = |(instance, vmove)| View::of(app.cluster(), &report.row, instance, vmove);
+    Ok(vmoves.into_iter().map(shown).collect())
 }
 
 pub(super) async fn list<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(named): Path<super::notifications::Named>,
+    Path(path): Path<super::notifications::PathParams>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
-    let wanted = Wanted::of(query.as_deref())?;
-    let mut rows = rows(&desk, &caller, &named.notification).await?;
-    rows.retain(|row| wanted.picks("type", row.kind) && wanted.picks("status", row.status));
+    let wanted = ListQuery::of(query.as_deref())?;
+    let mut rows = rows(&app, &caller, &path.notification).await?;
+    rows.retain(|row| wanted.passes("type", row.kind) && wanted.passes("status", row.status));
     wanted.page("vmoves", rows)
 }
 
 /// Path parameters.
 #[derive(Debug, Deserialize)]
-pub(super) struct Named {
+pub(super) struct PathParams {
     notification: String,
     vmove: String,
 }
 
 pub(super) async fn show<E: Environment>(
-    State(desk): State<Arc<Desk<E>>>,
+    State(app): State<Arc<Desk<E>>>,
     Extension(caller): Extension<Caller>,
-    Path(Named { notification, vmove }): Path<Named>,
+    Path(PathParams { notification, vmove }): Path<PathParams>,
 ) -> Result<Response, Fault> {
-    let found = rows(&desk, &caller, &notification)
+    let found = rows(&app, &caller, &notification)
         .await?
         .into_iter()
         .find(|row| row.uuid == vmove || vmove.parse() == Ok(row.stamp.number()));

@@ -7,7 +7,7 @@ use quorumfence_node_core::controller::subject;
 use schemars::JsonSchema;
 use serde::Serialize;
 
-use super::listing::written;
+use super::listing::format_time;
 use super::notifications::status_of;
 
 /// One step of a recovery, with everything that happened in it.
@@ -18,7 +18,7 @@ pub(super) struct Step {
     name: &'static str,
     /// Steps are over or not: 1.0 or 0.0, because clients read a float.
     #[schemars(with = "f64")]
-    progress: Whole,
+    progress: Progress,
     #[schemars(extend("enum" = ["RUNNING", "SUCCESS", "FAILURE"]))]
     state: &'static str,
     progress_details: Vec<Detail>,
@@ -35,12 +35,12 @@ struct Detail {
 
 /// Progress of a step, serialized as 0.0 or 1.0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Whole {
+enum Progress {
     Nothing,
     All,
 }
 
-impl Serialize for Whole {
+impl Serialize for Progress {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         serializer.serialize_f64(match self {
             Self::Nothing => 0.0,
@@ -94,11 +94,11 @@ fn step(name: &'static str, records: &[&EventRecord], state: &'static str) -> St
     let is_over = state != "RUNNING";
     let last = records.len().saturating_sub(1);
     let detail = |(at, record): (usize, &&EventRecord)| Detail {
-        timestamp: written(record.wall).replace('T', " "),
+        timestamp: format_time(record.wall).replace('T', " "),
         progress: if is_over && at == last { "1.0" } else { "0.0" },
         message: record.event.to_string(),
     };
-    let progress = if is_over { Whole::All } else { Whole::Nothing };
+    let progress = if is_over { Progress::All } else { Progress::Nothing };
     Step { name, progress, state, progress_details: records.iter().enumerate().map(detail).collect() }
 }
 

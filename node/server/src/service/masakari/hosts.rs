@@ -4,20 +4,20 @@ use quorumfence_machine::{Actor, Change, Host, HostId, Label, Rejected, Reserve,
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::Clock;
 
-use super::ids::{Identity, Kind};
+use super::ids::{ObjectId, ObjectKind};
 use super::{commit, invalid_field, read, segments};
 use crate::service::{Caller, Error, Node};
 
 /// The part of a host's record that Masakari's clients see; the rest is large.
 #[derive(Debug, Clone)]
-pub(crate) struct Member {
+pub(crate) struct SegmentHost {
     pub(crate) id: HostId,
     pub(crate) label: Label,
     pub(crate) on_maintenance: bool,
     pub(crate) reserved: bool,
 }
 
-impl From<&Host> for Member {
+impl From<&Host> for SegmentHost {
     fn from(host: &Host) -> Self {
         Self {
             id: host.id.clone(),
@@ -53,7 +53,7 @@ pub(crate) async fn list<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
     segment_uuid: &str,
-) -> Result<(Segment, Vec<Member>), Error> {
+) -> Result<(Segment, Vec<SegmentHost>), Error> {
     let segment = segments::show(node, caller, segment_uuid).await?;
     let hosts = hosts_of(node, &segment).await?;
     Ok((segment, hosts))
@@ -65,12 +65,13 @@ pub(crate) async fn show<E: Environment>(
     caller: &Caller,
     segment_uuid: &str,
     uuid: &str,
-) -> Result<(Segment, Member), Error> {
+) -> Result<(Segment, SegmentHost), Error> {
     let (segment, hosts) = list(node, caller, segment_uuid).await?;
-    let is_it = |host: &Member| Identity::of(node.description.cluster, Kind::Host, host.id.as_str()).is(uuid);
+    let matches =
+        |host: &SegmentHost| ObjectId::of(node.description.cluster, ObjectKind::Host, host.id.as_str()).is(uuid);
     let unknown =
         || Error::NotFound(format!("Host '{uuid}' under failover_segment '{segment_uuid}' could not be found."));
-    Ok((segment, hosts.into_iter().find(is_it).ok_or_else(unknown)?))
+    Ok((segment, hosts.into_iter().find(matches).ok_or_else(unknown)?))
 }
 
 /// Adds a host whose agent has joined to a segment. It has no fencing level until an operator enrols one.
@@ -79,7 +80,7 @@ pub(crate) async fn create<E: Environment>(
     caller: &Caller,
     segment_uuid: &str,
     new: NewHost,
-) -> Result<(Segment, Member), Error> {
+) -> Result<(Segment, SegmentHost), Error> {
     let by = caller.authorize_change()?;
     let NewHost { name, label, reserved, on_maintenance } = new;
     let segment = segments::show(node, caller, segment_uuid).await?;
@@ -111,9 +112,9 @@ pub(crate) async fn update<E: Environment>(
     segment_uuid: &str,
     uuid: &str,
     fields: Update,
-) -> Result<(Segment, Member), Error> {
+) -> Result<(Segment, SegmentHost), Error> {
     let by = caller.authorize_change()?;
-    let (segment, Member { id, label, on_maintenance, reserved }) = show(node, caller, segment_uuid, uuid).await?;
+    let (segment, SegmentHost { id, label, on_maintenance, reserved }) = show(node, caller, segment_uuid, uuid).await?;
     if fields.name.is_some_and(|name| !name.eq_ignore_ascii_case(id.as_str())) {
         return Err(invalid_field("name", "A host keeps the name that its agent's certificate has."));
     }
@@ -145,17 +146,23 @@ pub(crate) async fn delete<E: Environment>(
     uuid: &str,
 ) -> Result<(), Error> {
     let by = caller.authorize_change()?;
-    let (_, Member { id: host, .. }) = show(node, caller, segment_uuid, uuid).await?;
+    let (_, SegmentHost { id: host, .. }) = show(node, caller, segment_uuid, uuid).await?;
     commit(node, &by, Change::HostRelease { host }).await?;
     Ok(())
 }
 
-async fn hosts_of<E: Environment>(node: &Node<E>, segment: &Segment) -> Result<Vec<Member>, Error> {
-    read(node, |state| state.hosts().filter(|host| host.segment() == Some(&segment.id)).map(Member::from).collect())
-        .await
+async fn hosts_of<E: Environment>(node: &Node<E>, segment: &Segment) -> Result<Vec<SegmentHost>, Error> {
+    read(node, |state| {
+        state.hosts().filter(|host| host.segment() == Some(&segment.id)).map(SegmentHost::from).collect()
+    })
+    .await
 }
 
-async fn read_back<E: Environment>(node: &Node<E>, segment: Segment, id: &HostId) -> Result<(Segment, Member), Error> {
+async fn read_back<E: Environment>(
+    node: &Node<E>,
+    segment: Segment,
+    id: &HostId,
+) -> Result<(Segment, SegmentHost), Error> {
     let host = hosts_of(node, &segment).await?.into_iter().find(|host| host.id == *id);
     Ok((segment, host.ok_or_else(|| Error::NotFound(format!("host {id} has left its segment meanwhile")))?))
 }

@@ -8,7 +8,7 @@ use sha2::{Digest, Sha256};
 
 /// The kinds of objects that have a UUID.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum ObjectKind {
     Segment,
     Host,
     Notification,
@@ -17,20 +17,20 @@ pub(crate) enum Kind {
 
 /// The ids of one object.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Identity {
+pub(crate) struct ObjectId {
     /// Shown to users and used in paths.
     pub(crate) uuid: String,
     /// The paging marker. It has 53 bits, so JavaScript represents it exactly.
     pub(crate) number: u64,
 }
 
-impl Identity {
-    pub(crate) fn of(cluster: ClusterId, kind: Kind, name: &str) -> Self {
+impl ObjectId {
+    pub(crate) fn of(cluster: ClusterId, kind: ObjectKind, name: &str) -> Self {
         let kind = match kind {
-            Kind::Segment => "segment",
-            Kind::Host => "host",
-            Kind::Notification => "notification",
-            Kind::Vmove => "vmove",
+            ObjectKind::Segment => "segment",
+            ObjectKind::Host => "host",
+            ObjectKind::Notification => "notification",
+            ObjectKind::Vmove => "vmove",
         };
         let hash =
             Sha256::new().chain_update(cluster.0).chain_update(kind).chain_update([0]).chain_update(name).finalize();
@@ -55,11 +55,15 @@ mod tests {
 
     #[test]
     fn names_of_two_kinds_or_clusters_have_nothing_in_common() {
-        let of = |cluster, kind, name| Identity::of(ClusterId([cluster; 16]), kind, name);
-        let first = of(7, Kind::Segment, "rack-7");
+        let of = |cluster, kind, name| ObjectId::of(ClusterId([cluster; 16]), kind, name);
+        let first = of(7, ObjectKind::Segment, "rack-7");
         // Clients store these ids, so they must be stable.
-        assert_eq!(first, of(7, Kind::Segment, "rack-7"));
-        for other in [of(8, Kind::Segment, "rack-7"), of(7, Kind::Host, "rack-7"), of(7, Kind::Segment, "rack-8")] {
+        assert_eq!(first, of(7, ObjectKind::Segment, "rack-7"));
+        for other in [
+            of(8, ObjectKind::Segment, "rack-7"),
+            of(7, ObjectKind::Host, "rack-7"),
+            of(7, ObjectKind::Segment, "rack-8"),
+        ] {
             assert!(other.uuid != first.uuid && other.number != first.number);
         }
         assert!(first.number < 1 << 53);

@@ -9,7 +9,7 @@ use quorumfence_machine::{
 };
 use quorumfence_node_core::environment::Environment;
 
-use super::ids::{Identity, Kind};
+use super::ids::{ObjectId, ObjectKind};
 use super::{commit, read};
 use crate::service::{Caller, Error, Node};
 
@@ -24,14 +24,14 @@ pub(crate) struct NewNotification {
 
 /// A notification with the host state that determines its status.
 #[derive(Debug, Clone)]
-pub(crate) struct Report {
+pub(crate) struct NotificationState {
     pub(crate) row: Notification,
     pub(crate) segment: Option<SegmentId>,
     /// Whether no quorum has voted the host dead yet.
     pub(crate) is_up: bool,
 }
 
-impl Report {
+impl NotificationState {
     fn of(state: &State, row: &Notification) -> Self {
         let host = state.host(&row.notice.host);
         let segment = host.and_then(|host| host.segment().cloned());
@@ -39,9 +39,9 @@ impl Report {
     }
 }
 
-pub(crate) fn identity(cluster: ClusterId, at: LogIndex) -> Identity {
-    let identity = Identity::of(cluster, Kind::Notification, &at.0.to_string());
-    Identity { number: at.0, ..identity }
+pub(crate) fn object_id(cluster: ClusterId, at: LogIndex) -> ObjectId {
+    let object_id = ObjectId::of(cluster, ObjectKind::Notification, &at.0.to_string());
+    ObjectId { number: at.0, ..object_id }
 }
 
 /// Returns the type of a notification, as clients read it.
@@ -54,9 +54,9 @@ pub(crate) fn type_name(kind: NoticeKind) -> &'static str {
 }
 
 /// Lists the retained notifications.
-pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Result<Vec<Report>, Error> {
+pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Result<Vec<NotificationState>, Error> {
     caller.authorize_notification_read()?;
-    read(node, |state| state.notifications().map(|row| Report::of(state, row)).collect()).await
+    read(node, |state| state.notifications().map(|row| NotificationState::of(state, row)).collect()).await
 }
 
 /// Returns a notification, with the `details` that are derived from the same state.
@@ -65,11 +65,11 @@ pub(crate) async fn show<E: Environment, T>(
     caller: &Caller,
     uuid: &str,
     details: fn(&State, &Notification) -> T,
-) -> Result<(Report, T), Error> {
+) -> Result<(NotificationState, T), Error> {
     caller.authorize_notification_read()?;
     let found = read(node, |state| {
-        let row = state.notifications().rev().find(|row| identity(node.description.cluster, row.at).is(uuid))?;
-        Some((Report::of(state, row), details(state, row)))
+        let row = state.notifications().rev().find(|row| object_id(node.description.cluster, row.at).is(uuid))?;
+        Some((NotificationState::of(state, row), details(state, row)))
     });
     found.await?.ok_or_else(|| Error::NotFound(format!("No notification with id {uuid}.")))
 }
@@ -79,7 +79,7 @@ pub(crate) async fn create<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
     new: NewNotification,
-) -> Result<Report, Error> {
+) -> Result<NotificationState, Error> {
     let by = caller.authorize_notification()?;
     let NewNotification { hostname, kind, generated, payload } = new;
     let subject = type_name(kind);
@@ -93,14 +93,14 @@ pub(crate) async fn create<E: Environment>(
     // a notification through, and the state machine judges it by the state in which it is applied.
     let replica = node.controller.replica();
     let leads = replica.leadership().borrow().lead_term.is_some();
-    let is_welcome = leads && replica.read(in_maintenance) == Some(false);
-    if !is_welcome && read(node, in_maintenance).await?.ok_or_else(unknown)? {
+    let skips_barrier = leads && replica.read(in_maintenance) == Some(false);
+    if !skips_barrier && read(node, in_maintenance).await?.ok_or_else(unknown)? {
         return Err(Error::FailedPrecondition(format!(
             "Notification received from host {hostname} of type '{subject}' is ignored as the host is already under maintenance."
         )));
     }
     let notice = Notice { host, kind, generated, details: payload };
-    let taken = commit(node, &by, Change::NotificationCreate { notice }).await.map_err(|error| {
+    let request = commit(node, &by, Change::NotificationCreate { notice }).await.map_err(|error| {
         if let Error::Rejected(Rejected::Conflict(_)) = error {
             return Error::AlreadyExists(format!(
                 "Notification received from host {hostname} of type {subject} is duplicate."
@@ -109,14 +109,14 @@ pub(crate) async fn create<E: Environment>(
         error
     })?;
     // The entry that was answered first is the notification, however often it was proposed.
-    let taken_in = |state: &State| {
-        let row = state.answered(&taken).and_then(|answered| state.notification(&answered.at));
-        row.map(|row| Report::of(state, row))
+    let created = |state: &State| {
+        let row = state.answered(&request).and_then(|answered| state.notification(&answered.at));
+        row.map(|row| NotificationState::of(state, row))
     };
     // Any state that contains the notification is fresh enough, and a leader's does.
-    let report = match replica.read(taken_in) {
+    let report = match replica.read(created) {
         Some(report) => Some(report),
-        None => read(node, taken_in).await?,
+        None => read(node, created).await?,
     };
     report.ok_or_else(|| Error::NotFound("the notification is settled, and forgotten already".into()))
 }

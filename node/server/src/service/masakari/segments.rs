@@ -4,7 +4,7 @@ use quorumfence_machine::{Change, Label, RecoveryMethod, Rejected, Segment, Segm
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::Clock;
 
-use super::ids::{Identity, Kind};
+use super::ids::{ObjectId, ObjectKind};
 use super::{commit, invalid_field, read};
 use crate::service::{Caller, Error, Node};
 
@@ -27,8 +27,9 @@ pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Res
 
 /// Returns the segment with a UUID.
 pub(crate) async fn show<E: Environment>(node: &Node<E>, caller: &Caller, uuid: &str) -> Result<Segment, Error> {
-    let is_it = |segment: &Segment| Identity::of(node.description.cluster, Kind::Segment, segment.id.as_str()).is(uuid);
-    let found = list(node, caller).await?.into_iter().find(is_it);
+    let matches =
+        |segment: &Segment| ObjectId::of(node.description.cluster, ObjectKind::Segment, segment.id.as_str()).is(uuid);
+    let found = list(node, caller).await?.into_iter().find(matches);
     found.ok_or_else(|| Error::NotFound(format!("No failover segment with id {uuid}.")))
 }
 

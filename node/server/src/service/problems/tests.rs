@@ -38,18 +38,18 @@ fn found(
 ) -> Vec<(&'static str, Option<u64>, bool)> {
     let mut log = admitted(&["a"]);
     vote(&mut log, "a", verdict);
-    let (mut host, mut sight) = (log.state.hosts().next().unwrap().clone(), Glimpse::default());
-    change(&mut host, &mut sight);
-    let problems = of_host(&log.state, &host, &sight, after(seconds)).into_iter();
+    let (mut host, mut health) = (log.state.hosts().next().unwrap().clone(), Glimpse::default());
+    change(&mut host, &mut health);
+    let problems = of_host(&log.state, &host, &health, after(seconds)).into_iter();
     problems.map(|found| (found.kind.name(), found.lasted.map(|time| time.0 / 1000), found.needs_person)).collect()
 }
 
-fn break_everything(host: &mut Host, sight: &mut Glimpse) {
+fn break_everything(host: &mut Host, health: &mut Glimpse) {
     host.enrolment.as_mut().unwrap().ping = Some("a.example".into());
-    sight.probes = vec![("a.example".into(), Outcome::Refused(Refusal::Privilege))];
-    sight.hypervisor_down_for = Some(Millis(31_000));
+    health.probes = vec![("a.example".into(), Outcome::Refused(Refusal::Privilege))];
+    health.hypervisor_down_for = Some(Millis(31_000));
     let at = WallMillis(10_000);
-    sight.readiness = Some(Readiness { at, outcomes: Vec::new(), fenceable_at: None, unfenceable_since: Some(at) });
+    health.readiness = Some(Readiness { at, outcomes: Vec::new(), fenceable_at: None, unfenceable_since: Some(at) });
 }
 
 #[test]
@@ -69,8 +69,8 @@ fn what_the_controller_observes_needs_a_person_except_in_maintenance() {
         [("hypervisor_down", Some(31), needs), ("unfenceable", Some(50), needs), ("probes_not_sent", None, needs)]
     };
     assert_eq!(found(alive, 60, break_everything), expected(true));
-    let maintained = found(alive, 60, |host, sight| {
-        break_everything(host, sight);
+    let maintained = found(alive, 60, |host, health| {
+        break_everything(host, health);
         host.maintenance = Some(Maintenance { reason: "disk".into(), since: LogIndex(9) });
     });
     assert_eq!(maintained, expected(false));
@@ -81,9 +81,9 @@ fn what_the_controller_observes_needs_a_person_except_in_maintenance() {
 #[test]
 fn a_planned_reboot_needs_no_person_until_its_grace_ends() {
     let rebooting = |seconds| {
-        found(Verdict::CannotTell(Uncertainty::Stopping), seconds, |host, sight| {
-            break_everything(host, sight);
-            sight.probes.clear();
+        found(Verdict::CannotTell(Uncertainty::Stopping), seconds, |host, health| {
+            break_everything(host, health);
+            health.probes.clear();
             host.life.announcement = Some(Announcement { boot: boot(1), sent: Millis(1), stop: Some(StopKind::Host) });
         })
     };

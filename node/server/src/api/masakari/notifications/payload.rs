@@ -77,8 +77,8 @@ impl Subject {
 
 fn check(value: &str, allowed: &Value) -> Result<(), String> {
     let is_allowed = match allowed {
-        Value::OneOf(words) => {
-            return if words.contains(&value) { Ok(()) } else { Err(format!("'{value}' is not one of {words:?}")) };
+        Value::OneOf(values) => {
+            return if values.contains(&value) { Ok(()) } else { Err(format!("'{value}' is not one of {values:?}")) };
         }
         Value::Uuid => value.parse::<InstanceId>().is_ok(),
         Value::Anything => (1..=VALUE_BYTES_MAX).contains(&value.len()),

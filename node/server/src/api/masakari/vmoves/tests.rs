@@ -67,9 +67,9 @@ impl Recovery {
         Token(self.log.last())
     }
 
-    fn ways(&self) -> Vec<(&'static str, Option<String>, Option<String>)> {
+    fn vmoves(&self) -> Vec<(&'static str, Option<String>, Option<String>)> {
         let row = self.log.state.notifications().next().expect("it was taken");
-        ways(&self.log.state, row).into_values().map(|way| (way.status, way.target, way.message)).collect()
+        vmoves(&self.log.state, row).into_values().map(|vmove| (vmove.status, vmove.target, vmove.message)).collect()
     }
 
     fn steps(&self) -> String {
@@ -79,14 +79,14 @@ impl Recovery {
 }
 
 #[test]
-fn every_instance_of_a_dead_host_has_its_way_and_its_end() {
+fn every_instance_of_a_dead_host_has_a_vmove_with_its_outcome() {
     let mut recovery = Recovery::begun(Platform::Libvirt);
-    assert_eq!(recovery.ways(), vec![("pending", None, None); 3]);
+    assert_eq!(recovery.vmoves(), vec![("pending", None, None); 3]);
     let to_b = || Destination::Host { host: host("b"), boot: boot(2) };
     let start = recovery.plan(|number| Some(if number == 3 { Destination::Parked(Parking::NoRoom) } else { to_b() }));
     let (b, no_room) = (Some("b".to_string()), Some(Parking::NoRoom.to_string()));
     let parked = ("failed", None, no_room);
-    assert_eq!(recovery.ways(), [("ongoing", b.clone(), None), ("ongoing", b.clone(), None), parked.clone()]);
+    assert_eq!(recovery.vmoves(), [("ongoing", b.clone(), None), ("ongoing", b.clone(), None), parked.clone()]);
 
     let result = |number, outcome| Change::RecoveryResult {
         instance: InstanceId([number; 16]),
@@ -97,7 +97,7 @@ fn every_instance_of_a_dead_host_has_its_way_and_its_end() {
     recovery.done(result(1, Outcome::Observed(quorumfence_machine::InstanceState::Running)));
     recovery.done(result(2, Outcome::Refused(Refusal::Hypervisor)));
     let refused = ("pending", None, Some(Refusal::Hypervisor.to_string()));
-    assert_eq!(recovery.ways(), [("succeeded", b, None), refused, parked]);
+    assert_eq!(recovery.vmoves(), [("succeeded", b, None), refused, parked]);
     assert!(recovery.log.state.instance(&VM).is_some_and(|row| row.recovery.is_none()));
 
     let steps = recovery.steps();
@@ -125,5 +125,5 @@ fn a_server_that_nobody_asked_to_move_has_no_vmove() {
         instances: Outcome::Observed(servers),
         settled: None,
     });
-    assert_eq!(recovery.ways(), [("pending", None, None), ("failed", None, Some(Stay::Paused.to_string()))]);
+    assert_eq!(recovery.vmoves(), [("pending", None, None), ("failed", None, Some(Stay::Paused.to_string()))]);
 }
