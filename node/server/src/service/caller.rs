@@ -42,7 +42,7 @@ impl Caller {
         }
         self.authorize_read()?;
         Err(Error::PermissionDenied(format!(
-            "the certificate of {} is for looking only, so nothing was done; ask an operator, or join as one with a token \
+            "the certificate of {} is read-only, so nothing was done; ask an operator, or join as one with a token \
              of 'quorumfence token create --role operator'",
             Peer::from(self.actor())
         )))

@@ -68,7 +68,7 @@ fn check_unused_id<E: Environment>(node: &Node<E>, request: RequestId) -> Result
     let outcome = first.reply.map_or_else(|why| format!("refused ({why})"), |_| "carried out".into());
     Err(Error::AlreadyExists(format!(
         "this request was {outcome} before (log {}), so nothing was done now. Things may have changed since: \
-         'quorumfence event list' shows how, and another --request-id asks anew",
+         'quorumfence event list' shows how, and another --request-id makes a new request",
         first.at
     )))
 }

@@ -164,7 +164,7 @@ fn admitted(joiner: &Joiner, reply: Reply) -> Result<Peer, Error> {
         | (
             Joiner::Agent { .. } | Joiner::Operator { .. } | Joiner::Reader { .. },
             Reply::Controller(_) | Reply::Fence(_) | Reply::Permit(_) | Reply::ReadPermit(_),
-        ) => Err(Error::Internal("the log gave an answer that does not fit; nothing was signed".into())),
+        ) => Err(Error::Internal("the join got an unexpected reply from the log; nothing was signed".into())),
     }
 }
 

@@ -50,7 +50,7 @@ pub(super) async fn record_reason<E: Environment>(
     let request = RequestId(*hash.first_chunk().expect("SHA-256 has 32 bytes"));
     let change = Change::ReasonGive { wish: wish(), reason };
     if node.controller.replica().version() < change.since() {
-        tracing::warn!(%by, %change, "the history takes no reason before 'quorumfence cluster upgrade'");
+        tracing::warn!(%by, %change, "the reason was not recorded; run 'quorumfence cluster upgrade' first");
         return Ok(());
     }
     let proposed = node.controller.replica().propose(by.clone(), Some(request), change).await;
@@ -71,7 +71,7 @@ pub(super) fn reason(mutation: Option<&pb::Mutation>) -> Result<String, Error> {
 pub(super) fn checked_reason(reason: &str) -> Result<String, Error> {
     let reason = reason.trim();
     if reason.is_empty() || reason.len() > REASON_BYTES_MAX {
-        let message = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it stands in the history");
+        let message = format!("this needs a reason of 1 to {REASON_BYTES_MAX} bytes; it is recorded in the history");
         return Err(Error::InvalidArgument(message));
     }
     Ok(reason.into())

@@ -23,7 +23,9 @@ pub async fn create<E: Environment>(
     let role: Role = convert::number::<pb::Role, _>(request.role, "role")?;
     let life = Millis(request.life_ms);
     if life == Millis::ZERO || life > LIFE_MAX || request.uses == 0 {
-        return Err(Error::InvalidArgument("a join token lives from 1 ms to 366 days and has at least one use".into()));
+        return Err(Error::InvalidArgument(
+            "a join token needs a lifetime of 1 ms to 366 days and at least one use".into(),
+        ));
     }
     let (id, secret) = derive_token(node, name);
     let secret_hash = SecretHash::of(&secret).0;

@@ -39,7 +39,7 @@ pub(super) async fn next<E: Environment>(node: &Node<E>) -> Result<Option<Versio
     let mut versions = Vec::new();
     for (id, answer) in replica.ask_versions().await {
         versions.push((answer.map_err(|why| Error::Aborted(format!(
-            "{id} does not answer, so nobody knows which cluster versions it speaks, and nothing was changed; start it, or take it \
+            "{id} does not answer, so its supported cluster versions are unknown, and nothing was changed; start it, or take it \
              out with 'quorumfence member demote' and 'remove' ({why})"
         )))?, id));
     }

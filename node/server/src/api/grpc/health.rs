@@ -49,7 +49,7 @@ fn admit(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
     if request.get_ref().service.is_empty() {
         return Ok(());
     }
-    Err(Status::not_found("health is that of the whole controller; ask without the name of a service"))
+    Err(Status::not_found("health is reported only for the whole controller; leave the service name empty"))
 }
 
 /// Runs the same checks as `/readyz`.

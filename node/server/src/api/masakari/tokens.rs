@@ -114,8 +114,8 @@ fn parse(text: &str) -> Result<TokenEntry, String> {
     let (name, token, is_monitor) = match *fields.as_slice() {
         [name, token] => (name, token, false),
         [name, token, "monitor"] => (name, token, true),
-        [_, _, role] => return Err(format!("'{role}' is no role; the only one is 'monitor'")),
-        _ => return Err(format!("{} word(s) stand there", fields.len())),
+        [_, _, role] => return Err(format!("'{role}' is not a role; the only one is 'monitor'")),
+        _ => return Err(format!("expected 2 or 3 fields, found {}", fields.len())),
     };
     if token.len() < TOKEN_BYTES_MIN {
         return Err(format!("the token has fewer than {TOKEN_BYTES_MIN} characters, so it could be guessed"));
@@ -193,14 +193,14 @@ mod tests {
     fn a_file_that_lets_in_nobody_or_anybody_is_refused() {
         let make = "; write a name, a space and a token, which 'openssl rand -hex 32' makes";
         let refused = |text: &str| read(text, 0o600).expect_err("it is refused");
-        assert_eq!(refused("\nada\n"), format!("tokens:2: 1 word(s) stand there{make}"));
+        assert_eq!(refused("\nada\n"), format!("tokens:2: expected 2 or 3 fields, found 1{make}"));
         assert_eq!(
             refused(&format!("ada {}", &TOKEN[1..])),
             format!("tokens:1: the token has fewer than 32 characters, so it could be guessed{make}")
         );
         assert_eq!(
             refused(&format!("ada {TOKEN} king")),
-            format!("tokens:1: 'king' is no role; the only one is 'monitor'{make}")
+            format!("tokens:1: 'king' is not a role; the only one is 'monitor'{make}")
         );
         assert!(refused(&format!("Ada {TOKEN}")).starts_with("tokens:1: 'Ada' holds 'A'"));
         assert!(refused("# nobody\n").starts_with("tokens has no token"));
