@@ -105,7 +105,7 @@ fn derive_token<E: Environment>(node: &Node<E>, request: RequestId) -> (JoinToke
         hash.update(node.cluster_key.expose());
         hash.update(label);
         hash.update(request.0);
-        hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
+        hex::encode(hash.finalize())
     };
     let id = part(b"quorumfence join token id:    ")[..8].parse().expect("hexadecimal digits are a name");
     (id, part(b"quorumfence join token secret:")[..40].to_string())
