@@ -70,7 +70,7 @@ impl Tokens {
         let text = file::read_private(path)?;
         let mut tokens = Vec::new();
         for (line, text) in
-            (1..).zip(text.lines()).filter(|(_, text)| !text.trim().is_empty() && !text.starts_with('#'))
+            (1..).zip(text.lines().map(str::trim)).filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))
         {
             let token = parse(text).map_err(|why| Error::Line { path: path.into(), line, why })?;
             tokens.push(token);
@@ -187,6 +187,19 @@ mod tests {
         assert_eq!([TOKEN, &TOKEN[1..]].map(|token| entry(format!("Bearer {token}"))), [Some("ada"), None]);
         assert_eq!(shows("Bearer", &format!("ada:{TOKEN}")), None);
         assert_eq!([entry(format!("Basic ada:{TOKEN}")), entry("Basic".into())], [None; 2], "it is not encoded");
+    }
+
+    #[test]
+    fn a_byte_order_mark_line_endings_and_blanks_make_no_difference() {
+        for saved in [
+            format!("\u{feff}ada {TOKEN}\r\n"),
+            format!("\u{feff}# clients\r\n \r\nada {TOKEN} \t\r\n"),
+            format!("  # clients\rada {TOKEN}\r"),
+        ] {
+            let Tokens(entries) = read(&saved, 0o600).expect("they are read");
+            let found: Vec<_> = entries.iter().map(|entry| (entry.name.as_str(), entry.hash)).collect();
+            assert_eq!(found, [("ada", hash(TOKEN.as_bytes()))], "{saved:?}");
+        }
     }
 
     #[test]
