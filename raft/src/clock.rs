@@ -1,8 +1,8 @@
-//! The two clocks of a machine.
+//! Monotonic and wall clocks.
 
 use quorumfence_machine::{Millis, WallMillis};
 
-/// What time it is here.
+/// The local time source.
 ///
 /// `now` MUST never go back and MUST count while the machine is suspended: a permit that was granted before a
 /// suspension must not look fresh after it. `wall` is for display; nothing may be decided by it.

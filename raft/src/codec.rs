@@ -1,4 +1,4 @@
-//! Between openraft's types and the bytes of the wire contract.
+//! Codec between openraft's types and protobuf.
 //!
 //! Encoding and decoding are inverse; what does not decode is an error and never a default.
 
@@ -104,12 +104,12 @@ impl<R: Runtime> EntryCodec<TypeConfig<R>> for Codec {
     }
 }
 
-/// Refuses a stored number from which nobody could count on.
+/// Rejects a stored number that would overflow when incremented.
 fn check_next(number: u64, what: &'static str) -> Result<(), CodecError> {
     if number == u64::MAX { Err(CodecError::value(what, "no number follows its own")) } else { Ok(()) }
 }
 
-/// Encodes a row of the state. The cluster's own row also keeps what the audit trail's chain goes on from.
+/// Encodes a row of the state. The cluster row also stores the audit trail's anchor.
 pub(crate) fn row_to_stored(record: &Record, (event, link): (u64, Link)) -> quorumfence_storage::Record {
     let (kind, key) = convert::record_key_bytes(&record.key());
     let mut message = pb::Record::from(record.clone());
@@ -119,7 +119,7 @@ pub(crate) fn row_to_stored(record: &Record, (event, link): (u64, Link)) -> quor
     quorumfence_storage::Record { kind, key, value: message.encode_to_vec() }
 }
 
-/// Returns what the audit trail's chain goes on from, as the first row of a state says: that is the cluster's own.
+/// Returns the audit trail's anchor from the state's first row, which is the cluster row.
 ///
 /// `None` where there is no cluster yet, and where the row is older than the trail.
 pub(crate) fn anchor(first_row: Option<&[u8]>) -> Result<Option<(u64, Link)>, CodecError> {

@@ -1,4 +1,4 @@
-//! What a replica runs on: production wires the system, a simulation wires a seed.
+//! Replica environment: the runtime, disk, transport and clock, real or simulated.
 
 use std::fmt::Debug;
 
@@ -6,7 +6,7 @@ use quorumfence_storage::{Kv, SnapshotFiles};
 
 use crate::{Clock, Point, Runtime, Transport};
 
-/// The outside of a replica. A marker type: nobody makes a value of it.
+/// A replica's external dependencies. A marker type that is never instantiated.
 pub trait Environment: Debug + Send + Sync + 'static {
     /// Spawns tasks, sleeps and limits time.
     type Runtime: Runtime;
@@ -16,10 +16,10 @@ pub trait Environment: Debug + Send + Sync + 'static {
     type Files: SnapshotFiles;
     /// Calls other replicas.
     type Transport: Transport;
-    /// Tells the time.
+    /// The time source.
     type Clock: Clock;
 
-    /// Is passed at a stall point, and returns when whoever came by may go on: at once, unless a world holds it.
+    /// Passes a failpoint. Returns at once unless a test pauses the task there.
     fn pass(_point: Point) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }

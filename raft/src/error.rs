@@ -1,6 +1,6 @@
-//! What can go wrong, one enum per operation.
+//! Error types, one enum per operation.
 //!
-//! The first cut is always the same: certainly not executed, or unknown.
+//! Each separates "certainly not executed" from "outcome unknown".
 
 use std::collections::BTreeSet;
 
@@ -27,7 +27,7 @@ pub enum OpenError {
     /// The cluster was upgraded since this release ran here.
     #[error(transparent)]
     TooOld(#[from] TooOld),
-    /// An installation of a snapshot was cut and the snapshot is gone.
+    /// A snapshot installation was interrupted and the snapshot is gone.
     #[error(
         "an installation of a snapshot was interrupted and no snapshot is left to repeat it from; \
          remove this node from the cluster and join it again under a new node id"
@@ -38,7 +38,7 @@ pub enum OpenError {
     Start(String),
 }
 
-/// Why the first node could not found the group.
+/// Why the first node could not bootstrap the group.
 #[derive(Debug, thiserror::Error)]
 pub enum InitializeError {
     /// The node is in a group.
@@ -89,7 +89,7 @@ pub enum MembershipError {
     /// No learner has this id.
     #[error("{0} is not a member; it must join before it can vote")]
     UnknownController(ControllerId),
-    /// Its voice would count before its log does.
+    /// It would count towards the quorum before it has the log.
     #[error("{id} is {lag} entries behind; ask again once it has caught up")]
     NotCaughtUp {
         /// The member.
@@ -100,28 +100,28 @@ pub enum MembershipError {
     /// Its vote would be missing from the first decision on, and as a leader it would decide nothing.
     #[error("{0} does not answer the leader, so it can neither vote nor lead; start it, or look at its network")]
     Silent(ControllerId),
-    /// Whoever does not vote does not lead.
+    /// Only a voter can lead.
     #[error("{0} has no vote, so it cannot lead; promote it first")]
     NoVote(ControllerId),
-    /// Nobody could lead instead.
+    /// No other voter can take over.
     #[error(
         "no other voter answers and has caught up, so nobody can take the leadership; start one, wait for it, or add a voter"
     )]
     NoSuccessor,
-    /// There is no place to take.
+    /// The member to replace is not a voter.
     #[error("{old} has no vote that {new} could take; promote {new} if it shall vote all the same")]
     NoVoteToGive {
-        /// Who was to leave.
+        /// The outgoing voter.
         old: ControllerId,
-        /// Who was to vote instead.
+        /// Its replacement.
         new: ControllerId,
     },
-    /// One voter less would stay.
+    /// The change would reduce the number of voters.
     #[error("{new} votes already, beside {old}; demote {old} if there shall be one voter less")]
     BothVote {
-        /// Who was to leave.
+        /// The outgoing voter.
         old: ControllerId,
-        /// Who was to vote instead.
+        /// Its replacement.
         new: ControllerId,
     },
     /// The id is taken by another address.
@@ -132,13 +132,13 @@ pub enum MembershipError {
         /// Where it is.
         address: String,
     },
-    /// The leader would lose its own voice.
+    /// The leader would lose its own vote.
     #[error("{0} leads; hand the leadership over first")]
     Leads(ControllerId),
-    /// Without it nobody could decide anything.
+    /// The group would have no voter.
     #[error("{0} is the only voter; add another one first")]
     LastVoter(ControllerId),
-    /// Without it those who still vote would have no majority that answers.
+    /// The remaining voters would have no reachable majority.
     #[error(
         "without {id} no majority of the voters would answer, since {} is silent; bring it back, or take its vote first",
         listed(.silent)
@@ -149,7 +149,7 @@ pub enum MembershipError {
         /// The other voters that do not answer.
         silent: BTreeSet<ControllerId>,
     },
-    /// Whoever votes does not leave.
+    /// A voter cannot be removed.
     #[error("{0} votes; demote it first")]
     StillVotes(ControllerId),
     /// Another change is not finished.
@@ -174,10 +174,10 @@ pub enum HandleError {
         /// Who the request says it is.
         claimed: ControllerId,
     },
-    /// The sender does not belong to the group, as far as this node's log tells.
+    /// The sender is not a member according to this node's log.
     #[error("{0} is not a member")]
     NotAMember(ControllerId),
-    /// The sender was a member and has left, perhaps without hearing of it.
+    /// The sender was removed, and may not know it.
     #[error(
         "{0} left the cluster for good, and an id is never used again; let its machine join anew in an empty directory, with \
          'quorumfence controller join'"
@@ -248,5 +248,5 @@ fn listed(controllers: &BTreeSet<ControllerId>) -> String {
     controllers.iter().map(ControllerId::to_string).collect::<Vec<_>>().join(" and ")
 }
 
-/// The place of a change in the log, and the answer of the machine.
+/// The log index of a change, and the state machine's reply.
 pub(crate) type Proposed = Result<(LogIndex, quorumfence_machine::Reply), ProposeError>;

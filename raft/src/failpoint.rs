@@ -1,15 +1,15 @@
-//! Stall points: named places at which the world may hold a task.
+//! Failpoints: named places at which a test can pause a task.
 //!
 //! Between any two steps of a protocol a real machine may stand still for seconds: a page fault, a busy disk, a scheduler.
-//! Chance alone rarely hits the gap that matters, so the gaps have names. Production passes them without a stop; a
-//! simulation and a laboratory may hold whoever comes by.
+//! Chance alone rarely hits the gap that matters, so the gaps have names. Production never stops at them; the simulator
+//! and the laboratory may. Scripts call them stall points.
 
 use std::fmt;
 use std::str::FromStr;
 
 macro_rules! points {
     ($($(#[doc = $doc:literal])+ $point:ident = $name:literal,)+) => {
-        /// A place at which the world may hold a task.
+        /// A place at which a test can pause a task.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Point {
             $($(#[doc = $doc])+ $point,)+
@@ -36,21 +36,21 @@ points! {
     ProposeBeforeAnswer = "propose-before-answer",
     /// The leader has stamped a command, which is not in its log yet.
     ProposeBeforeWrite = "propose-before-write",
-    /// The leader's entry is applied, and nobody was told.
+    /// The leader's entry is applied, and no reply is sent yet.
     ProposeAfterWrite = "propose-after-write",
     /// A linearizable read is about to ask for the read index.
     ReadBeforeIndex = "read-before-index",
-    /// The read index is known, and the state is not looked at yet.
+    /// The read index is known, and the state is not read yet.
     ReadAfterIndex = "read-after-index",
     /// Entries or a heartbeat arrived, and are not handled.
     AppendBeforeHandle = "append-before-handle",
     /// Entries are in the log, and the leader does not know.
     AppendBeforeReply = "append-before-reply",
-    /// Somebody asks for a vote.
+    /// A vote request arrived.
     VoteBeforeHandle = "vote-before-handle",
     /// The vote is given and durable, and the candidate does not know.
     VoteBeforeReply = "vote-before-reply",
-    /// Somebody asks whether it could win an election.
+    /// A pre-vote request arrived.
     PreVoteBeforeHandle = "pre-vote-before-handle",
     /// A snapshot arrived whole.
     InstallBeforeHandle = "install-before-handle",
@@ -66,7 +66,7 @@ points! {
     ApplyBeforeEntries = "apply-before-entries",
     /// Entries are applied in memory, and the records are not written.
     ApplyBeforePersist = "apply-before-persist",
-    /// The records are written, and nobody was answered.
+    /// The records are written, and no reply is sent yet.
     ApplyBeforeAnswers = "apply-before-answers",
     /// A snapshot's view of the records is taken, and its file is not written.
     SnapshotBeforePublish = "snapshot-before-publish",
@@ -83,9 +83,9 @@ points! {
     WorkBeforeBegin = "work-before-begin",
     /// A fence's attempt may begin, and no permit was asked for.
     FenceBeforePermit = "fence-before-permit",
-    /// The permit is granted, and no device was spoken to.
+    /// The permit is granted, and no device was contacted.
     FenceAfterPermit = "fence-after-permit",
-    /// The power was read on, and the permit is about to be looked at for the last time.
+    /// The power was read on, and the permit is about to be checked for the last time.
     FenceBeforePermitCheck = "fence-before-permit-check",
     /// All devices answered, and nothing of it is in the log.
     FenceBeforeResult = "fence-before-result",
@@ -99,7 +99,7 @@ points! {
     ResultBeforePropose = "result-before-propose",
     /// Votes are decided on, and not proposed.
     VotesBeforeCast = "votes-before-cast",
-    /// Votes are in the log, and their caster does not know.
+    /// Votes are in the log, and the voter does not know.
     VotesAfterCast = "votes-after-cast",
     /// A device is about to be asked for evidence.
     EvidenceBeforeLook = "evidence-before-look",
@@ -122,7 +122,7 @@ points! {
     AgentAfterStop = "agent-after-stop",
     /// What an agent refused is about to be written to its disk.
     AgentBeforeKeep = "agent-before-keep",
-    /// What an agent refused is on its disk, and nobody was answered.
+    /// An agent's refusal is on its disk, and no reply is sent yet.
     AgentAfterKeep = "agent-after-keep",
     /// The hypervisor is about to be asked for its instances.
     AgentBeforeInventory = "agent-before-inventory",
@@ -131,7 +131,7 @@ points! {
 }
 
 impl Point {
-    /// Returns whether agents come by here; controllers come by everywhere else.
+    /// Returns whether this failpoint is in the agent rather than the controller.
     pub fn is_of_agents(self) -> bool {
         self.name().starts_with("agent-")
     }

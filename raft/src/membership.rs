@@ -1,7 +1,6 @@
-//! Changing the members. Ids come from the log (`Change::Join`); here they become learners, then voters.
+//! Membership changes. Ids come from the log (`Change::Join`); here they become learners, then voters.
 //!
-//! Only the leader changes members, one change at a time, by joint consensus: at no moment can two majorities exist
-//! that do not meet.
+//! Only the leader changes members, one change at a time, by joint consensus, so any two majorities intersect.
 
 use std::collections::BTreeSet;
 use std::future::Future;
@@ -20,7 +19,7 @@ use crate::{Environment, MembershipError, Peer, Point, Runtime};
 /// A member this close to the leader's log is caught up: replication carries more in one request.
 const CAUGHT_UP_LAG_MAX: u64 = 64;
 
-/// A change of who votes.
+/// A change to the set of voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum VoteChange {
     /// A learner becomes a voter.
@@ -37,7 +36,7 @@ pub enum VoteChange {
 }
 
 impl VoteChange {
-    /// Returns whoever loses its vote.
+    /// Returns the member that loses its vote.
     pub fn leaver(self) -> Option<ControllerId> {
         match self {
             Self::Give(_) => None,
@@ -75,16 +74,15 @@ impl<E: Environment> Replica<E> {
 
     /// Gives a voter's vote to a learner that has caught up; the voter stays as a learner. Idempotent.
     ///
-    /// One change and not two: with both of them voting, a group of three of which one is dead could not lose another,
-    /// and whoever goes on after an interruption could not tell whether the old one still has to leave.
+    /// One change and not two: with both voting, a group of three with one dead could not lose another, and a retry
+    /// after an interruption could not determine whether the old voter still has to leave.
     pub async fn replace(&self, old: ControllerId, new: ControllerId) -> Result<LogIndex, MembershipError> {
         self.change_votes(VoteChange::Pass { old, new }).await
     }
 
     /// Takes a voter's vote away; it stays as a learner. Idempotent.
     ///
-    /// Refused where those who would still vote have no majority that answers: the change could never be committed, and
-    /// nothing else behind it.
+    /// Refused if the remaining voters have no reachable majority: neither this entry nor a later one could commit.
     pub async fn demote(&self, id: ControllerId) -> Result<LogIndex, MembershipError> {
         self.change_votes(VoteChange::Take(id)).await
     }
@@ -106,7 +104,7 @@ impl<E: Environment> Replica<E> {
         self.written(self.raft().change_membership(change, true)).await
     }
 
-    /// Returns who would vote after a change; `None` where that is so already. A leader that loses its vote hands over first.
+    /// Returns the voters after a change; `None` if it is a no-op. A leader that loses its vote hands over first.
     ///
     /// # Errors
     /// The change would be refused.
@@ -120,7 +118,7 @@ impl<E: Environment> Replica<E> {
         if membership.get_node(&newest.0).is_none() {
             return Err(MembershipError::UnknownController(newest));
         }
-        // Whoever asks again for the change that is under way ends it.
+        // Repeating the change that is in progress completes it.
         let goal = membership.get_joint_config().last();
         let is_under_way = match change {
             VoteChange::Give(id) => goal.is_some_and(|goal| goal.contains(&id.0)),
@@ -153,7 +151,7 @@ impl<E: Environment> Replica<E> {
                     (false, true) => return Ok(None),
                     (false, false) => return Err(MembershipError::NoVoteToGive { old, new }),
                     (true, true) => return Err(MembershipError::BothVote { old, new }),
-                    // Nobody could lead while they change places.
+                    // No voter could lead during the swap.
                     (true, false) if voters.len() == 1 => return Err(MembershipError::LastVoter(old)),
                     (true, false) => {}
                 }
@@ -166,7 +164,7 @@ impl<E: Environment> Replica<E> {
         Ok(Some(voters.into_iter().map(ControllerId).collect()))
     }
 
-    /// Removes a learner, which hears nothing more. Its id is never given again. Idempotent.
+    /// Removes a learner and stops replicating to it. Its id is never reused. Idempotent.
     pub async fn remove(&self, id: ControllerId) -> Result<LogIndex, MembershipError> {
         self.require_lead()?;
         let stored = self.members();
@@ -178,21 +176,21 @@ impl<E: Environment> Replica<E> {
             return Err(MembershipError::StillVotes(id));
         }
         if id == self.id() {
-            // A leader without a vote is about to hand over; nobody could tell who it left behind.
+            // A demoted leader is about to hand over, and must stay a member until it has.
             return Err(MembershipError::Leads(id));
         }
         self.require_one_set_of_voters()?;
-        // A change of the voters may begin meanwhile, which this one would end: who loses its vote by that stays as a learner.
+        // This would complete a voter change that begins meanwhile; a voter demoted by that stays as a learner.
         self.written(self.raft().change_membership(ChangeMembers::RemoveNodes(BTreeSet::from([id.0])), true)).await
     }
 
-    /// Returns whether the group is between two sets of voters, and every decision needs a majority of both.
+    /// Returns whether the group is in joint consensus, where every decision needs a majority of both voter sets.
     pub fn is_between_members(&self) -> bool {
         let metrics = self.raft().metrics();
         metrics.borrow_watched().membership_config.membership().get_joint_config().len() > 1
     }
 
-    /// Ends a change of the voters that an earlier leader began and did not live to end. Idempotent.
+    /// Completes a voter change that an earlier leader left unfinished. Idempotent.
     ///
     /// Until then a majority of the old voters is needed, too, although some of them may have been replaced because they
     /// were broken: the next one that breaks could stop the group for ever (found by simulation).
@@ -206,7 +204,7 @@ impl<E: Environment> Replica<E> {
 
     /// Gives the leadership to a voter, or to the one that has caught up most, and waits until this node has none.
     ///
-    /// A voter that lags or does not answer is refused: nobody would lead until the others had elected somebody.
+    /// A lagging or unreachable voter is refused: the group would be leaderless until the next election.
     pub async fn hand_over(&self, to: Option<ControllerId>) -> Result<(), MembershipError> {
         self.require_lead()?;
         let target = match to {
@@ -232,7 +230,7 @@ impl<E: Environment> Replica<E> {
         Err(MembershipError::NotLeader(leadership.leader.filter(|leader| leader.id != self.id())))
     }
 
-    /// Refuses a second change: openraft would end the first one with it, unasked.
+    /// Refuses a second change, with which openraft would implicitly complete the first.
     fn require_one_set_of_voters(&self) -> Result<(), MembershipError> {
         if self.is_between_members() { Err(MembershipError::InProgress) } else { Ok(()) }
     }
@@ -276,7 +274,7 @@ impl<E: Environment> Replica<E> {
         Ok(())
     }
 
-    /// Refuses voters of whom no majority answers. `leaver` is who would not be among them any more.
+    /// Refuses a voter set without a reachable majority. `leaver` is the voter being demoted.
     fn require_majority(&self, voters: &BTreeSet<u64>, leaver: ControllerId) -> Result<(), MembershipError> {
         let silent = self.silent(voters);
         if 2 * (voters.len() - silent.len()) <= voters.len() {

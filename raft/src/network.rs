@@ -1,6 +1,6 @@
-//! What replicas say to each other, and who carries it.
+//! Raft network: the messages between replicas and their transport.
 //!
-//! [`Transport`] is the border: production carries requests over gRPC with mutual TLS ([`Grpc`]), a simulation
+//! [`Transport`] is the boundary: production carries requests over gRPC with mutual TLS ([`Grpc`]), a simulation
 //! delivers, delays and loses them as it likes. The other end of both is [`Replica::handle`](crate::Replica::handle).
 
 mod client;
@@ -33,7 +33,7 @@ pub trait Transport: Clone + Send + Sync + 'static {
     ///
     /// MUST return within the deadline. MUST return [`CallError::Unreachable`] or [`CallError::Refused`] only when the
     /// request was certainly not executed. MUST NOT let a request on one lane wait for one on another. May deliver
-    /// late, twice or out of order: consensus and the machine bear it.
+    /// late, twice or out of order: consensus and the state machine tolerate that.
     fn call(
         &self,
         peer: &Peer,
@@ -42,13 +42,13 @@ pub trait Transport: Clone + Send + Sync + 'static {
         deadline: Duration,
     ) -> impl Future<Output = Result<Response, CallError>> + Send;
 
-    /// Returns how far the snapshot is that a peer is being sent, until it is answered. For people: a transport need not know.
+    /// Returns the progress of a snapshot in flight to a peer. For display only, and optional.
     fn snapshot_sent(&self, _to: ControllerId) -> Option<Sent> {
         None
     }
 }
 
-/// How much of a snapshot has left for a peer.
+/// Progress of a snapshot transfer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Sent {
     /// Bytes that the connection has taken.
@@ -57,7 +57,7 @@ pub struct Sent {
     pub of: u64,
 }
 
-/// What must not wait for each other.
+/// Traffic classes that must not block each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Lane {
     /// Log entries, votes, proposals and read indexes.
@@ -68,10 +68,10 @@ pub enum Lane {
     Snapshot,
 }
 
-/// What one replica asks another.
+/// A request from one replica to another.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Request {
-    /// Append these entries, or just hear from the leader.
+    /// Append these entries; without any, a heartbeat.
     AppendEntries(pb::AppendEntriesRequest),
     /// Vote for the sender.
     Vote(pb::VoteRequest),
@@ -85,7 +85,7 @@ pub enum Request {
     Propose(pb::ProposeRequest),
     /// Confirm the leadership and name the entry that a linearizable read must wait for.
     ReadIndex(pb::ReadIndexRequest),
-    /// Tell which cluster versions the receiver speaks. Any controller of the cluster may ask, member or not.
+    /// Report the supported cluster versions. Any controller of the cluster may ask, member or not.
     Speaks(pb::SpeaksRequest),
 }
 

@@ -1,7 +1,7 @@
-//! A replica's files, looked after while no replica runs on them.
+//! Offline inspection and compaction of a stopped replica's files.
 //!
-//! [`survey`] reads everything, changes nothing, and goes on behind damage: what it tells is what the next start would
-//! meet. Nothing here may be called in a process whose own replica runs on the same files.
+//! [`inspect`] reads everything, changes nothing and continues past damage: it reports what the next start would find.
+//! Nothing here may be called in a process whose own replica runs on the same files.
 
 mod damage;
 mod order;
@@ -40,7 +40,7 @@ pub struct Place {
     pub snapshots: PathBuf,
 }
 
-/// Why nothing can be told about a replica's files.
+/// Why an offline operation failed.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A replica runs on them.
@@ -89,7 +89,7 @@ pub enum Error {
         path: PathBuf,
         /// Whose it is.
         owner: u32,
-        /// Who asks.
+        /// The current user.
         user: u32,
     },
     /// The database refused.
@@ -127,13 +127,13 @@ pub struct Survey {
     pub committed: Option<LogIndex>,
     /// The last entry whose effects the state holds.
     pub applied: Option<LogIndex>,
-    /// Who votes, as of that entry.
+    /// The voters as of that entry.
     pub voters: Vec<Peer>,
-    /// Who listens, as of that entry.
+    /// The learners as of that entry.
     pub learners: Vec<Peer>,
     /// The state; `None` when a part of it does not read.
     pub state: Option<State>,
-    /// What the chain of its events goes on from.
+    /// The audit trail's anchor.
     anchor: Option<(u64, Link)>,
     /// Whether a crash interrupted the installation of a snapshot, which the next start repeats.
     pub installing: bool,
@@ -191,7 +191,7 @@ pub struct Compacted {
     pub after: u64,
 }
 
-/// Reads everything that a replica's files hold, and shows each entry of its log.
+/// Reads all of a replica's files and passes each log entry to the callback.
 ///
 /// Refuses files of another replica, and those that one runs on; none can start meanwhile.
 pub fn survey(place: &Place, identity: &Identity, see: impl FnMut(LogIndex, Term, Said<'_>)) -> Result<Survey, Error> {
@@ -321,7 +321,7 @@ fn read_database(
     survey.purged = index(positions.purged);
     survey.committed = index(positions.committed);
     survey.applied = index(positions.applied);
-    // What follows from a damage is no other one.
+    // Do not report the consequences of damage as further damage.
     if survey.damages.iter().all(|damage| damage.harm == Harm::Snapshot) {
         survey.damages.extend(positions.contradictions());
     }

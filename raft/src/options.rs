@@ -8,7 +8,7 @@ use crate::OpenError;
 /// Timing and retention of a replica.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Options {
-    /// How often a leader shows itself.
+    /// The leader's heartbeat interval.
     pub heartbeat: Millis,
     /// The shortest silence after which a follower asks for an election.
     pub election_min: Millis,
@@ -24,9 +24,9 @@ pub struct Options {
     pub install_timeout: Millis,
     /// How long a proposal, a linearizable read or a change of the members may take as a whole.
     pub call_deadline: Millis,
-    /// From so many proposals under way on, they wait for each other and share their syncs (decision 0011).
+    /// Proposals in flight from which they are batched to share their syncs (decision 0011).
     pub crowd: usize,
-    /// The newest cluster version that it speaks. Less than the newest of this release is for tests.
+    /// The newest supported cluster version. Only tests lower it.
     pub speaks: Version,
 }
 

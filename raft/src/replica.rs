@@ -50,11 +50,11 @@ pub struct Setup<E: Environment> {
     pub files: E::Files,
     /// Calls peers.
     pub transport: E::Transport,
-    /// Tells the time.
+    /// The time source.
     pub clock: E::Clock,
     /// What happens when the disk fails.
     pub fatal: Fatal,
-    /// Who sees every entry as it is applied.
+    /// Observes every entry as it is applied.
     pub witness: Option<Arc<dyn Witness>>,
 }
 
@@ -106,7 +106,7 @@ impl<E: Environment> Replica<E> {
         &self.inner.options
     }
 
-    /// Looks at the state as this replica has applied it. It may be old. `look` must be short: applying waits for it.
+    /// Reads the locally applied state, which may be stale. The closure must be short: it blocks applying.
     pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
         self.inner.shared.read(look)
     }
@@ -157,7 +157,7 @@ impl<E: Environment> Replica<E> {
         why
     }
 
-    /// Stops taking part. Tasks of openraft that nobody can join may hold the database for a moment longer.
+    /// Stops the replica. Openraft's detached tasks may hold the database for a moment longer.
     pub async fn shutdown(&self) {
         self.inner.closing.store(true, Ordering::SeqCst);
         if let Err(error) = self.inner.raft.shutdown().await {

@@ -4,10 +4,10 @@
 //!   32 zeros ──▶ link 1 = SHA-256(zeros, event 1) ──▶ link 2 = SHA-256(link 1, event 2) ──▶ ...
 //! ```
 //!
-//! Equal logs give equal links, so one link vouches for everything up to its event, on every controller alike. Links are
-//! computed from the events themselves at each start: an event that somebody changed on a controller's disk gives that
-//! controller other links than its peers. Stored is only the link before the oldest event that is kept; it stands in the
-//! cluster's own row, and so in every snapshot and backup.
+//! Equal logs give equal links, so one link authenticates all events up to its own, on every controller. Links are
+//! recomputed from the events at each start, so an event altered on one controller's disk makes its links differ from
+//! its peers'. Only the anchor is stored: the link before the oldest retained event. It is in the cluster row, and so
+//! in every snapshot and backup.
 
 use std::collections::BTreeMap;
 use std::fmt::{self, Write};
@@ -19,12 +19,12 @@ use quorumfence_proto::pb;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-/// What stands for an event and everything before it.
+/// The chain hash of an event and all events before it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct Link(pub [u8; 32]);
 
-/// Why a text is no link.
+/// The string is not a valid link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a link has 64 lower-case hexadecimal digits")]
 pub struct NoLink;
@@ -71,7 +71,7 @@ impl Trail {
         trail
     }
 
-    /// Chains what happened since the last call, and lets the links of forgotten events go.
+    /// Chains the events since the last call, and drops the links of expired ones.
     pub(crate) fn follow(&mut self, state: &State) {
         let (last, mut link) = self.links.last_key_value().map(|(event, link)| (*event, *link)).expect("one is kept");
         for record in state.events_from(last + 1) {
@@ -84,7 +84,7 @@ impl Trail {
         }
     }
 
-    /// Returns what the chain goes on from when it is opened again.
+    /// Returns the anchor from which the chain is recomputed at the next start.
     pub(crate) fn anchor(&self) -> (u64, Link) {
         self.links.first_key_value().map(|(event, link)| (*event, *link)).expect("one is kept")
     }
@@ -120,7 +120,7 @@ impl FromStr for Link {
             let digits = std::str::from_utf8(digits).map_err(|_| NoLink)?;
             *byte = u8::from_str_radix(digits, 16).map_err(|_| NoLink)?;
         }
-        // One link has one text: no sign, no capital, not a digit more or less.
+        // Only the canonical, lower-case form is accepted.
         if link.to_string() == text { Ok(link) } else { Err(NoLink) }
     }
 }

@@ -1,4 +1,4 @@
-//! The types that openraft is told about, and our own names for what leaves this crate.
+//! Openraft's type configuration, and the Raft types that this crate exports.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -53,7 +53,7 @@ pub(crate) type Snapshot = openraft::Snapshot<CommittedLeader, u64, BasicNode, V
 /// A command as a log entry's payload.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Proposal {
-    /// The cluster version that is in force behind it: who speaks less does not understand it.
+    /// The cluster version in force after this entry; a replica must support it to apply the entry.
     pub(crate) version: Version,
     /// Shared, because an entry is copied for the log, for each follower and to be applied.
     pub(crate) command: Arc<Command>,

@@ -1,10 +1,10 @@
-//! What becomes of a controller of an older release behind an upgrade of the cluster.
+//! Version check that stops an older release in an upgraded cluster.
 
 use quorumfence_machine::Version;
 
 /// Something was written for a later cluster version than this replica speaks.
 ///
-/// Whoever cannot understand an entry can neither apply it nor pass over it, so it stops and changes nothing.
+/// A replica can neither apply nor skip an entry that it cannot decode, so it stops and changes nothing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{what} needs cluster version {needs}, and this release speaks {speaks} at most, so nothing was changed; install the release \

@@ -1,4 +1,4 @@
-//! Between openraft's requests and responses and the messages of the wire.
+//! Conversions between openraft's RPC types and protobuf messages.
 
 use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError, TransferLeaderRequest,

@@ -1,10 +1,10 @@
-//! How a value is sealed, so that changed bytes are never mistaken for data.
+//! Value codec: adds a checksum, so that corrupt bytes are never mistaken for data.
 //!
 //! ```text
 //!   version (1) | CRC32C (4, big-endian) over column ordinal, key and payload | payload
 //! ```
 //!
-//! The checksum covers the place too: a good value under a wrong key is refused.
+//! The checksum covers the column and key too: a good value under a wrong key is refused.
 
 use crate::error::Error;
 use crate::key;
@@ -13,7 +13,7 @@ use crate::kv::Column;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 5;
 
-/// Returns `payload` with the header that binds it to its place.
+/// Returns `payload` with the header that binds it to its column and key.
 pub(crate) fn seal(column: Column, key: &[u8], payload: &[u8]) -> Vec<u8> {
     let mut sealed = Vec::with_capacity(HEADER_BYTES + payload.len());
     sealed.push(VERSION);

@@ -1,6 +1,6 @@
-//! The whole contents of a database that no replica has open.
+//! Offline reader of a whole database.
 //!
-//! A replica stops at the first damage. Here each damage is told in its place, and the reading goes on behind it.
+//! A replica stops at the first damage. This reader reports each one and continues past it.
 
 use openraft::RaftTypeConfig;
 use openraft::alias::LogIdOf;
@@ -16,8 +16,7 @@ use crate::store::{Fatal, Store};
 
 /// Pairs read at once.
 const PORTION: usize = 1024;
-/// Places that are tried behind a damaged one: a damaged block of a table has far fewer entries, and one that is the last
-/// has no end.
+/// Keys tried after a damaged one: a damaged table block has far fewer entries, and the last block has no end.
 const SKIPS_MAX: usize = 4096;
 
 /// What the database says about the log beside its entries.
@@ -57,14 +56,14 @@ impl<K: Kv> Contents<K> {
         }
     }
 
-    /// Shows every entry from index `first` on with its place, and every damage and hole in its own.
+    /// Visits every entry from index `first` on, and reports damage and holes at their indexes.
     pub fn entries<C: RaftTypeConfig, E: EntryCodec<C>>(
         &self,
         first: u64,
         mut see: impl FnMut(u64, Result<C::Entry, Error>),
     ) {
         let mut expected = first;
-        // What follows a place that does not read is no hole: it may all be there.
+        // A gap after an unreadable key is not a hole: the entries may all be there.
         let mut is_blind = false;
         self.walk(Column::Log, next_entry, |found| {
             let (key, sealed) = match found {
@@ -86,14 +85,14 @@ impl<K: Kv> Contents<K> {
         });
     }
 
-    /// Shows every value of the state machine.
+    /// Visits every value of the state machine.
     pub fn records(&self, mut see: impl FnMut(Result<Stored, Error>)) {
         self.walk(Column::Records, next_kind, |found| {
             see(found.and_then(|(key, sealed)| records::decode(&key, &sealed)));
         });
     }
 
-    /// Shows every pair of a column. Where the database does not read on, `next` names a place further on.
+    /// Visits every pair of a column. After a read error, `next` gives the key at which to resume.
     fn walk(&self, column: Column, next: impl Fn(&[u8]) -> Option<Vec<u8>>, mut see: impl FnMut(Result<Pair, Error>)) {
         let (mut from, mut limit, mut skips) = (Vec::new(), PORTION, 0);
         loop {
@@ -106,7 +105,7 @@ impl<K: Kv> Contents<K> {
                     }
                     pairs.into_iter().for_each(|pair| see(Ok(pair)));
                 }
-                // Pair by pair up to the damage: a portion is read whole or not at all.
+                // Pair by pair up to the damage: a scan fails as a whole.
                 Err(_) if limit > 1 => limit = 1,
                 Err(error) => {
                     if skips == 0 {
@@ -123,7 +122,7 @@ impl<K: Kv> Contents<K> {
     }
 }
 
-/// Returns the key of the entry behind a place in the log.
+/// Returns the key of the next log entry.
 fn next_entry(place: &[u8]) -> Option<Vec<u8>> {
     let before = place.first_chunk().map_or(0, |key| u64::from_be_bytes(*key));
     before.checked_add(1).map(|index| entry::key(index).into())

@@ -1,4 +1,4 @@
-//! What can go wrong once a database is open.
+//! Storage errors.
 
 use std::io;
 
@@ -23,7 +23,7 @@ pub enum Error {
     #[error("there is no database")]
     Absent,
 
-    /// The database is open elsewhere, so a look at its files would see half of what they say.
+    /// The database is open elsewhere, so its files cannot be read consistently.
     #[error("another process has the database open")]
     InUse,
 

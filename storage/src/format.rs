@@ -1,4 +1,4 @@
-//! Whose database this is: checked before anything else is read.
+//! Database identity and format, checked before anything else is read.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,4 @@
-//! The contract between this crate and whatever keeps its bytes.
+//! Key-value store trait and its durability contract.
 
 use std::fmt;
 use std::future::Future;
@@ -10,7 +10,7 @@ pub(crate) mod rocks;
 
 /// An ordered store of bytes with atomic batches and one write-ahead log.
 ///
-/// Two implementations exist: [`rocks::Rocks`] in production, and a disk with page cache and platter in the simulator.
+/// Two implementations exist: [`rocks::Rocks`] in production, and a simulated disk with a page cache.
 ///
 /// - A clone MUST be another handle to the same data.
 /// - Writes MUST become durable in the order in which they were made: whatever a crash leaves is the result of a prefix
@@ -53,7 +53,7 @@ pub trait Kv: Clone + Send + Sync + 'static {
 pub enum Column {
     /// Log entries, by index.
     Log,
-    /// The vote, the log's borders and the stamp.
+    /// The vote, the log's bounds and the stamp.
     Meta,
     /// State machine records, with the position up to which they are applied.
     Records,
@@ -82,7 +82,7 @@ impl fmt::Display for Column {
 /// A key and its value.
 pub type Pair = (Vec<u8>, Vec<u8>);
 
-/// Pairs that are read when they are taken, which may wait for the disk. They keep the database open.
+/// A lazy iterator of pairs, which may block on the disk. It keeps the database open.
 pub type Pairs = Box<dyn Iterator<Item = Result<Pair, Error>> + Send>;
 
 /// One change to one column.

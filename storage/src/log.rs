@@ -1,7 +1,7 @@
 //! The Raft log and the vote.
 //!
 //! One owner makes all writes, in order; they are readable when the call returns. One flusher ([`flush`]) makes them
-//! durable, many at once, and tells their callbacks in the same order.
+//! durable, many at once, and calls their callbacks in the same order.
 //!
 //! A value of the log column is the entry's index (8 bytes, big-endian) and the encoded entry, sealed.
 
@@ -65,7 +65,7 @@ pub struct LogReader<C: RaftTypeConfig, K, E> {
     codec: PhantomData<fn() -> E>,
 }
 
-/// Says what of the log a crash would leave. It does not keep the database open.
+/// Reports which entries are durable. It does not keep the database open.
 pub struct DurableLog<C: RaftTypeConfig, K, E> {
     shared: Weak<Shared<C, K>>,
     codec: PhantomData<fn() -> E>,
@@ -94,7 +94,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> LogStore<C, K, E>
     pub fn open(store: Store<K>) -> Result<Self, Error> {
         let borders = bounds::read::<C, K, E>(&store)?;
         let (waiters, queue) = C::mpsc(WAITERS_MAX);
-        // Nobody joins the flusher: openraft drops the log when it shuts down and cannot wait here.
+        // The flusher is detached: openraft drops the log when it shuts down and cannot wait here.
         drop(C::spawn(flush::run::<C, K>(store.clone(), queue)));
         let shared = Arc::new(Shared::new(store, borders));
         Ok(LogStore { shared, waiters, committed: Committed::default(), codec: PhantomData })
@@ -246,7 +246,7 @@ impl<C: RaftTypeConfig, K, E> Debug for LogStore<C, K, E> {
     }
 }
 
-/// Makes the vote of a replica durable that begins with records and without a log.
+/// Persists the vote of a replica that starts with records and no log.
 pub async fn save_first_vote<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>>(
     store: &Store<K>,
     vote: &C::Vote,

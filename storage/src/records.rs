@@ -1,4 +1,4 @@
-//! State machine records, durable before anybody hears of their effects.
+//! State machine records, made durable before their effects are acknowledged.
 
 use std::fmt;
 
@@ -189,7 +189,7 @@ impl<K: Kv> Records<K> {
     }
 }
 
-/// Returns what a pair of the records column says, once its checksum fits its place.
+/// Verifies and decodes a pair of the records column.
 pub(crate) fn decode(key: &[u8], sealed: &[u8]) -> Result<Stored, Error> {
     let value = unseal(Column::Records, key, sealed)?.to_vec();
     if key == installing::KEY {

@@ -107,7 +107,7 @@ impl<F: SnapshotFiles> Snapshots<F> {
         self.publish_parts(index, || Ok(parts)).await
     }
 
-    /// The same without holding the data. `parts` is called where waiting for the disk holds nobody up.
+    /// The same without buffering the data. `parts` is called on a thread that may block.
     pub async fn publish_parts<D: Iterator<Item = Result<Vec<u8>, Error>>>(
         &self,
         index: u64,
@@ -138,7 +138,7 @@ impl<F: SnapshotFiles> Snapshots<F> {
         Ok(current)
     }
 
-    /// Returns the snapshot in a file, or why it is no good one.
+    /// Returns the snapshot in a file, or why it is invalid.
     pub fn read(&self, name: &str) -> Result<Snapshot, String> {
         decode(self.files.read(name).map_err(|error| format!("it does not read: {error}"))?)
     }

@@ -1,4 +1,4 @@
-//! The opened database behind its failure latch.
+//! Store handle: the open database, with a latch that stops it at the first failure.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};

@@ -1,7 +1,7 @@
-//! The command line's way to a controller that can answer.
+//! Retrying gRPC client: finds a controller that can answer.
 //!
-//! Any controller may be asked: what only the leader knows comes back as a hint to it. A request that changes the
-//! state carries its own name, so that asking again after silence changes the state once.
+//! A call may go to any controller; one that needs the leader returns a leader hint. Each change carries a request id,
+//! so a retry after a timeout applies it at most once.
 
 mod unknown_outcome;
 
@@ -28,16 +28,16 @@ use crate::dial::{connect, is_foreign};
 use crate::renewal;
 use crate::renewal::RENEW_HEADER;
 
-/// A controller that does not take a connection in this time is passed over.
+/// A controller that does not accept a connection in this time is skipped.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
 
-/// A controller that does not answer in this time is passed over. Its own deadline for a proposal is shorter.
+/// A controller that does not answer in this time is skipped. Its own deadline for a proposal is shorter.
 const ATTEMPT_LIMIT: Duration = Duration::from_secs(20);
 
 /// Pause between two rounds over all controllers: an election takes about this long.
 const ROUND_PAUSE: Duration = Duration::from_millis(300);
 
-/// Rounds in which nobody could be reached before the client gives up; waiting does not start a controller.
+/// Rounds with no reachable controller before the client gives up; waiting does not start a controller.
 const SILENT_ROUNDS_MAX: u32 = 2;
 
 /// A connection to a cluster, through whichever controller answers.
@@ -49,16 +49,16 @@ pub struct Client {
     leader: Option<Target>,
     channels: BTreeMap<Target, Channel>,
     renewal: Renewal,
-    /// The last change of the authority that a renewal was tried for.
+    /// The last CA change for which a renewal was attempted.
     heeded: Option<u64>,
 }
 
-/// Whether the operator gets another certificate with the next answer.
+/// Whether the operator's certificate is renewed after the next response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Renewal {
     WhenDue,
     Now,
-    /// Once is enough: who works without a quorum is not to wait for it again and again.
+    /// One attempt only, so that an operator working without a quorum does not wait on every call.
     Tried,
 }
 
@@ -71,7 +71,7 @@ struct Target {
 /// Hints that one call follows at once; after an election two controllers may name each other for a while.
 const HINTS_MAX: u32 = 8;
 
-/// What a call is for: silence after a change leaves open whether it was made.
+/// Read or write: a write that times out may still have been applied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Purpose {
     Read,
@@ -106,12 +106,12 @@ impl Client {
         &self.context.cluster_name
     }
 
-    /// Returns who asks.
+    /// Returns the caller's identity.
     pub fn person(&self) -> &Peer {
         self.context.identity.peer()
     }
 
-    /// Asks until a controller answers for good.
+    /// Retries a read until a controller gives a final answer.
     pub async fn read<Q, A, F>(
         &mut self,
         request: Q,
@@ -124,7 +124,7 @@ impl Client {
         self.call(Purpose::Read, request, send).await
     }
 
-    /// Sends a change until a controller answers it for good. The request's name makes it one change.
+    /// Retries a change until a controller gives a final answer. The request id makes it idempotent.
     pub async fn change<Q, A, F>(
         &mut self,
         request: Q,
@@ -191,7 +191,7 @@ impl Client {
         }
     }
 
-    /// Gets another certificate for this operator at once, and returns when it ends.
+    /// Renews this operator's certificate now, and returns the new expiry.
     pub async fn rotate(&mut self) -> Result<String, Failure> {
         self.renewal = Renewal::Now;
         let present = self.context.identity.certificate_pem().to_owned();
@@ -204,7 +204,7 @@ impl Client {
         Ok(self.context.identity.validity().until())
     }
 
-    /// Asks one controller, and nobody in its place.
+    /// Calls one controller, without failover.
     pub async fn ask<A, F>(
         &mut self,
         id: ControllerId,
@@ -219,7 +219,7 @@ impl Client {
         Ok(self.attempt(&Target { id, address }, self.limit, send).await?)
     }
 
-    /// Asks every controller for itself, all at once, and returns what each answered.
+    /// Calls all controllers concurrently and returns each one's answer.
     pub async fn each<A, F>(
         &self,
         send: impl Fn(ClusterClient<Channel>) -> F,
@@ -267,7 +267,7 @@ impl Client {
         Self::new(Context { controllers, ..self.context.clone() }, self.path.clone(), self.limit)
     }
 
-    /// Gets the operator's next certificate where it is time. What was asked is answered, so trouble is only told.
+    /// Renews the operator's certificate if due. The call itself succeeded, so a failure is only logged.
     async fn renew(&mut self, target: &Target) {
         let present = self.context.identity.clone();
         let is_time = match self.renewal {
@@ -283,7 +283,7 @@ impl Client {
                 let is_of_another = next.authority_pem() != present.authority_pem();
                 self.context.identity = next;
                 if !self.keep_context() && is_of_another {
-                    // Shown, it would count as renewed, and the file would be shut out.
+                    // Presenting it would complete the renewal and lock out the certificate on disk.
                     self.context.identity = present;
                 } else if let Err(error) = self.introduce(target).await {
                     tracing::debug!(%error, "the next command shows the renewed certificate");
@@ -293,7 +293,7 @@ impl Client {
         }
     }
 
-    /// Goes on under the renewed certificate, and shows it: an old authority is not retired before that.
+    /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
     async fn introduce(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
         self.channels.clear();
         let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
@@ -400,18 +400,18 @@ fn sized(channel: Channel) -> ClusterClient<Channel> {
         .max_encoding_message_size(CONTROL_MESSAGE_BYTES_MAX)
 }
 
-/// Returns a change's frame: a name of its own, and why.
+/// Returns the metadata of a change: a fresh request id and the reason.
 pub fn mutation(reason: &str) -> pb::Mutation {
     pb::Mutation { request: request_id().0.to_vec(), reason: reason.into() }
 }
 
-/// Draws the name of a request.
+/// Generates a random request id.
 #[expect(clippy::disallowed_methods, reason = "a command line is not simulated")]
 pub fn request_id() -> RequestId {
     RequestId(rand::random())
 }
 
-/// Returns a part of an answer as the machine's type.
+/// Converts a field of a response to the state machine's type.
 pub fn understood<P, M: TryFrom<P, Error = convert::Error>>(part: P) -> Result<M, Failure> {
     M::try_from(part).map_err(|error| {
         let message = "the controller's answer cannot be understood; use the command line of the controllers' version";
@@ -449,7 +449,7 @@ fn verdict(status: &Status) -> Verdict {
     }
 }
 
-/// The words of a status and the deepest cause, which is the one that helps.
+/// Returns the message of a status with its root cause, which is the useful one.
 fn told(status: &Status) -> String {
     let deepest = std::iter::successors(status.source(), |&cause| cause.source()).last();
     deepest.map_or_else(|| status.message().to_string(), |cause| format!("{} ({cause})", status.message()))

@@ -1,4 +1,4 @@
-//! Opening a connection to a controller.
+//! Dialer: opens gRPC and agent connections to a controller.
 
 use std::io;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tonic::Status;
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint, Uri};
 use tower::ServiceExt;
 
-/// A connection that is silent for this long is asked whether it lives.
+/// Idle time before a keep-alive probe is sent.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A connection that does not answer in this time is given up.
@@ -47,17 +47,17 @@ pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Re
     }
 }
 
-/// Opens an agent's line to a controller within `limit`. A failure is as [`connect`]'s.
+/// Opens an agent connection to a controller within `limit`. Fails like [`connect`].
 pub async fn open_line(agent: &Identity, controller: &Peer, limit: Duration) -> Result<TlsStream<TcpStream>, Status> {
     let tls = TlsConnector::from(agent.line_tls().map_err(unreachable)?);
     let name = ServerName::try_from(identity::Peer::Controller(controller.id).dns_name()).map_err(unreachable)?;
     let address: Uri = format!("https://{}", controller.address).parse().map_err(unreachable)?;
-    // It speaks no HTTP: it tries every address of a name in turn, each for its share of the time (RFC 8305).
+    // No HTTP is involved: it tries each resolved address in turn, for a share of the timeout (RFC 8305).
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(limit));
-    // Where heartbeats are far apart, a line that a firewall forgot must be given up long before their silence condemns the host.
+    // With infrequent heartbeats, a connection dropped by a firewall must fail long before the host is voted dead.
     tcp.set_keepalive(Some(KEEP_ALIVE_INTERVAL));
     tcp.set_keepalive_interval(Some(KEEP_ALIVE_TIMEOUT));
     tcp.set_tcp_user_timeout(Some(KEEP_ALIVE_INTERVAL + KEEP_ALIVE_TIMEOUT));
@@ -77,12 +77,12 @@ fn not_in_time() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no connection in time")
 }
 
-/// Returns whether no connection was made because no authority that is trusted here signed for whoever answered.
+/// Returns whether the connection failed because the peer's certificate is not from a trusted CA.
 pub fn is_foreign(status: &Status) -> bool {
     let causes = std::iter::successors(std::error::Error::source(status), |&cause| cause.source());
     let mut of_tls = causes.filter_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref());
     of_tls.any(|error: &rustls::Error| {
-        // A foreign chain with a bridge in it is found too long before it is found foreign.
+        // A foreign chain with a cross-signed certificate fails the path length check before the issuer check.
         use CertificateError::{BadSignature, Other, UnknownIssuer};
         matches!(error, rustls::Error::InvalidCertificate(UnknownIssuer | BadSignature | Other(_)))
     })

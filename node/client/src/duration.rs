@@ -1,10 +1,10 @@
-//! Durations as people write them.
+//! Duration parsing and formatting, such as `30s` or `5m`.
 
 use std::time::Duration;
 
 use quorumfence_machine::Millis;
 
-/// Longest duration that means anything here.
+/// Longest accepted duration.
 const DAYS_MAX: u64 = 3650;
 
 /// Units, shortest name last, so that "ms" is not read as minutes.

@@ -1,4 +1,4 @@
-//! How a command ends when it does not end well.
+//! Command failures and their exit codes.
 
 use std::error::Error;
 use std::fmt;
@@ -9,22 +9,22 @@ use quorumfence_machine::Rejected;
 use quorumfence_proto::status::{self, Detail};
 use tonic::{Code, Status};
 
-/// What scripts can rely on. Success is 0.
+/// Exit codes, which are stable for scripts. Success is 0.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Exit {
     /// It failed.
     Failed = 1,
     /// The arguments or a configuration are wrong.
     Usage = 2,
-    /// What was named is not there.
+    /// The named object does not exist.
     NotFound = 3,
     /// The safety policy refuses.
     Held = 4,
-    /// It did not happen in time, or nobody knows whether it did.
+    /// It timed out, or the outcome is unknown.
     TimedOut = 5,
     /// No controller could be reached.
     Unreachable = 6,
-    /// Something that is there already stands against it.
+    /// It conflicts with existing state.
     Conflict = 7,
 }
 
@@ -45,7 +45,7 @@ impl Failure {
         Self { exit, message: message.into(), causes: Vec::new() }
     }
 
-    /// Creates the failure that an error with its sources tells.
+    /// Creates a failure from an error and its sources.
     pub fn of(exit: Exit, error: &(dyn Error + 'static)) -> Self {
         Self::new(exit, error.to_string()).because(error.source())
     }
@@ -66,7 +66,7 @@ impl Failure {
     pub fn report(&self) -> ExitCode {
         let mut out = std::io::stderr().lock();
         if write!(out, "{self}").is_err() {
-            // Nobody reads it; the exit code still tells.
+            // Standard error is closed; the exit code still reports the failure.
             return ExitCode::from(self.exit as u8);
         }
         ExitCode::from(self.exit as u8)

@@ -1,4 +1,4 @@
-//! How a machine joins: it makes sure of the cluster first, then shows its token, then gets a certificate.
+//! Join client: authenticates the cluster, then presents the join token and receives a certificate.
 
 use std::time::{Duration, SystemTime};
 
@@ -15,7 +15,7 @@ use super::client::request_id;
 use super::{Exit, Failure};
 use crate::dial::connect;
 
-/// What every verb that joins takes.
+/// Options shared by all join commands.
 #[derive(Debug, clap::Args)]
 pub struct Target {
     /// The join token that 'quorumfence token create' printed.
@@ -26,13 +26,13 @@ pub struct Target {
     controller: Vec<String>,
 }
 
-/// A machine that was let in.
+/// The result of a successful join.
 pub struct Admitted {
     pub reply: pb::JoinReply,
     pub identity: Identity,
 }
 
-/// Joins through the first controller that answers. Asking again with the same key joins once.
+/// Joins through the first controller that answers. A retry with the same key is idempotent.
 pub async fn join(
     target: &Target,
     joiner: pb::Joiner,
@@ -56,7 +56,7 @@ pub async fn join(
     Err(last)
 }
 
-/// Returns what a machine asks for that shows this token.
+/// Builds the join request for this token.
 pub fn request(token: &JoinToken, pending: &PendingIdentity, joiner: pb::Joiner) -> pb::JoinRequest {
     pb::JoinRequest {
         request: request_id().0.to_vec(),
@@ -67,7 +67,7 @@ pub fn request(token: &JoinToken, pending: &PendingIdentity, joiner: pb::Joiner)
     }
 }
 
-/// Takes the certificate that the cluster sent, if it is for whom it should be.
+/// Accepts the issued certificate if it names the expected peer.
 pub fn complete(
     token: &JoinToken,
     pending: PendingIdentity,
@@ -83,7 +83,7 @@ pub fn complete(
     identity.map_err(|error| Failure::of(Exit::Failed, &error))
 }
 
-/// Returns which cluster a token is of, and does not use it.
+/// Returns the cluster that a join token belongs to, without consuming the token.
 pub async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, Failure> {
     let token: JoinToken = target.token.parse().map_err(|error| Failure::of(Exit::Usage, &error))?;
     let mut last = Failure::new(Exit::Usage, "no controller was named");

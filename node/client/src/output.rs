@@ -1,4 +1,4 @@
-//! What commands print: a table for people, one stable document for scripts.
+//! Command output: tables for people, stable documents for scripts.
 
 pub mod columns;
 pub mod progress;
@@ -15,27 +15,27 @@ use super::{Exit, Failure};
 /// How an answer is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// For people.
+    /// A table with the main columns.
     Table,
-    /// For people with a wide terminal: listings with every column.
+    /// A table with all columns.
     Wide,
     /// For scripts: {"apiVersion", "kind", "items"}.
     Json,
-    /// The same as YAML.
+    /// The same document as json, in YAML.
     Yaml,
-    /// For scripts that read line by line: each item as JSON on a line of its own.
+    /// One JSON item per line.
     Jsonl,
-    /// For loops of a shell: the first column of a list, without a heading.
+    /// Only the first column, without a heading, for shell loops.
     Name,
 }
 
 /// Something that can be printed.
 pub trait Printed: Serialize {
-    /// What the document calls it.
+    /// The document's `kind`.
     const KIND: &'static str;
 }
 
-/// Stands for the shape of all documents; it changes only when a field changes its meaning or goes.
+/// Schema version of all documents; it changes only when a field changes its meaning or is removed.
 const API_VERSION: &str = "quorumfence.dev/v1";
 
 #[derive(Serialize)]

@@ -10,16 +10,16 @@ use quorumfence_proto::pb::renewal_client::RenewalClient;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 
-/// The header of an answer that names the entry which last changed the authority. People send no heartbeats: so they hear of it.
+/// Response header with the log index of the last CA change. Operators send no heartbeats, so they learn of it here.
 pub const RENEW_HEADER: &str = "quorumfence-renew";
 
-/// Why there is no next certificate yet.
+/// Why a renewal failed.
 pub type Trouble = Box<dyn std::error::Error + Send + Sync>;
 
-/// Time for a controller to make sure of the log and to sign.
+/// Time for a controller to do a linearizable read and sign.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
-/// Asks a controller for the next certificate of whoever the present one names, with a key that is made here.
+/// Requests a new certificate for the current identity, with a locally generated key.
 pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Trouble> {
     let pending = PendingIdentity::generate()?;
     let request = pb::RenewRequest { csr_pem: pending.request_pem().into() };
@@ -34,7 +34,7 @@ pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Troub
     Ok(pending.complete(&signed, present.peer(), SystemTime::now())?)
 }
 
-/// Says what a member is to do that finds a controller under another authority than its own.
+/// Returns advice for a member that meets a controller with a certificate from an unknown CA.
 pub fn foreign_words(member: &identity::Peer) -> String {
     let remedy = match member {
         identity::Peer::Controller(_) => {

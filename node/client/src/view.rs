@@ -1,4 +1,4 @@
-//! What the command line shows of the cluster: the stable shapes of its documents.
+//! Views: the stable shapes of the documents that the command line prints.
 //!
 //! Names and meanings here are a promise to scripts. They are written by hand rather than derived from the machine's
 //! types, so that a change inside does not show.
@@ -52,7 +52,7 @@ pub fn print_step(format: Format, at: u64, message: impl Into<String>) -> Result
     output::print_line(format, &Change { log_index: at, message: message.into() }, Change::line)
 }
 
-/// Returns what a message must carry; a controller of another version may leave it out.
+/// Unwraps a required field, which a controller of another version may omit.
 pub fn carried<T>(part: Option<T>) -> Result<T, Failure> {
     part.ok_or_else(|| {
         Failure::new(

@@ -64,7 +64,7 @@ pub(crate) fn rows(data: &[u8]) -> Result<Vec<Record>, CodecError> {
     values(data).map(|value| row_from_value(value?)).collect()
 }
 
-/// Returns what the audit trail's chain goes on from behind a snapshot with this data.
+/// Returns the audit trail's anchor in this snapshot data.
 pub(crate) fn anchor(data: &[u8]) -> Result<Option<(u64, Link)>, CodecError> {
     super::anchor(values(data).next().transpose()?)
 }
@@ -97,7 +97,7 @@ fn values(mut data: &[u8]) -> impl Iterator<Item = Result<&[u8], CodecError>> {
 
 /// Returns the cluster version that is in force in a snapshot or a database with these rows.
 ///
-/// Nothing else of them is understood for that: a later version may have brought what this release does not know.
+/// Decodes nothing else: a later version may have added rows that this release does not know.
 pub(crate) fn version<'a>(mut rows: impl Iterator<Item = &'a [u8]>) -> Version {
     let of_cluster = |row| match pb::Record::decode(row).ok()?.kind? {
         pb::record::Kind::Cluster(row) => Some(Version(row.version).max(Version::FIRST)),
@@ -139,7 +139,7 @@ pub(crate) fn read(header: pb::SnapshotHeader, data: &[u8]) -> Result<(SnapshotM
     Ok((meta, rows))
 }
 
-/// Encodes rows for the storage, with what their audit trail goes on from.
+/// Encodes rows for storage, with the audit trail's anchor.
 pub(crate) fn stored(rows: &[Record], anchor: (u64, Link)) -> Vec<storage::Record> {
     rows.iter().map(|row| row_to_stored(row, anchor)).collect()
 }

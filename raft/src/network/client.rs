@@ -1,7 +1,7 @@
-//! The calling end: gRPC over mutual TLS.
+//! Raft gRPC client, over mutual TLS.
 //!
 //! A peer is dialled at its address and must show a certificate of this cluster's CA with the name `controller-<id>`:
-//! who merely answers at that address is refused before a byte of Raft is sent.
+//! any other server at that address is rejected before a byte of Raft is sent.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -26,14 +26,14 @@ use crate::{CallError, Peer};
 
 /// How long a dial may take; a peer that does not answer within it is dialled again at the next call.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// How long the handshake of TLS may take after that. A lane waits for it, and neither a call's deadline nor a keep-alive ends it: a
-/// peer that took the connection while it hung, and then lost its power, would keep the lane for ever.
+/// Timeout of the TLS handshake. Neither a call's deadline nor a keep-alive ends a handshake, so a hung peer that
+/// accepted the connection and then lost power would block the lane for ever.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A connection on which nothing answers for the interval and the timeout together is given up.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a controller proves itself with, and whom it believes. All PEM.
+/// A controller's TLS identity and trusted CA. All PEM.
 #[derive(Clone)]
 pub struct Credentials {
     /// The cluster's CA.
@@ -44,7 +44,7 @@ pub struct Credentials {
     pub key_pem: Vec<u8>,
 }
 
-/// The key is never written.
+/// Omits the key.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").finish_non_exhaustive()
@@ -71,7 +71,7 @@ pub struct CredentialsError(#[from] tonic::transport::Error);
 #[derive(Clone)]
 pub struct Grpc {
     dialled: Arc<Mutex<Dialled>>,
-    /// Serves the connections, whoever happens to need one first.
+    /// Drives all connections, regardless of which runtime first needs one.
     runtime: Handle,
     /// The last snapshot for each peer; its sender lives as long as the call.
     snapshots: Arc<Mutex<BTreeMap<ControllerId, watch::Receiver<Sent>>>>,
@@ -252,7 +252,7 @@ fn call_error(status: &Status) -> CallError {
     }
 }
 
-/// Returns why a call found no connection, in the words of what lies at the bottom of it.
+/// Returns the root cause if a call failed to connect.
 fn never_connected(status: &Status) -> Option<String> {
     let mut causes = successors(std::error::Error::source(status), |error| error.source());
     let failed = causes.find(|error| error.is::<ConnectError>())?;

@@ -1,4 +1,4 @@
-//! Openraft's network on our transport.
+//! Adapter from openraft's network traits to our transport.
 
 #[cfg(test)]
 mod tests;

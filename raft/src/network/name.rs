@@ -1,4 +1,4 @@
-//! Whose certificate it is.
+//! Controller names in certificates.
 
 use quorumfence_machine::ControllerId;
 use x509_parser::extensions::GeneralName;
@@ -6,8 +6,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// Returns the controller that a certificate (DER) names as `controller-<id>`.
 ///
-/// `None` when it names none, or more than one: such a certificate must not speak for anybody. The chain was checked
-/// by TLS before; this only reads the name.
+/// `None` when it names none or several: such a certificate identifies no controller. TLS has already verified the
+/// chain; this only reads the name.
 pub fn controller_in_certificate(der: &[u8]) -> Option<ControllerId> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;

@@ -1,6 +1,6 @@
-//! A stream of appends to one peer, which stays open from one request to the next.
+//! Replication stream: carries appends to one peer and stays open between requests.
 //!
-//! A call of its own costs an append its headers, three writes and as many tasks.
+//! A unary call costs each append its headers, three writes and as many tasks.
 
 use std::mem::take;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status, Streaming};
 
-/// Appends that a release without streams gets in calls of their own before it is asked again: it is about to be upgraded.
+/// Unary appends sent to a peer without stream support before streaming is retried: it is about to be upgraded.
 const CALLS_BETWEEN_TRIES: u32 = 100;
 
 /// Carries the appends of one lane.
@@ -73,10 +73,10 @@ impl Appends {
     }
 }
 
-/// A stream on which no answer is due.
+/// A stream with no outstanding request.
 ///
-/// Replies carry no name. So a request takes the stream, and only its reply gives it back: one that was given up takes the stream
-/// with it, and a late reply is never taken for that to a later request.
+/// Replies carry no request id, so a request owns the stream until its reply arrives. A cancelled request drops the
+/// stream, and a late reply is never matched to a later request.
 struct Replication {
     requests: mpsc::Sender<pb::AppendEntriesRequest>,
     replies: Streaming<pb::AppendEntriesReply>,

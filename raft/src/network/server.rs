@@ -1,4 +1,4 @@
-//! The answering end: the gRPC service that a node adds to its port.
+//! Raft gRPC server.
 
 use std::fmt;
 

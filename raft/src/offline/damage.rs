@@ -1,4 +1,4 @@
-//! What cannot be trusted, what that means, and what to do about it.
+//! Damage reports: location, impact and remedy.
 
 use std::error::Error;
 
@@ -13,7 +13,7 @@ pub struct Damage {
     pub place: String,
     /// What is wrong there.
     pub reason: String,
-    /// Whom it harms.
+    /// Its impact.
     pub harm: Harm,
 }
 
@@ -50,7 +50,7 @@ impl Harm {
 }
 
 impl Damage {
-    /// Tells what the database said of a place.
+    /// Describes a database error at `place`.
     pub(super) fn of_database(place: &str, error: &storage::Error) -> Self {
         let reason = match error {
             storage::Error::Corrupt { reason, .. } | storage::Error::Damaged { reason } => reason.clone(),
@@ -68,7 +68,7 @@ impl Damage {
         Self { place: place.into(), reason, harm: Harm::Replica }
     }
 
-    /// Tells of bytes whose checksum is good and that are not understood.
+    /// Describes bytes that pass their checksum but do not decode.
     pub(super) fn of_bytes(place: &str, error: &dyn Error) -> Self {
         Self { place: place.into(), reason: format!("it does not decode: {}", chain(error)), harm: Harm::Replica }
     }

@@ -1,4 +1,4 @@
-//! Do the places agree up to which a replica has come?
+//! Consistency checks between a replica's stored log positions.
 //!
 //! Every write goes through one write-ahead log, so a crash leaves the result of a prefix of all writes. What contradicts
 //! that was lost on the way, although each value by itself is good.
@@ -6,7 +6,7 @@
 use super::{Damage, Harm};
 use crate::types::LogId;
 
-/// The places up to which a replica has come, as its files say.
+/// A replica's stored log positions.
 #[derive(Debug, Default)]
 pub(super) struct Positions {
     /// The term of the last vote; 0 before the first.
@@ -21,12 +21,12 @@ pub(super) struct Positions {
     pub(super) snapshot: Option<LogId>,
     /// The last entry of the log, or the last purged one.
     pub(super) last: Option<LogId>,
-    /// What the log has in the place of the last applied entry.
+    /// The log's entry at the last applied index.
     pub(super) in_its_place: Option<LogId>,
 }
 
 impl Positions {
-    /// Takes the next entry of the log, and says what is wrong with its place.
+    /// Records the next log entry, and returns an error message if it is out of order.
     pub(super) fn pass(&mut self, id: LogId) -> Option<String> {
         if self.applied.is_some_and(|applied| applied.index == id.index) {
             self.in_its_place = Some(id);
@@ -36,7 +36,7 @@ impl Positions {
         (term < earlier).then(|| format!("it is of term {term}, and follows one of term {earlier}"))
     }
 
-    /// Returns every way in which the places contradict each other.
+    /// Returns all contradictions between the positions.
     pub(super) fn contradictions(&self) -> Vec<Damage> {
         let index = |id: Option<LogId>| id.map(|id| id.index);
         let mut damages = Vec::new();

@@ -1,16 +1,16 @@
-//! A cluster that begins again from a backup, after all its controllers were lost, or from what the last one knows.
+//! Cluster restore, from a backup or from the last surviving controller.
 //!
-//! Nobody knows what was committed after the backup, so nothing of that time may ever count again:
+//! What was committed after the backup is unknown, so nothing from that time may ever be valid again:
 //!
 //! ```text
 //!   entries   the log goes on at an index that no log of the cluster has reached: old tokens and permits are older
-//!   terms     and in a term that none has reached: an old controller that still lives is not heard
+//!   terms     and in a term that none has reached: an old controller that still runs is ignored
 //!   ids       controllers that join get ids that none was given
 //! ```
 //!
-//! What a quorum decided for good stays: settings, segments, enrolments, maintenance, the history. What was observed, under
-//! way or handed out goes: since the backup hosts may have died and instances moved, and a start on the word of old facts
-//! could be the second copy. Agents tell again what runs where, as they tell a new cluster.
+//! Lasting decisions are kept: settings, segments, enrolments, maintenance, the history. Observations, work in progress
+//! and grants are dropped: hosts may have died and instances moved since the backup, and a start based on stale facts
+//! could create a second copy. Agents report their instances again, as to a new cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -31,7 +31,7 @@ use crate::{Backup, Peer, Term};
 
 const MILLIS_PER_SECOND: u64 = 1000;
 
-/// Why a cluster did not begin again.
+/// Why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
     /// There is a database already, or there are snapshots.
@@ -46,7 +46,7 @@ pub enum RestoreError {
     /// The backup is of the time before the cluster was created.
     #[error("the backup holds no cluster, so nothing was written; take an older or a later one")]
     NoCluster,
-    /// The wall clock tells what follows a restoration from what went before.
+    /// The wall clock, which orders a restore after the backup, is behind.
     #[error("this machine's clock stands before what the backup holds, so nothing was written; set the clock")]
     Clock,
     /// The folder cannot be made.
@@ -69,23 +69,23 @@ pub enum RestoreError {
     },
 }
 
-/// Who begins a cluster again, and when.
+/// Parameters of a restore.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Restoration {
-    /// The controller that begins alone. It was a member before.
+    /// The sole initial voter. It was a member before.
     pub controller: Peer,
-    /// The operator who answers for it.
+    /// The responsible operator.
     pub by: String,
-    /// What happened and why, as it stands in the history.
+    /// The reason, as recorded in the history.
     pub reason: String,
     /// The wall clock.
     pub now: WallMillis,
 }
 
-/// Where a cluster goes on.
+/// The position at which a restored cluster resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Beginning {
-    /// The first entry behind everything that was ever committed.
+    /// An index above any that was ever committed.
     pub at: LogIndex,
     /// Its term.
     pub term: Term,
@@ -94,11 +94,11 @@ pub struct Beginning {
 }
 
 impl Beginning {
-    /// Returns where the cluster of a backup goes on.
+    /// Returns the position at which the backup's cluster resumes.
     ///
-    /// The same backup may serve twice, and a restored cluster be restored again, so every place is the wall clock's: a log that
-    /// gains less than an entry in a millisecond, and less than a term and a controller in a second, stays behind it. One that does
-    /// not is refused.
+    /// A backup may be used twice, and a restored cluster restored again, so all values derive from the wall clock. A
+    /// log that gains less than an entry per millisecond, and less than a term and a controller per second, stays below
+    /// them. Any other is refused.
     pub fn after(backup: &Backup, now: WallMillis) -> Result<Self, RestoreError> {
         let seconds = now.0 / MILLIS_PER_SECOND;
         let last = backup.state.cluster().map_or(ControllerId(0), |cluster| cluster.last_controller);
@@ -110,9 +110,9 @@ impl Beginning {
 }
 
 impl Place {
-    /// Refuses a place where nothing can be restored.
+    /// Refuses paths that already hold a database or snapshots.
     pub fn require_empty(&self) -> Result<(), RestoreError> {
-        // A snapshot of before would end behind the new log's beginning.
+        // An old snapshot would conflict with the start of the new log.
         if self.database.exists() || self.snapshots.exists() {
             return Err(RestoreError::Occupied { place: self.clone() });
         }
@@ -120,7 +120,7 @@ impl Place {
     }
 }
 
-/// Writes the database of the controller that begins a backup's cluster again. It starts disarmed, as the only voter.
+/// Writes the database of a restored cluster's first controller. It starts disarmed, as the only voter.
 ///
 /// Refuses a place where a database or a snapshot is. What a crash leaves half written does not start.
 pub async fn restore(place: &Place, backup: &Backup, restoration: &Restoration) -> Result<Beginning, RestoreError> {
@@ -156,7 +156,7 @@ pub async fn restore(place: &Place, backup: &Backup, restoration: &Restoration) 
     Ok(beginning)
 }
 
-/// Returns the state with which the cluster begins again.
+/// Returns the restored cluster's initial state.
 fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginning: Beginning) -> State {
     let Peer { id, address } = restoration.controller.clone();
     let own = Controller { id, address, joined_at: beginning.at };

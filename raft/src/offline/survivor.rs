@@ -1,7 +1,7 @@
-//! What the one controller that is left knows, after the quorum was lost for ever.
+//! State recovery from the last surviving controller, after permanent loss of quorum.
 //!
-//! Entries behind the last applied one count as well: a majority may have had them, and whoever asked for them may have been
-//! told so. What the others had and this one had not is lost with them.
+//! Entries after the last applied one count too: they may have been committed and acknowledged. Entries that only the
+//! other controllers had are lost.
 
 use std::collections::BTreeSet;
 
@@ -48,7 +48,7 @@ pub fn survivor(place: &Place, identity: &Identity) -> Result<Backup, Error> {
     }
     trail.follow(&state);
     let mut peers: BTreeSet<Peer> = survey.voters.into_iter().chain(survey.learners).collect();
-    // Whoever joined may have got a vote by an entry that is not here.
+    // A controller that joined may have been promoted by an entry that is missing here.
     peers.extend(state.controllers().map(|row| Peer { id: row.id, address: row.address.clone() }));
     let terms = [survey.vote.map(|vote| vote.term), survey.log.map(|log| log.term)];
     Ok(Backup {

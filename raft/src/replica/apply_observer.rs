@@ -1,4 +1,4 @@
-//! Somebody who sees every entry as it is applied: the audit trail, and the judges of a simulation.
+//! Apply observer: a hook that sees each applied entry, for the audit trail and the simulator's checkers.
 
 use std::collections::BTreeSet;
 
@@ -6,10 +6,9 @@ use quorumfence_machine::{Command, ControllerId, Event, LogIndex, State};
 
 use crate::Term;
 
-/// Hears of every entry. Called while the entry is being applied, so it MUST be short and MUST NOT call the replica.
+/// Observes every entry. Called during apply, so it MUST be short and MUST NOT call the replica.
 ///
-/// What passes by is committed by a quorum, and not yet durable in the records of this replica: after a crash it passes
-/// by again.
+/// An observed entry is committed but not yet durable in this replica's records, so a crash may repeat it.
 pub trait Witness: Send + Sync {
     /// An entry was applied.
     fn applied(&self, passage: &Passage<'_>);
@@ -25,21 +24,21 @@ pub struct Passage<'a> {
     pub at: LogIndex,
     /// The term in which it was proposed. A term has one leader.
     pub term: Term,
-    /// What it says.
+    /// Its payload.
     pub entry: Said<'a>,
     /// What it changed.
     pub events: &'a [Event],
-    /// The state behind it.
+    /// The state after it.
     pub state: &'a State,
 }
 
-/// What an entry says.
+/// The payload of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Said<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
     /// A command.
     Command(&'a Command),
-    /// Who votes from here on.
+    /// A membership change.
     Voters(&'a BTreeSet<ControllerId>),
 }

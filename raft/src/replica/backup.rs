@@ -1,10 +1,10 @@
-//! A copy of the replicated state in one file, for the day on which all controllers are lost.
+//! Backup file: a copy of the replicated state, for when all controllers are lost.
 //!
 //! ```text
 //!   "QFENCE-BACKUP\n" (14) | header length (4, big-endian) | BackupHeader | rows as in a snapshot | SHA-256 (32)
 //! ```
 //!
-//! The checksum covers everything before it. It shows what a disk or a copy did to the file, not what a person did.
+//! The checksum covers everything before it. It detects accidental corruption, not tampering.
 
 use std::io;
 
@@ -42,10 +42,10 @@ pub struct Backup {
     pub(crate) trail: Trail,
 }
 
-/// Why a file is no good backup.
+/// Why a file is not a valid backup.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
-    /// It begins otherwise.
+    /// The magic bytes are wrong.
     #[error("it does not begin like a backup")]
     Foreign,
     /// Bytes changed, or the end is missing.
@@ -54,7 +54,7 @@ pub enum BackupError {
         /// The length of the file.
         bytes: usize,
     },
-    /// It is whole and says something unknown.
+    /// It is intact but does not decode.
     #[error("it is whole, and this release does not understand it")]
     Codec(#[from] CodecError),
 }
@@ -62,7 +62,7 @@ pub enum BackupError {
 /// Why no backup was taken.
 #[derive(Debug, thiserror::Error)]
 pub enum TakeError {
-    /// Nobody confirmed that this replica is up to date.
+    /// The linearizable read failed.
     #[error(transparent)]
     Read(#[from] ReadError),
     /// This replica's own records do not read.

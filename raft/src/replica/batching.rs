@@ -1,8 +1,8 @@
-//! Group commit of proposals: while many are under way, they wait for each other and go into the log together.
+//! Proposal batching (group commit): under load, proposals wait briefly and enter the log together.
 //!
 //! A round of replication costs each member two syncs, however few entries it carries. Openraft begins one with whatever has arrived, so
 //! clients that were answered together would come back in many small rounds. PostgreSQL's `commit_delay` and `commit_siblings` do the
-//! same, but for the end: here a group leaves as soon as all are there that were under way before.
+//! same, except that here a batch is sent as soon as it reaches the previous number of proposals in flight.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -16,17 +16,17 @@ use super::{Raft, Replica};
 use crate::types::{Proposal, TypeConfig};
 use crate::{Environment, Runtime};
 
-/// The first of a group waits this long for each that is expected: about what it takes to answer a client and to hear it again.
+/// Linger per expected proposal: about the time to answer a client and receive its next request.
 const LINGER_FOR_EACH: Duration = Duration::from_micros(160);
 
-/// It waits so long at least and at most, where they do not all come. Clients that ask only once pay this.
+/// Bounds on the linger of a batch that does not fill. Clients that send only one request pay this.
 const LINGER_MIN: Duration = Duration::from_millis(3);
 const LINGER_MAX: Duration = Duration::from_millis(10);
 
 type Config<E> = TypeConfig<<E as Environment>::Runtime>;
 type Written<E> = Result<WriteResponse<Config<E>>, RaftError<Config<E>, ClientWriteError<Config<E>>>>;
 
-/// A proposal, and who waits for what became of it.
+/// A proposal and its reply channel.
 pub(super) type Waiting<E> = (Proposal, oneshot::Sender<Written<E>>);
 
 impl<E: Environment> Replica<E> {
@@ -38,14 +38,14 @@ impl<E: Environment> Replica<E> {
         }
         let (answer, answered) = oneshot::channel();
         if let Some(group) = place.join::<E::Runtime>((proposal, answer)) {
-            // A task of its own, or a client that hangs up would take the others' proposals along. It ends with consensus at the latest.
+            // Spawned, or a client that disconnects would cancel the whole batch. Ends with consensus at the latest.
             drop(E::Runtime::spawn(write_all::<E>(self.inner.raft.clone(), group)));
         }
         answered.await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)))
     }
 }
 
-/// Where consensus has ended, the answers are dropped: the replica tells why, once.
+/// If consensus has stopped, the replies are dropped: the replica reports the cause once.
 async fn write_all<E: Environment>(raft: Raft<E>, group: impl Future<Output = Vec<Waiting<E>>>) {
     let wanted = group.await.into_iter().filter(|(_, answer)| !answer.is_closed());
     let (proposals, answers): (Vec<_>, Vec<_>) = wanted.unzip();
@@ -55,25 +55,25 @@ async fn write_all<E: Environment>(raft: Raft<E>, group: impl Future<Output = Ve
     let Ok(mut results) = raft.client_write_many(proposals).await else { return };
     for answer in answers {
         let Some(Ok(written)) = results.next().await else { return };
-        // Who went away does not ask any more.
+        // The caller may have been cancelled.
         drop(answer.send(written.map_err(RaftError::APIError)));
     }
 }
 
-/// The proposals that are under way at one replica.
+/// Batches the proposals in flight at one replica.
 pub(super) struct Groups<T>(Arc<Mutex<Queue<T>>>);
 
 struct Queue<T> {
-    /// Those that wait for their group, and those that wait for their answer.
+    /// Proposals waiting for their batch or their reply.
     under_way: usize,
-    /// The most that were under way since the last group left.
+    /// Peak number in flight since the last batch was sent.
     expected: usize,
     group: Vec<T>,
-    /// The group leaves when this is dropped.
+    /// Dropping this sends the batch.
     lacks: Option<oneshot::Sender<()>>,
 }
 
-/// A proposal is under way until this is dropped.
+/// Counts a proposal as in flight until dropped.
 struct Place<'a, T> {
     queue: &'a Arc<Mutex<Queue<T>>>,
     is_crowded: bool,
@@ -93,7 +93,7 @@ impl<T> Groups<T> {
 }
 
 impl<T: Send> Place<'_, T> {
-    /// Joins the next group. Its first member is given the group to come, and MUST see to it that this is awaited.
+    /// Joins the next batch. Its first member receives the batch's future, which MUST be awaited.
     fn join<R: Runtime>(&self, member: T) -> Option<impl Future<Output = Vec<T>> + Send + use<R, T>> {
         let mut queue = lock(self.queue);
         let group = queue.group.is_empty().then(|| {

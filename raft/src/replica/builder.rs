@@ -1,4 +1,4 @@
-//! Snapshots that are written while entries are applied, from the database and record by record.
+//! Snapshot builder: streams records from the database while entries are still being applied.
 
 use std::io;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::codec::snapshot;
 use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
 use crate::{Environment, Point, Runtime};
 
-/// The records of one moment, twice: a snapshot says how many there are before it holds them.
+/// Two streams of the same point in time: the header needs the record count before the records are written.
 pub(super) struct Moment {
     counted: Streamed,
     written: Written,
@@ -56,7 +56,7 @@ impl Iterator for Written {
 
 /// Writes one snapshot of what the database held at one moment.
 pub(crate) struct SnapshotBuilder<E: Environment> {
-    /// In a lock that nobody takes: openraft wants a builder to be `Sync`.
+    /// The mutex only makes the builder `Sync`, as openraft requires.
     pub(super) moment: std::sync::Mutex<Option<Result<Moment, io::Error>>>,
     pub(super) snapshots: Snapshots<E::Files>,
     pub(super) end: Arc<AtomicU64>,

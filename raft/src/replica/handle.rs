@@ -1,4 +1,4 @@
-//! The answering side: what peers ask of this replica.
+//! Request handler: authorizes and serves requests from peers.
 
 use openraft::ReadPolicy;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -20,7 +20,7 @@ struct Claim {
     standing: Standing,
 }
 
-/// Why a node that our log does not know may still speak: our log may be the old one.
+/// Grounds for accepting a sender that is missing from our log, which may be stale.
 enum Standing {
     /// It says that it was elected with this vote.
     Leader(Vote),
@@ -42,11 +42,11 @@ impl<E: Environment> Replica<E> {
             None => self.is_member(from),
         };
         if !may_speak {
-            // It may be one of several that were taken for lost, and that would go on by themselves.
+            // It may be one of several that were presumed lost, and that would carry on as a separate cluster.
             if self.read(|state| state.has_left(from)) {
                 return Err(HandleError::Left(from));
             }
-            // Who is to become a member is asked before it is one, and asks as well.
+            // Versions are exchanged with a joining controller before it is a member.
             if !matches!(request, Request::Speaks(_)) {
                 return Err(HandleError::NotAMember(from));
             }
@@ -118,8 +118,7 @@ impl<E: Environment> Replica<E> {
             .map_err(ended)
     }
 
-    /// Returns once a crash leaves the log up to this entry: the answer to a snapshot says so, and the sender counts on it
-    /// (found by simulation).
+    /// Waits until the log is durable up to this entry: the reply to a snapshot implies that to the sender.
     async fn sync(&self, last: LogId) -> Result<(), HandleError> {
         match self.inner.durable.holds(&last).await {
             Ok(true) => Ok(()),
@@ -180,8 +179,8 @@ impl<E: Environment> Replica<E> {
         metrics.membership_config.membership().get_node(&id.0).is_some()
     }
 
-    /// A node without members takes anybody of its cluster: it waits to be added. A member takes members, and those
-    /// that entries which it lacks may have admitted; refusing them could leave the group without a leader for ever.
+    /// A node without members accepts any controller of its cluster: it waits to be added. A member accepts members,
+    /// and senders that entries it lacks may have added; refusing those could leave the group leaderless for ever.
     fn may_speak(&self, id: ControllerId, standing: &Standing) -> bool {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -196,7 +195,7 @@ impl<E: Environment> Replica<E> {
     }
 }
 
-/// Returns the stall point at which a request of consensus arrives.
+/// Returns the failpoint that precedes a consensus request.
 fn before(request: &Request) -> Option<Point> {
     match request {
         Request::AppendEntries(_) => Some(Point::AppendBeforeHandle),

@@ -1,5 +1,5 @@
-//! Work on the database that has a thread of its own. Nobody joins these threads, and a process MUST NOT end while one of them
-//! closes the database: RocksDB aborts then.
+//! Tracker of database jobs on detached threads. The process MUST NOT exit while one of them closes the database, or
+//! RocksDB aborts.
 
 use std::convert::Infallible;
 use std::sync::{Mutex, PoisonError};
@@ -25,12 +25,12 @@ impl Jobs {
         Self { open: Mutex::new(Some(open)), ended: tokio::sync::Mutex::new(ended) }
     }
 
-    /// Returns nothing after the end: openraft's worker goes on for a while when consensus has stopped.
+    /// Returns `None` after shutdown: openraft's worker outlives consensus for a while.
     pub(super) fn begin(&self) -> Option<Job> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner).clone().map(|runs| Job { _runs: runs })
     }
 
-    /// Lets no job begin any more, and waits for those that run.
+    /// Refuses new jobs and waits for the running ones.
     pub(super) async fn end(&self) {
         drop(self.open.lock().unwrap_or_else(PoisonError::into_inner).take());
         let None = self.ended.lock().await.recv().await;

@@ -1,4 +1,4 @@
-//! Who leads, and the cluster's clock that a leader continues.
+//! Leadership tracking, and the cluster clock that the leader advances.
 
 #[cfg(test)]
 mod tests;
@@ -53,7 +53,7 @@ impl<R: Runtime, C: Clock> Publisher<R, C> {
                     "consensus failed ({fatal}); look at the disk and at the log lines above, then start it again"
                 );
             }
-            // A quorum is lost by silence, which changes no metric: look again after a heartbeat's time.
+            // Losing the quorum changes no metric, so poll every heartbeat interval.
             let pause = R::sleep(self.options.heartbeat.into());
             if let openraft_rt::Select2::First(Err(_)) = R::select2(watched.changed(), pause).await {
                 break "consensus ended".into();

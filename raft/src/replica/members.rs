@@ -1,4 +1,4 @@
-//! Who the members are, as far as it is certain.
+//! Applied membership, which cannot be rolled back.
 
 use quorumfence_machine::{ControllerId, LogIndex};
 
@@ -8,8 +8,8 @@ use crate::{Environment, Peer};
 
 /// The members that an applied entry names.
 ///
-/// What [`Status`](super::Status) tells may still be taken back: a leader that hears nobody appends a change of members
-/// that the next leader cuts off, whose own change then has a smaller index. What is applied stays.
+/// The membership in [`Status`](super::Status) may be uncommitted: an isolated leader appends a change that the next
+/// leader truncates, whose own change then has a smaller index.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Members {
     /// The entry; 0 before the first.
@@ -29,8 +29,8 @@ impl Members {
 }
 
 impl<E: Environment> Replica<E> {
-    /// Returns the members that the last applied change of members names. Others may have been told already, and they
-    /// MUST be told of no other: an index that was told is never used again for another list.
+    /// Returns the last applied membership. Any other MUST NOT be published: a published index always identifies the
+    /// same list.
     pub fn applied_members(&self) -> Members {
         self.inner.shared.members()
     }

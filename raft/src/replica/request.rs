@@ -1,4 +1,4 @@
-//! Proposals and linearizable reads: asking the leader, wherever it is.
+//! Proposals and linearizable reads, forwarded to the leader.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::{
     CallError, Clock, Environment, Lane, Peer, Point, ProposeError, ReadError, Request, Response, Runtime, Transport,
 };
 
-/// Why nobody answered.
+/// Why a request got no response.
 enum Unanswered {
     /// Certainly nothing was done.
     NoLeader(Option<Peer>),
@@ -21,7 +21,7 @@ enum Unanswered {
     Unknown(String),
 }
 
-/// Whether a request may be sent again when nobody knows what became of the first.
+/// Whether a request may be retried after an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Repeat {
     Safe,
@@ -103,7 +103,7 @@ impl<E: Environment> Replica<E> {
         }
     }
 
-    /// Asks a peer for what changes nothing, on the line that carries the log, and returns how long the answer took.
+    /// Measures the round trip to a peer with a read-only request on the log lane.
     pub async fn reach(&self, peer: &Peer, deadline: Duration) -> Result<Millis, CallError> {
         let asked = self.inner.clock.now();
         let request = Request::ReadIndex(pb::ReadIndexRequest {});
@@ -167,7 +167,7 @@ impl<E: Environment> Replica<E> {
     }
 }
 
-/// Pause between two controllers' opinions on who leads.
+/// Backoff before following a leader hint.
 const HINT_PAUSE: Millis = Millis(10);
 
 fn answer(reply: pb::ProposeReply) -> Proposed {

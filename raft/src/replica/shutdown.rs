@@ -1,4 +1,4 @@
-//! Ending a replica that must not go on, for a reason that openraft does not know.
+//! Replica shutdown for fatal conditions that openraft does not know of.
 
 use std::sync::Weak;
 
@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::Replica;
 use crate::{CallError, Environment};
 
-/// Ends a replica. Clones end the same one; none keeps it from ending by itself.
+/// Weak handle that stops a replica. Clones refer to the same one.
 #[derive(Debug, Clone)]
 pub(crate) struct End(Weak<watch::Sender<Option<String>>>);
 
@@ -16,7 +16,7 @@ impl End {
         Self(ended)
     }
 
-    /// Ends it where a peer says that it has left: it would wait for ever, or go on beside the others.
+    /// Stops the replica if a peer reports it as removed: it would wait for ever, or run beside the cluster.
     pub(crate) fn heed(&self, error: CallError) -> CallError {
         if let CallError::Left(why) = &error {
             self.because(why.clone());
@@ -24,7 +24,7 @@ impl End {
         error
     }
 
-    /// Ends it, unless it ended before.
+    /// Stops the replica, unless it has stopped already.
     pub(crate) fn because(&self, why: String) {
         let Some(ended) = self.0.upgrade() else { return };
         ended.send_if_modified(|ended| {
@@ -36,9 +36,9 @@ impl End {
 }
 
 impl<E: Environment> Replica<E> {
-    /// Ends this replica where it only listens, and another member answers that it has left.
+    /// Stops this replica if it is a learner and another member reports it as removed.
     ///
-    /// Who votes asks for votes and is told then. A listener hears nobody any more, and would wait for ever.
+    /// A voter finds out when it requests votes. A removed learner receives nothing and would wait for ever.
     pub async fn end_if_left(&self) {
         if self.status().voters.iter().any(|voter| voter.id == self.id()) {
             return;

@@ -1,4 +1,4 @@
-//! Opening a replica, and founding a group.
+//! Replica startup and cluster bootstrap.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
@@ -71,7 +71,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
 }
 
 impl<E: Environment> Replica<E> {
-    /// Founds a group of which this node is the only voter. The first proposal must then create the cluster.
+    /// Bootstraps a group with this node as the only voter. The first proposal must then create the cluster.
     pub async fn initialize_first(&self, address: String) -> Result<(), InitializeError> {
         let members = BTreeMap::from([(self.inner.me.0, BasicNode { addr: address })]);
         match self.inner.raft.initialize(members).await {

@@ -1,4 +1,4 @@
-//! The machine's state under openraft: applied in memory, written in one synced batch, answered afterwards.
+//! Raft state machine: applies entries in memory, persists them in one synced batch, then replies.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -27,7 +27,7 @@ use crate::{Audited, CodecError, Environment, Link, OpenError, Passage, Point, R
 /// Entries in one synced batch: after a long absence the memory must not hold all answers at once.
 const BATCH_ENTRIES_MAX: usize = 1024;
 
-/// So many entries that wait to be applied share a sync. Fewer have one each at worst, and sharing sooner measured no faster.
+/// Apply backlog from which entries share a sync. Below it each may have its own; a lower value measured no faster.
 const CROWD: u64 = 8;
 
 /// Entries that are applied in memory, and neither durable nor answered.
@@ -150,7 +150,7 @@ pub(crate) struct StateMachine<E: Environment> {
 }
 
 impl<E: Environment> StateMachine<E> {
-    /// Loads the state; repeats an installation that a crash cut.
+    /// Loads the state; repeats a snapshot installation that a crash interrupted.
     pub(crate) async fn open(
         records: Records<E::Kv>,
         snapshots: Snapshots<E::Files>,
@@ -196,7 +196,7 @@ impl<E: Environment> StateMachine<E> {
         self.with_records(|records, _| records.load()).await
     }
 
-    /// Looks at the records on a thread that may wait for the disk. What keeps the database open MUST keep the job.
+    /// Reads the records on a thread that may block. Anything that keeps the database open MUST hold the job.
     async fn with_records<T: Send + 'static>(
         &mut self,
         look: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
@@ -245,7 +245,7 @@ impl<E: Environment> StateMachine<E> {
         Answer { at, reply }
     }
 
-    /// Makes what is applied durable, and answers it. Whoever reads or replaces the records MUST call it first.
+    /// Persists the applied entries and replies to them. MUST be called before the records are read or replaced.
     async fn settle(&mut self) -> Result<(), Error> {
         let unsynced = std::mem::take(&mut self.unsynced);
         if unsynced.entries == 0 {
@@ -295,15 +295,15 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         Ok((self.applied, self.membership.clone()))
     }
 
-    /// Openraft calls this once for each step of the commit index, however many wait. With a sync for each, a disk that is slower than
-    /// the quorum's would fall behind without end. So a crowd shares the sync of its last entry, which is sure to come: openraft hands
-    /// over whatever it has noted as committed.
+    /// Openraft calls this once per step of the commit index, whatever the backlog. With a sync for each, a disk slower
+    /// than the quorum's would fall behind without bound. So a backlog shares the sync of its last entry, which is sure
+    /// to come: openraft delivers everything that it has recorded as committed.
     async fn apply<S>(&mut self, mut entries: S) -> Result<(), io::Error>
     where
         S: Stream<Item = Result<EntryResponder<Config<E>>, io::Error>> + Unpin + OptionalSend,
     {
         E::pass(Point::ApplyBeforeEntries).await;
-        // Openraft hears of a disk that fails at a snapshot's beginning only when the builder runs (found by simulation).
+        // A disk failure at the start of a snapshot reaches openraft only when the builder runs.
         self.records.refuse_if_stopped()?;
         let committed = self.committed.index();
         let waiting = committed.saturating_sub(index(self.applied.as_ref()).0);
@@ -360,8 +360,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         Ok(())
     }
 
-    /// Makes one of the records when the newest file is damaged or gone. An older one ends before the log begins: whoever
-    /// installed it would be sent the same again for ever (found by simulation).
+    /// Builds a snapshot from the records if the newest file is damaged or gone. An older one ends before the log
+    /// begins, so a follower that installed it would be sent it again for ever.
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, io::Error> {
         let (snapshots, known) = (self.snapshots.clone(), self.snapshot_end.load(Ordering::SeqCst));
         let found = E::Runtime::spawn_blocking(move || current(&snapshots)).await?.map_err(io::Error::other)?;

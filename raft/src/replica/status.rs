@@ -1,4 +1,4 @@
-//! How the replica is doing, for people.
+//! Replica status and replication progress.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -32,20 +32,20 @@ pub struct Status {
     pub snapshot: Option<LogIndex>,
     /// The last entry that left its log.
     pub purged: Option<LogIndex>,
-    /// The entry that says who votes and who listens. It need not be committed yet.
+    /// The latest membership entry. It need not be committed yet.
     pub members_at: LogIndex,
     /// Whether the members are changing: the entry that names them is not committed, as far as this node knows, or it is
     /// between the old voters and the new. Until that ends, a majority of the old voters is needed too.
     pub changing: bool,
-    /// Who votes, or did before a change that has not ended.
+    /// The voters, including the outgoing ones of an unfinished change.
     pub voters: Vec<Peer>,
-    /// Who listens.
+    /// The learners.
     pub learners: Vec<Peer>,
-    /// How far the others are; known to a leader only.
+    /// Replication progress of the other members; known to a leader only.
     pub followers: BTreeMap<ControllerId, Follower>,
 }
 
-/// How far a follower is.
+/// A follower's replication progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Follower {
     /// The last entry that is known to be in its log.
@@ -57,7 +57,7 @@ pub struct Follower {
 }
 
 impl<E: Environment> Replica<E> {
-    /// Returns the members that answered this leader within its lease, without itself; nobody where it does not lead.
+    /// Returns the other members that answered this leader within its lease; empty on a follower.
     /// Must be called inside the environment's runtime, whose clock it reads.
     pub fn answering(&self) -> BTreeSet<ControllerId> {
         let lease = self.inner.options.election_max;
@@ -65,7 +65,7 @@ impl<E: Environment> Replica<E> {
     }
 
     /// Returns how long ago each member last answered this leader, without itself and without those that never did;
-    /// nobody where it does not lead. Must be called inside the environment's runtime, whose clock it reads.
+    /// empty on a follower. Must be called inside the environment's runtime, whose clock it reads.
     pub fn answered(&self) -> BTreeMap<ControllerId, Millis> {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -91,7 +91,7 @@ impl<E: Environment> Replica<E> {
         *self.inner.shared.snapshot_time.borrow()
     }
 
-    /// Asks consensus and the task that applies entries something each, and returns once both have answered: neither hangs.
+    /// Liveness check: returns once both the consensus task and the apply task have responded.
     ///
     /// Waits for as long as one of them takes, a snapshot's installation included; the caller limits it.
     pub async fn pulse(&self) -> Result<(), ReadError> {

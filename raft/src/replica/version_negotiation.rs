@@ -1,4 +1,4 @@
-//! Which cluster versions the controllers speak. Only an answer counts: silence says nothing.
+//! Cluster version negotiation. Nothing is assumed about a controller that does not answer.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +40,7 @@ impl<E: Environment> Replica<E> {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// Ends this replica when it is sent what it cannot understand: it must not go on without it.
+    /// Stops this replica if it receives data of an unsupported version, which it must not skip.
     pub(super) fn require_spoken(&self, what: &'static str, needs: Version) -> Result<(), HandleError> {
         TooOld::check(what, needs, self.speaks()).map_err(|why| {
             self.inner.end.because(why.to_string());

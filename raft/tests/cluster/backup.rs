@@ -1,3 +1,5 @@
+//! Backups of a running cluster.
+
 use quorumfence_machine::ControllerId;
 use quorumfence_raft::Backup;
 

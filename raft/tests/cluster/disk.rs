@@ -1,4 +1,4 @@
-//! Entries that share their syncs: where many are proposed at once, and where a disk is slower than the quorum's.
+//! Group commit, with many concurrent proposals and with a disk slower than the quorum's.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

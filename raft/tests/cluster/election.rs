@@ -1,3 +1,5 @@
+//! Leader election and leadership transfer.
+
 use std::sync::atomic::Ordering;
 
 use quorumfence_machine::{Change, ControllerId, LogIndex, Millis, Rejected, Reply, Segment};

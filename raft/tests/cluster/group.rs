@@ -143,7 +143,7 @@ pub(crate) struct Running {
 pub(crate) struct Group {
     pub(crate) authority: Authority,
     pub(crate) options: Options,
-    /// Whether nodes start with a witness, for which the whole state is read after each entry.
+    /// Whether nodes start with an apply observer, which reads the whole state after each entry.
     pub(crate) is_witnessed: bool,
     folder: TempDir,
     addresses: BTreeMap<u64, SocketAddr>,

@@ -1,3 +1,5 @@
+//! Peer authentication and authorization.
+
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;

@@ -1,3 +1,5 @@
+//! Membership changes.
+
 use std::sync::atomic::Ordering;
 
 use quorumfence_machine::{ControllerId, Event, Millis};

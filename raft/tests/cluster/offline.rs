@@ -1,3 +1,5 @@
+//! Offline inspection of a replica's files.
+
 use quorumfence_machine::LogIndex;
 use quorumfence_raft::offline::{Place, Survey, survey};
 use quorumfence_raft::{Expect, Options, Said};

@@ -1,3 +1,5 @@
+//! Linearizable reads.
+
 use std::sync::atomic::Ordering;
 
 use quorumfence_raft::ReadError;

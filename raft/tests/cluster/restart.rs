@@ -1,3 +1,5 @@
+//! Replica restarts.
+
 use quorumfence_raft::{Expect, Fatal, Folder, Identity, OpenError, Options, Replica, Rocks, Setup, SystemClock};
 
 use crate::group::{Group, Lossy, Production, create, segments};

@@ -1,3 +1,5 @@
+//! Cluster restore from a backup.
+
 use std::time::Duration;
 
 use quorumfence_machine::{Change, ControllerId, LogIndex, Settings, WallMillis};

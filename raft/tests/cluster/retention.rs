@@ -1,4 +1,4 @@
-//! What a replica takes of its disk while it is written to without a pause.
+//! Disk usage of a replica under continuous writes.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;

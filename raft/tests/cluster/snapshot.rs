@@ -1,3 +1,5 @@
+//! Snapshot creation and installation.
+
 use std::path::{Path, PathBuf};
 
 use quorumfence_raft::{Expect, Options};

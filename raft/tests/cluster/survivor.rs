@@ -1,3 +1,5 @@
+//! Recovery from the last surviving controller.
+
 use std::sync::atomic::Ordering;
 
 use quorumfence_machine::{

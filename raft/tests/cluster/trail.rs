@@ -1,4 +1,4 @@
-//! The audit trail on real files: the same on every node, whatever the node went through, unless somebody changed its disk.
+//! The audit trail on real files: identical on every node unless a disk was tampered with.
 
 use quorumfence_machine::{Actor, LogIndex, Record};
 use quorumfence_proto::convert::{decode_record, encode_record};

@@ -1,3 +1,5 @@
+//! Cluster version negotiation.
+
 use quorumfence_machine::{Change, ControllerId, Record, Rejected, Version};
 use quorumfence_proto::convert::encode_record;
 use quorumfence_proto::pb;

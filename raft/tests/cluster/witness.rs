@@ -1,3 +1,5 @@
+//! The apply observer.
+
 use std::sync::Mutex;
 
 use quorumfence_machine::{LogIndex, State};

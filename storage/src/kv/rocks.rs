@@ -26,7 +26,7 @@ const WAL_BYTES_MAX: u64 = 64 << 20;
 /// Flushes are rare with a replica's small state, and a write never waits for one.
 const MEMTABLE_BYTES: usize = 8 << 20;
 const MEMTABLES_MAX: i32 = 4;
-/// The manifest tells of every table that there ever was, and by itself begins again at a gibibyte.
+/// The manifest records every table ever written, and by default rolls over only at a gibibyte.
 const MANIFEST_BYTES_MAX: usize = 1 << 20;
 /// RocksDB's name for the number of flushes and compactions that failed.
 const BACKGROUND_ERRORS: &str = "rocksdb.background-errors";
@@ -57,7 +57,7 @@ impl Rocks {
     /// Opens the database in `path`, or creates one in an empty or absent folder.
     ///
     /// Refuses damage in the middle of the write-ahead log. An incomplete last record is dropped, also where zeros stand
-    /// for the rest of it: its sync never returned, so nobody was promised anything.
+    /// for the rest of it: its sync never returned, so it was never acknowledged.
     pub fn open(path: &Path) -> Result<Rocks, Error> {
         tail::check(path)?;
         torn::cut(path)?;
@@ -190,7 +190,7 @@ fn answer_syncs(db: &DB, queue: &mpsc::Receiver<Waiter>) {
         }
         for waiter in waiters {
             let result = failed.clone().map_or(Ok(()), Err);
-            // A waiter that went away does not ask any more.
+            // The waiter may have been cancelled.
             drop(waiter.send(result));
         }
     }
@@ -213,7 +213,7 @@ fn database_options() -> Options {
     options
 }
 
-/// Tells what fails in RocksDB's background, such as a compaction. What fails while it opens comes back as an error, and is told once.
+/// Logs RocksDB's background failures, such as a compaction's. Failures to open are returned instead.
 fn logger() -> InfoLogger {
     let opener = std::thread::current().id();
     InfoLogger::new_callback_logger(LogLevel::Warn, move |level, line| {

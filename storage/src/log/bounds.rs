@@ -1,4 +1,4 @@
-//! Where the log begins and ends.
+//! Log bounds: the first, last and purged entries.
 
 use openraft::RaftTypeConfig;
 use openraft::alias::LogIdOf;
@@ -39,7 +39,7 @@ impl<C: RaftTypeConfig> Borders<C> {
     }
 }
 
-/// Reads the whole log and returns its borders, or the first thing that is wrong.
+/// Reads the whole log and returns its bounds, or the first error.
 pub(super) fn read<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>>(store: &Store<K>) -> Result<Borders<C>, Error> {
     let purged = get_meta(store, &purged::KEY, "purged log id", E::decode_log_id)?;
     let start = purged.as_ref().map_or(0, |id: &LogIdOf<C>| id.index() + 1);

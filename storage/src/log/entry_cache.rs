@@ -1,10 +1,10 @@
-//! The newest entries of the log, as they were appended.
+//! Entry cache: the newest log entries, in memory.
 //!
 //! Each is read again within milliseconds: once for every follower, and once to be applied.
 
 use std::collections::VecDeque;
 
-/// Of the encoded entries that are kept. Thousands of usual ones fit; a follower that is further behind reads from the database.
+/// Capacity in encoded bytes. Thousands of typical entries fit; a follower further behind is served from the database.
 const BYTES_MAX: usize = 256 << 10;
 
 /// Entries with consecutive indexes.
@@ -21,7 +21,7 @@ impl<T: Clone> Recent<T> {
         Self { first: 0, entries: VecDeque::new(), bytes: 0 }
     }
 
-    /// Keeps an entry that was written. One that does not follow the last takes the place of all: so it is after the log was cut.
+    /// Caches a written entry. A non-consecutive one, as after a truncation, replaces the whole cache.
     pub(super) fn push(&mut self, index: u64, entry: T, bytes: usize) {
         if index != self.first + self.entries.len() as u64 {
             *self = Self { first: index, ..Self::new() };

@@ -11,7 +11,7 @@ use super::WAITERS_MAX;
 use crate::kv::Kv;
 use crate::store::{Store, chain};
 
-/// Somebody whose write is made but not yet durable.
+/// A caller whose write is not yet durable.
 pub(super) enum Waiter<C: RaftTypeConfig> {
     Append(IOFlushed<C>),
     Vote(OneshotSenderOf<C, Result<(), io::Error>>),
@@ -33,7 +33,7 @@ pub(super) async fn run<C: RaftTypeConfig, K: Kv>(store: Store<K>, mut queue: Mp
             let result = failed.clone().map_or(Ok(()), |reason| Err(io::Error::other(reason)));
             match waiter {
                 Waiter::Append(callback) => callback.io_completed(result),
-                // A caller that went away does not ask any more.
+                // The caller may have been cancelled.
                 Waiter::Vote(done) => drop(done.send(result)),
             }
         }

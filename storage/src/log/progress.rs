@@ -1,4 +1,4 @@
-//! How far the log is committed, for the state machine: consensus hands it entries in portions, and does not say that more wait.
+//! Commit index for the state machine, to which openraft delivers entries without revealing the backlog.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,4 @@
-//! The log's data, between its one writer and its many readers.
+//! Log state shared between the writer and the readers.
 
 use std::sync::{PoisonError, RwLock};
 
@@ -17,14 +17,14 @@ use crate::store::Store;
 
 const INDEX_BYTES: usize = 8;
 
-/// The database and the borders of the log in it.
+/// The database and the bounds of its log.
 ///
-/// The lock makes a write and its new borders one step for readers. It is held for calls that do not wait for the disk
+/// The lock makes a write and its new bounds atomic for readers. It is held for calls that do not wait for the disk
 /// and never across an await.
 pub(super) struct Shared<C: RaftTypeConfig, K> {
     pub(super) store: Store<K>,
     borders: RwLock<Borders<C>>,
-    /// Locked after the borders, and only while they are.
+    /// Locked only while the lock on the bounds is held.
     recent: RwLock<Recent<C::Entry>>,
 }
 
@@ -70,7 +70,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
         Ok(entries)
     }
 
-    /// Writes entries behind the last one.
+    /// Appends entries.
     pub(super) fn append<E: EntryCodec<C>>(&self, entries: impl Iterator<Item = C::Entry>) -> Result<(), Error> {
         let mut batch = Batch::default();
         let mut written = Vec::new();
@@ -98,7 +98,7 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
         Ok(())
     }
 
-    /// Deletes all entries behind the one at `last`.
+    /// Deletes all entries after `last`.
     pub(super) fn truncate_after<E: EntryCodec<C>>(&self, last: Option<u64>) -> Result<(), Error> {
         let kept = match last {
             Some(index) => self.read::<E>(index, index + 1, 1)?.first().map(|entry| entry.log_id()),
@@ -160,7 +160,7 @@ fn encode<C: RaftTypeConfig, E: EntryCodec<C>>(entry: &C::Entry) -> Vec<u8> {
     [entry.index().to_be_bytes().as_slice(), &E::encode_entry(entry)].concat()
 }
 
-/// Returns the entry in a log value once its checksum and both its indexes agree with its place.
+/// Decodes a log value, verifying its checksum and both its indexes against its key.
 pub(crate) fn decode<C: RaftTypeConfig, E: EntryCodec<C>>(index: u64, sealed: &[u8]) -> Result<C::Entry, Error> {
     let key = entry::key(index);
     let payload = unseal(Column::Log, &key, sealed)?;

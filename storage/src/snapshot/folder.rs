@@ -66,7 +66,7 @@ impl SnapshotFiles for Folder {
         let (path, name) = (self.path.clone(), name.to_owned());
         let (done, answer) = oneshot::channel();
         std::thread::Builder::new().name("storage-snapshot".to_owned()).spawn(move || {
-            // Nobody waits any more when the replica is shut down; the file is good all the same.
+            // The receiver is gone after a shutdown; the file is valid regardless.
             drop(done.send(write_aside_and_rename(&path, &name, content)));
         })?;
         answer.await.map_err(io::Error::other)?

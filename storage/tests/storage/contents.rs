@@ -1,4 +1,4 @@
-//! A database as it is read while no replica has it open: nothing changes, and damage does not end the reading.
+//! Offline reads: they change nothing and continue past damage.
 
 use std::collections::BTreeMap;
 use std::fs::{self, OpenOptions};

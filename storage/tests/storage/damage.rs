@@ -1,4 +1,4 @@
-//! Bytes that changed on the disk: refused, or without effect, but never believed.
+//! On-disk corruption: rejected or harmless, but never read as data.
 
 use std::fs;
 use std::path::{Path, PathBuf};

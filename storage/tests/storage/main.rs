@@ -1,4 +1,4 @@
-//! What the store promises, on RocksDB and on failing disks.
+//! Storage guarantees, on RocksDB and on failing disks.
 #![expect(clippy::unwrap_used, reason = "a failed step fails the test")]
 
 mod config;

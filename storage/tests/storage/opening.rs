@@ -1,4 +1,4 @@
-//! A replica never starts on somebody else's data, nor on the loss of its own.
+//! Identity checks: a replica never starts on another's data, nor after losing its own.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! State machine records: whole changes, whole snapshots, or a clear word that an installation was cut.
+//! State machine records: atomic changes, and detection of an interrupted snapshot installation.
 
 use std::sync::Mutex;
 

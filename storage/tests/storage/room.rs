@@ -1,4 +1,4 @@
-//! What a database keeps beside its data does not grow with its age.
+//! Disk overhead of a database, which must not grow with its age.
 
 use quorumfence_storage::{Batch, Column, Kv, Rocks};
 

@@ -1,4 +1,4 @@
-//! Whether a request that has no answer may have been carried out.
+//! Unknown outcomes: decides whether a failed request may have been executed.
 
 use std::error::Error;
 
@@ -6,7 +6,7 @@ use tonic::{Code, Status};
 
 use crate::dial::NotConnected;
 
-/// Returns whether no connection was made, so that the controller cannot have heard the request.
+/// Returns whether no connection was made, so the controller cannot have received the request.
 ///
 /// A connection that was lost later is another matter, also where tonic calls it unavailable: when keep-alives go
 /// unanswered, the request may be under way or done.
@@ -16,12 +16,12 @@ pub(super) fn was_not_sent(status: &Status) -> bool {
     status.code() == Code::Unavailable && causes.any(|is_of_the_connection| is_of_the_connection)
 }
 
-/// Returns whether the request may have been heard although nothing was answered: in time, or before the connection broke.
+/// Returns whether the request may have arrived although the call timed out or the connection broke.
 pub(super) fn is_unclear(status: &Status) -> bool {
     status.code() == Code::DeadlineExceeded || (status.source().is_some() && !was_not_sent(status))
 }
 
-/// Returns which of two answers of one controller counts: the later one, unless it would hide that the earlier try may have arrived.
+/// Picks which of a controller's two errors to report: the later, unless it hides an earlier unknown outcome.
 pub(super) fn telling(earlier: Option<Status>, later: Status) -> Status {
     earlier.filter(is_unclear).unwrap_or(later)
 }

@@ -10,7 +10,7 @@ pub struct Column<T> {
     cell: fn(&T) -> String,
 }
 
-/// Where a column is seen when nobody chose any.
+/// When a column is shown by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Place {
     Everywhere,
@@ -34,11 +34,11 @@ impl<T> Column<T> {
     }
 }
 
-/// Something that is listed, one a line.
+/// An item that is listed as a table row.
 pub trait Listed: Printed + Sized + 'static {
     /// Its columns, in order.
     const COLUMNS: &'static [Column<Self>];
-    /// What people read when there is none.
+    /// The message for an empty list.
     const NONE: &'static str;
 }
 
@@ -51,7 +51,7 @@ pub fn usual<T: Listed>(format: Format) -> Vec<&'static Column<T>> {
     T::COLUMNS.iter().filter(|column| column.place == Place::Everywhere || format == Format::Wide).collect()
 }
 
-/// Returns what a verb prints whose whole answer is a list.
+/// Returns the output of a command that prints only a list.
 pub fn list<T: Listed>(format: Format, columns: &[&Column<T>], items: &[T]) -> String {
     match T::COLUMNS.first().filter(|_| format == Format::Name) {
         Some(name) => items.iter().map(|item| (name.cell)(item) + "\n").collect(),

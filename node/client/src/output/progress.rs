@@ -1,7 +1,7 @@
-//! What goes on, for a person who waits: drawn on standard error, and only when that is a terminal.
+//! Progress indicators, drawn on standard error when that is a terminal.
 //!
-//! No verb has to ask for it: [`during`] draws for whichever is silent for a second. Whoever reads or writes the terminal, or
-//! is silent on purpose, holds a [`Pause`].
+//! [`during`] shows a spinner for any command that is silent for a second. Code that uses the terminal, or is silent on
+//! purpose, holds a [`Pause`].
 
 use std::io::IsTerminal;
 use std::sync::mpsc::{RecvTimeoutError, sync_channel};
@@ -12,10 +12,10 @@ use indicatif::{BinaryBytes, ProgressBar, ProgressFinish, ProgressStyle};
 use quorumfence_machine::ControllerId;
 use quorumfence_proto::pb;
 
-/// Between two pictures of a line that only shows that something goes on.
+/// Interval between spinner frames.
 const TICK: Duration = Duration::from_millis(200);
 
-/// A command that is silent for this long shows that it works.
+/// A command that is silent for this long gets a spinner.
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// A process has one terminal.
@@ -27,9 +27,9 @@ struct Silence {
     line: Option<ProgressBar>,
 }
 
-/// Runs a command, and shows that it works whenever it is silent for a second.
+/// Runs a command, with a spinner whenever it is silent for a second.
 ///
-/// A thread draws and not a task: what reads a store never yields.
+/// Draws from a thread rather than a task, because reading a store never yields.
 pub fn during<T>(command: impl FnOnce() -> T) -> T {
     if !std::io::stderr().is_terminal() {
         return command();
@@ -47,7 +47,7 @@ pub fn during<T>(command: impl FnOnce() -> T) -> T {
 }
 
 fn silence() -> MutexGuard<'static, Silence> {
-    // A picture that went wrong must not end a command.
+    // A panic while drawing must not end the command.
     SILENCE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -67,13 +67,13 @@ impl Silence {
     }
 }
 
-/// Keeps the line of [`during`] off the terminal until it is dropped.
+/// Hides the spinner of [`during`] until dropped.
 #[derive(Debug)]
 #[must_use]
 pub struct Pause(());
 
 impl Pause {
-    /// Takes the line away, if it is there.
+    /// Clears the spinner, if it is shown.
     pub fn begin() -> Self {
         let mut silence = silence();
         silence.end();
@@ -88,10 +88,10 @@ impl Drop for Pause {
     }
 }
 
-/// Shows what is waited for until the returned line is dropped.
+/// Shows a spinner with this message until the result is dropped.
 pub fn waiting(what: &'static str) -> (ProgressBar, Pause) {
     let pause = Pause::begin();
-    // The first picture is drawn at once, and has to say it.
+    // The first frame is drawn at once and must include the message.
     let bar = spinner().with_message(what);
     bar.enable_steady_tick(TICK);
     (bar, pause)
@@ -102,25 +102,25 @@ fn spinner() -> ProgressBar {
     ProgressBar::new_spinner().with_finish(ProgressFinish::AndClear).with_style(style.tick_chars("-\\|/ "))
 }
 
-/// How far a learner is: a line that changes, and goes when this is dropped.
+/// Progress bar of a learner's catch-up; cleared on drop.
 #[derive(Debug)]
 pub struct Progress {
     learner: ControllerId,
     bar: ProgressBar,
-    /// The most entries that it was seen to lack.
+    /// The largest lag observed, in entries.
     behind_most: u64,
     pause: Option<Pause>,
 }
 
 impl Progress {
-    /// Begins a line, which shows with the first news.
+    /// Creates a bar, which appears with the first update.
     pub fn of(learner: ControllerId) -> Self {
         let style = ProgressStyle::with_template("{prefix} {bar:24} {msg}").expect("the template is well formed");
         let bar = ProgressBar::new(0).with_finish(ProgressFinish::AndClear).with_style(style.progress_chars("##-"));
         Self { learner, bar: bar.with_prefix(format!("{learner} catches up")), behind_most: 0, pause: None }
     }
 
-    /// Returns whether anybody sees it.
+    /// Returns whether the bar is visible.
     pub fn is_seen(&self) -> bool {
         !self.bar.is_hidden()
     }
@@ -131,7 +131,7 @@ impl Progress {
         let Some(learner) = members.iter().find(is_learner) else { return };
         let Some(behind) = learner.behind else { return };
         self.pause.get_or_insert_with(Pause::begin);
-        // The log grows meanwhile, and the line must not run backwards for it.
+        // The log keeps growing, which must not move the bar backwards.
         self.behind_most = self.behind_most.max(behind);
         let (done, whole, words) = match learner.snapshot {
             Some(pb::SnapshotSent { bytes, of_bytes }) if bytes < of_bytes => {

@@ -22,7 +22,7 @@ pub struct FenceView {
     paused: Option<String>,
     /// The host read Off, so the fence only confirms that.
     read_only: bool,
-    /// The fenced boot was heard after the proof.
+    /// The fenced boot showed signs of life after the proof.
     heard_again: bool,
     level: u8,
     attempt: u32,

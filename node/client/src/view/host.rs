@@ -30,14 +30,14 @@ pub struct HostView {
     reserved: bool,
     /// The dead host for which it left the reserve.
     stands_in_for: Option<HostId>,
-    /// Whether a monitor said last that its nova-compute has stopped.
+    /// Whether a monitor last reported its nova-compute as stopped.
     compute_stopped: bool,
     agent_joined: bool,
     attending: bool,
     hypervisor_down: bool,
-    /// Whether its agent is a laboratory's.
+    /// Whether its agent runs in laboratory mode.
     laboratory: bool,
-    /// Whether its agent's disk does not keep what it refuses.
+    /// Whether its agent cannot persist refusals.
     cannot_refuse: bool,
     heartbeat_age_ms: Option<u64>,
     lease_left_ms: Option<u64>,
@@ -78,7 +78,7 @@ struct BoundsView {
     stop_grace_ms: Option<u64>,
 }
 
-/// What the slow look at the fencing devices said.
+/// The result of the periodic check of the fencing devices.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ReadinessView {

@@ -39,7 +39,7 @@ pub struct InstanceView {
     pub targets: Option<TargetsView>,
 }
 
-/// An instance's way to a new owner.
+/// An instance's recovery on another host.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct RecoveryView {

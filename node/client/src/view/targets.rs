@@ -1,4 +1,4 @@
-//! Where a guest could be recovered, as the command line shows it.
+//! Recovery targets of a guest, as the command line shows them.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! A database that stands still: no replica can open it while it is looked at, and the look changes none of its files.
+//! Read-only access to a database: locks replicas out and changes none of its files.
 //!
 //! A replica cuts a torn end off the write-ahead log before it starts (see [`super::torn`]), because RocksDB takes one for
 //! damage. To see what that replica would see, the cut is made in an image of the folder: links to all files but the one
@@ -18,7 +18,7 @@ use crate::error::Error;
 /// The file that RocksDB locks while it has the database open.
 const LOCK: &str = "LOCK";
 
-/// Images whose process was killed stay behind, and more than a few in a row are somebody's mistake.
+/// A killed process leaves its image behind; more than a few in a row indicate a fault.
 const IMAGES_MAX: u32 = 100;
 
 /// Keeps replicas out of a database until it is dropped.
@@ -67,7 +67,7 @@ fn has_data(folder: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Takes a share of RocksDB's own lock. A copy of a database may lack the file; nobody has it open then.
+/// Takes RocksDB's own lock in shared mode. A copied database may lack the file, and is then not open.
 fn lock(folder: &Path) -> Result<Option<File>, Error> {
     let failed = |source: io::Error| Error::Database { doing: "look at its lock", source: Box::new(source) };
     let file = match File::open(folder.join(LOCK)) {

@@ -1,4 +1,4 @@
-//! A column as it was at one moment, read while others write.
+//! Point-in-time stream of a column, read concurrently with writes.
 //!
 //! RocksDB's iterator borrows its database, so a thread owns both and hands pages over.
 
@@ -24,7 +24,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    /// Returns once the moment is fixed.
+    /// Returns once the point in time is fixed.
     pub(super) fn open(rocks: Rocks, column: Column) -> Result<Stream, Error> {
         let (sender, pages) = sync_channel(1);
         let reader = std::thread::Builder::new()
@@ -68,7 +68,7 @@ impl Drop for Stream {
     }
 }
 
-/// Sends at least one page, and goes on until the column ends or nobody takes any more.
+/// Sends at least one page, and continues until the column ends or the receiver is dropped.
 fn read(rocks: &Rocks, column: Column, pages: &SyncSender<Page>) {
     let mut options = ReadOptions::default();
     options.fill_cache(false);

@@ -1,4 +1,4 @@
-//! A check that RocksDB leaves out: is the end of a record file torn, or damaged?
+//! Tail check that RocksDB omits: distinguishes a torn last record from a corrupt length.
 //!
 //! RocksDB takes a last record that announces more bytes than the file has for one that a crash tore, and drops it
 //! with everything behind it. A flipped bit in the length of a durable record looks the same, and would drop

@@ -1,4 +1,4 @@
-//! The end of the write-ahead log after a power cut: a record whose later sectors never reached the disk.
+//! Torn-write repair: truncates a last write-ahead log record whose later sectors were lost in a power cut.
 //!
 //! A file system may make a file longer before it has written what belongs there, and what is missing then reads as
 //! zeros. RocksDB sees a record with a wrong checksum before the end of the file and refuses to open, in every mode that
@@ -87,7 +87,7 @@ fn torn_at(path: &Path) -> io::Result<Option<u64>> {
 /// Returns where the torn record of a block begins, behind whose last byte that is not zero the file has only zeros.
 fn torn_in(block: &[u8]) -> Option<usize> {
     let written = block.iter().rposition(|byte| *byte != 0)? + 1;
-    // A block begins at a sector's border.
+    // A block begins at a sector boundary.
     let border = written.next_multiple_of(SECTOR_BYTES);
     let mut at = 0;
     while at < written {

@@ -1,4 +1,4 @@
-//! What is torn and what is damaged, and what RocksDB itself makes of the two.
+//! Torn and corrupt records, and how RocksDB treats each.
 
 use rocksdb::{DB, DBRecoveryMode, Options};
 use tempfile::TempDir;
