@@ -16,7 +16,7 @@ use quorumfence_machine::{Command, Record, Version};
 use quorumfence_proto::{convert, pb};
 use quorumfence_storage::{BoxError, EntryCodec};
 
-use crate::trail::NoLink;
+use crate::trail::ParseLinkError;
 use crate::types::{Entry, LogId, Membership, Payload, Proposal, StoredMembership, TypeConfig, Vote};
 use crate::{Link, Peer, Runtime};
 
@@ -126,7 +126,7 @@ pub(crate) fn anchor(first_row: Option<&[u8]>) -> Result<Option<(u64, Link)>, Co
     let Some(value) = first_row else { return Ok(None) };
     let Some(pb::record::Kind::Cluster(row)) = pb::Record::decode(value)?.kind else { return Ok(None) };
     let Some(pb::AuditAnchor { event, link }) = row.audit else { return Ok(None) };
-    let link = <[u8; 32]>::try_from(link).map_err(|_| CodecError::value("the audit trail's anchor", NoLink))?;
+    let link = <[u8; 32]>::try_from(link).map_err(|_| CodecError::value("the audit trail's anchor", ParseLinkError))?;
     check_next(event, "the audit trail's anchor")?;
     Ok(Some((event, Link(link))))
 }

@@ -44,7 +44,7 @@ pub use quorumfence_storage::{Expect, Fatal, Folder, Identity, Kv, Rocks, SNAPSH
 pub use replica::{
     Backup, BackupError, Follower, Leadership, Members, Passage, Replica, Said, Setup, Status, TakeError, Witness,
 };
-pub use trail::{Audited, Link, NoLink};
+pub use trail::{Audited, Link, ParseLinkError};
 pub use types::{Peer, Term};
 pub use version::TooOld;
 

@@ -57,7 +57,7 @@ impl<E: Environment> Replica<E> {
         let stored = self.members();
         if let Some(known) = stored.membership().get_node(&peer.id.0) {
             if known.addr == peer.address {
-                return Ok(place(&stored));
+                return Ok(log_index(&stored));
             }
             return Err(MembershipError::OtherAddress { id: peer.id, address: known.addr.clone() });
         }
@@ -89,7 +89,7 @@ impl<E: Environment> Replica<E> {
 
     async fn change_votes(&self, change: VoteChange) -> Result<LogIndex, MembershipError> {
         if self.voters_after(change)?.is_none() {
-            return Ok(place(&self.members()));
+            return Ok(log_index(&self.members()));
         }
         if change.leaver() == Some(self.id()) {
             return Err(MembershipError::Leads(self.id()));
@@ -170,7 +170,7 @@ impl<E: Environment> Replica<E> {
         let stored = self.members();
         let membership = stored.membership();
         if membership.get_node(&id.0).is_none() {
-            return Ok(place(&stored));
+            return Ok(log_index(&stored));
         }
         if membership.voter_ids().any(|voter| voter == id.0) {
             return Err(MembershipError::StillVotes(id));
@@ -197,7 +197,7 @@ impl<E: Environment> Replica<E> {
     pub async fn finish_change(&self) -> Result<LogIndex, MembershipError> {
         self.require_lead()?;
         if !self.is_between_members() {
-            return Ok(place(&self.members()));
+            return Ok(log_index(&self.members()));
         }
         self.written(self.raft().change_membership(ChangeMembers::AddVoterIds(BTreeSet::new()), true)).await
     }
@@ -307,7 +307,7 @@ impl<E: Environment> Replica<E> {
                 let at = LogIndex(written.log_id.index);
                 // Metrics lag behind the log, and the next change is judged by them.
                 let mut metrics = self.raft().metrics();
-                let shown = async { while place(&self.members()) < at && metrics.changed().await.is_ok() {} };
+                let shown = async { while log_index(&self.members()) < at && metrics.changed().await.is_ok() {} };
                 E::Runtime::timeout(deadline, shown)
                     .await
                     .map_err(|_| MembershipError::Unknown(format!("entry {at} is committed and does not show")))?;
@@ -343,6 +343,6 @@ fn refusal<R: Runtime>(error: ClientWriteError<TypeConfig<R>>) -> MembershipErro
     }
 }
 
-fn place(stored: &StoredMembership) -> LogIndex {
+fn log_index(stored: &StoredMembership) -> LogIndex {
     LogIndex(stored.log_id().as_ref().map_or(0, |id| id.index))
 }

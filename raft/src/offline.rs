@@ -194,7 +194,11 @@ pub struct Compacted {
 /// Reads all of a replica's files and passes each log entry to the callback.
 ///
 /// Refuses files of another replica, and those that one runs on; none can start meanwhile.
-pub fn survey(place: &Place, identity: &Identity, see: impl FnMut(LogIndex, Term, Said<'_>)) -> Result<Survey, Error> {
+pub fn survey(
+    place: &Place,
+    identity: &Identity,
+    visit: impl FnMut(LogIndex, Term, Said<'_>),
+) -> Result<Survey, Error> {
     let mut survey = Survey { database_bytes: length(&place.database)?, ..Survey::default() };
     let contents = match Rocks::open_read_only(&place.database) {
         Ok(rocks) => Some(Contents::new(rocks)),
@@ -215,7 +219,7 @@ pub fn survey(place: &Place, identity: &Identity, see: impl FnMut(LogIndex, Term
             }
             Err(source) => return Err(Error::Strange { path: place.database.clone(), source }),
         };
-        read_database(&contents, snapshot, &mut survey, see);
+        read_database(&contents, snapshot, &mut survey, visit);
     }
     Ok(survey)
 }
@@ -295,7 +299,7 @@ fn read_database(
     contents: &Contents<Rocks>,
     snapshot: Option<LogId>,
     survey: &mut Survey,
-    see: impl FnMut(LogIndex, Term, Said<'_>),
+    visit: impl FnMut(LogIndex, Term, Said<'_>),
 ) {
     let meta = contents.meta::<Config, Codec>();
     let vote = survey.accept("the vote", meta.vote);
@@ -316,7 +320,7 @@ fn read_database(
         let reason = "a crash cut the installation of a snapshot, and no whole one is left to repeat it from".into();
         survey.damages.push(Damage { place: "the state".into(), reason, harm: Harm::Replica });
     }
-    read_log(contents, survey, &mut positions, see);
+    read_log(contents, survey, &mut positions, visit);
     let index = |id: Option<LogId>| id.map(|id| LogIndex(id.index));
     survey.purged = index(positions.purged);
     survey.committed = index(positions.committed);
@@ -383,7 +387,7 @@ fn read_log(
     contents: &Contents<Rocks>,
     survey: &mut Survey,
     positions: &mut Positions,
-    mut see: impl FnMut(LogIndex, Term, Said<'_>),
+    mut visit: impl FnMut(LogIndex, Term, Said<'_>),
 ) {
     let first = positions.purged.map_or(0, |purged| purged.index + 1);
     positions.last = positions.purged;
@@ -398,16 +402,16 @@ fn read_log(
         let (at, term) = (LogIndex(index), Term(*entry.log_id.leader_id));
         let span = survey.log.get_or_insert(Span { first: at, last: at, entries: 0, term });
         *span = Span { last: at, entries: span.entries + 1, term, ..*span };
-        show(&entry, |said| see(at, term, said));
+        show(&entry, |said| visit(at, term, said));
     });
 }
 
-fn show(entry: &Entry, see: impl FnOnce(Said<'_>)) {
+fn show(entry: &Entry, visit: impl FnOnce(Said<'_>)) {
     match &entry.payload {
-        EntryPayload::Blank => see(Said::Blank),
-        EntryPayload::Normal(proposal) => see(Said::Command(&proposal.command)),
+        EntryPayload::Blank => visit(Said::Blank),
+        EntryPayload::Normal(proposal) => visit(Said::Command(&proposal.command)),
         EntryPayload::Membership(membership) => {
-            see(Said::Voters(&membership.voter_ids().map(ControllerId).collect()));
+            visit(Said::Voters(&membership.voter_ids().map(ControllerId).collect()));
         }
     }
 }

@@ -30,8 +30,8 @@ pub use status::{Follower, Status};
 use tokio::sync::watch;
 
 pub use self::apply_observer::{Passage, Said, Witness};
-use self::batching::{Groups, Waiting};
-pub(crate) use self::shutdown::End;
+use self::batching::{ProposalBatcher, Waiting};
+pub(crate) use self::shutdown::ShutdownHandle;
 use crate::codec::Codec;
 use crate::types::TypeConfig;
 use crate::{Audited, Environment, OpenError, Options, Runtime};
@@ -72,7 +72,7 @@ struct Inner<E: Environment> {
     me: ControllerId,
     options: Arc<Options>,
     raft: Raft<E>,
-    groups: Groups<Waiting<E>>,
+    batcher: ProposalBatcher<Waiting<E>>,
     durable: DurableLog<TypeConfig<E::Runtime>, E::Kv, Codec>,
     shared: Arc<Shared>,
     transport: E::Transport,
@@ -81,7 +81,7 @@ struct Inner<E: Environment> {
     leadership: watch::Receiver<Leadership>,
     /// Why consensus ended, once it did.
     ended: watch::Receiver<Option<String>>,
-    end: End,
+    end: ShutdownHandle,
     closing: AtomicBool,
     publisher: Mutex<Option<<E::Runtime as Runtime>::JoinHandle<()>>>,
 }
@@ -107,8 +107,8 @@ impl<E: Environment> Replica<E> {
     }
 
     /// Reads the locally applied state, which may be stale. The closure must be short: it blocks applying.
-    pub fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        self.inner.shared.read(look)
+    pub fn read<T>(&self, reader: impl FnOnce(&State) -> T) -> T {
+        self.inner.shared.read(reader)
     }
 
     /// Watches who leads.

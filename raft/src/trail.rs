@@ -27,7 +27,7 @@ pub struct Link(pub [u8; 32]);
 /// The string is not a valid link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a link has 64 lower-case hexadecimal digits")]
-pub struct NoLink;
+pub struct ParseLinkError;
 
 /// An event of the audit trail.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -112,16 +112,16 @@ impl fmt::Debug for Link {
 }
 
 impl FromStr for Link {
-    type Err = NoLink;
+    type Err = ParseLinkError;
 
-    fn from_str(text: &str) -> Result<Self, NoLink> {
+    fn from_str(text: &str) -> Result<Self, ParseLinkError> {
         let mut link = Self::default();
         for (byte, digits) in link.0.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let digits = std::str::from_utf8(digits).map_err(|_| NoLink)?;
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| NoLink)?;
+            let digits = std::str::from_utf8(digits).map_err(|_| ParseLinkError)?;
+            *byte = u8::from_str_radix(digits, 16).map_err(|_| ParseLinkError)?;
         }
         // Only the canonical, lower-case form is accepted.
-        if link.to_string() == text { Ok(link) } else { Err(NoLink) }
+        if link.to_string() == text { Ok(link) } else { Err(ParseLinkError) }
     }
 }
 
@@ -134,9 +134,9 @@ impl From<Link> for String {
 }
 
 impl TryFrom<String> for Link {
-    type Error = NoLink;
+    type Error = ParseLinkError;
 
-    fn try_from(text: String) -> Result<Self, NoLink> {
+    fn try_from(text: String) -> Result<Self, ParseLinkError> {
         text.parse()
     }
 }
@@ -249,7 +249,7 @@ mod tests {
         for other in
             [text.to_uppercase(), text[..62].into(), text.clone() + "00", format!("+{}", &text[1..]), "é".repeat(32)]
         {
-            assert_eq!(other.parse::<Link>(), Err(NoLink), "{other}");
+            assert_eq!(other.parse::<Link>(), Err(ParseLinkError), "{other}");
         }
     }
 }

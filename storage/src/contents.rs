@@ -15,7 +15,7 @@ use crate::records::{self, Stored};
 use crate::store::{Fatal, Store};
 
 /// Pairs read at once.
-const PORTION: usize = 1024;
+const SCAN_PAIRS: usize = 1024;
 /// Keys tried after a damaged one: a damaged table block has far fewer entries, and the last block has no end.
 const SKIPS_MAX: usize = 4096;
 
@@ -60,7 +60,7 @@ impl<K: Kv> Contents<K> {
     pub fn entries<C: RaftTypeConfig, E: EntryCodec<C>>(
         &self,
         first: u64,
-        mut see: impl FnMut(u64, Result<C::Entry, Error>),
+        mut visit: impl FnMut(u64, Result<C::Entry, Error>),
     ) {
         let mut expected = first;
         // A gap after an unreadable key is not a hole: the entries may all be there.
@@ -70,46 +70,51 @@ impl<K: Kv> Contents<K> {
                 Ok(pair) => pair,
                 Err(error) => {
                     is_blind = true;
-                    return see(expected, Err(error));
+                    return visit(expected, Err(error));
                 }
             };
             let Some(index) = entry::index(&key) else {
-                return see(expected, Err(corrupt(Column::Log, &key, "no entry has this key".to_owned())));
+                return visit(expected, Err(corrupt(Column::Log, &key, "no entry has this key".to_owned())));
             };
             if index != expected && !is_blind {
-                see(expected, Err(Error::Hole { expected, found: Some(index) }));
+                visit(expected, Err(Error::Hole { expected, found: Some(index) }));
             }
             is_blind = false;
-            see(index, log::decode::<C, E>(index, &sealed));
+            visit(index, log::decode::<C, E>(index, &sealed));
             expected = index.saturating_add(1);
         });
     }
 
     /// Visits every value of the state machine.
-    pub fn records(&self, mut see: impl FnMut(Result<Stored, Error>)) {
+    pub fn records(&self, mut visit: impl FnMut(Result<Stored, Error>)) {
         self.walk(Column::Records, next_kind, |found| {
-            see(found.and_then(|(key, sealed)| records::decode(&key, &sealed)));
+            visit(found.and_then(|(key, sealed)| records::decode(&key, &sealed)));
         });
     }
 
     /// Visits every pair of a column. After a read error, `next` gives the key at which to resume.
-    fn walk(&self, column: Column, next: impl Fn(&[u8]) -> Option<Vec<u8>>, mut see: impl FnMut(Result<Pair, Error>)) {
-        let (mut from, mut limit, mut skips) = (Vec::new(), PORTION, 0);
+    fn walk(
+        &self,
+        column: Column,
+        next: impl Fn(&[u8]) -> Option<Vec<u8>>,
+        mut visit: impl FnMut(Result<Pair, Error>),
+    ) {
+        let (mut from, mut limit, mut skips) = (Vec::new(), SCAN_PAIRS, 0);
         loop {
             match self.store.scan(column, &Range { from: from.clone(), to: None, limit }) {
                 Ok(pairs) => {
                     let Some((last, _)) = pairs.last() else { return };
                     from = [last.as_slice(), &[0]].concat();
                     if skips > 0 {
-                        (limit, skips) = (PORTION, 0);
+                        (limit, skips) = (SCAN_PAIRS, 0);
                     }
-                    pairs.into_iter().for_each(|pair| see(Ok(pair)));
+                    pairs.into_iter().for_each(|pair| visit(Ok(pair)));
                 }
                 // Pair by pair up to the damage: a scan fails as a whole.
                 Err(_) if limit > 1 => limit = 1,
                 Err(error) => {
                     if skips == 0 {
-                        see(Err(error));
+                        visit(Err(error));
                     }
                     skips += 1;
                     match next(&from) {

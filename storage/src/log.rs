@@ -92,11 +92,11 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> LogStore<C, K, E>
     ///
     /// MUST be called inside `C::AsyncRuntime`, where it starts the flusher. The flusher ends when this log is dropped.
     pub fn open(store: Store<K>) -> Result<Self, Error> {
-        let borders = bounds::read::<C, K, E>(&store)?;
+        let bounds = bounds::read::<C, K, E>(&store)?;
         let (waiters, queue) = C::mpsc(WAITERS_MAX);
         // The flusher is detached: openraft drops the log when it shuts down and cannot wait here.
         drop(C::spawn(flush::run::<C, K>(store.clone(), queue)));
-        let shared = Arc::new(Shared::new(store, borders));
+        let shared = Arc::new(Shared::new(store, bounds));
         Ok(LogStore { shared, waiters, committed: Committed::default(), codec: PhantomData })
     }
 
@@ -159,9 +159,9 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv, E: EntryCodec<C>> RaftLogStorage<C>
     type LogReader = LogReader<C, K, E>;
 
     async fn get_log_state(&mut self) -> Result<LogState<C>, io::Error> {
-        Ok(self.shared.with_borders(|borders| LogState {
-            last_purged_log_id: borders.purged.clone(),
-            last_log_id: borders.last.clone(),
+        Ok(self.shared.with_bounds(|bounds| LogState {
+            last_purged_log_id: bounds.purged.clone(),
+            last_log_id: bounds.last.clone(),
         }))
     }
 

@@ -22,20 +22,20 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use self::unknown_outcome::{is_unclear, telling, was_not_sent};
+use self::unknown_outcome::{is_outcome_unknown, status_to_report, was_not_sent};
 use super::{Exit, Failure};
 use crate::dial::{connect, is_foreign};
 use crate::renewal;
 use crate::renewal::RENEW_HEADER;
 
 /// A controller that does not accept a connection in this time is skipped.
-const CONNECT_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A controller that does not answer in this time is skipped. Its own deadline for a proposal is shorter.
-const ATTEMPT_LIMIT: Duration = Duration::from_secs(20);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Pause between two rounds over all controllers: an election takes about this long.
-const ROUND_PAUSE: Duration = Duration::from_millis(300);
+const RETRY_BACKOFF: Duration = Duration::from_millis(300);
 
 /// Rounds with no reachable controller before the client gives up; waiting does not start a controller.
 const SILENT_ROUNDS_MAX: u32 = 2;
@@ -50,7 +50,7 @@ pub struct Client {
     channels: BTreeMap<Target, Channel>,
     renewal: Renewal,
     /// The last CA change for which a renewal was attempted.
-    heeded: Option<u64>,
+    renewal_tried_for: Option<u64>,
 }
 
 /// Whether the operator's certificate is renewed after the next response.
@@ -79,7 +79,7 @@ enum Purpose {
 }
 
 /// What one controller's refusal means for the rest of the call.
-enum Verdict {
+enum RetryDecision {
     Final,
     AskLeader(Target),
     AskNext,
@@ -88,7 +88,15 @@ enum Verdict {
 impl Client {
     /// Creates a client that tries for at most `limit` per call. Connects with the first call.
     pub fn new(context: Context, path: PathBuf, limit: Duration) -> Self {
-        Self { context, path, limit, leader: None, channels: BTreeMap::new(), renewal: Renewal::WhenDue, heeded: None }
+        Self {
+            context,
+            path,
+            limit,
+            leader: None,
+            channels: BTreeMap::new(),
+            renewal: Renewal::WhenDue,
+            renewal_tried_for: None,
+        }
     }
 
     /// Returns how long a call may take.
@@ -164,20 +172,20 @@ impl Client {
                     }
                     Err(status) => status,
                 };
-                let verdict = verdict(&status);
+                let retry_decision = retry_decision(&status);
                 somebody_answered |= !was_not_sent(&status);
                 let earlier = asked.remove(&target).filter(|_| purpose == Purpose::Change);
-                asked.insert(target.clone(), telling(earlier, status.clone()));
-                match verdict {
-                    Verdict::Final => return Err(status.into()),
-                    Verdict::AskLeader(leader) if leader != target && hints < HINTS_MAX => {
+                asked.insert(target.clone(), status_to_report(earlier, status.clone()));
+                match retry_decision {
+                    RetryDecision::Final => return Err(status.into()),
+                    RetryDecision::AskLeader(leader) if leader != target && hints < HINTS_MAX => {
                         (hinted, hints) = (self.leader.as_ref() != Some(&leader), hints + 1);
                         self.leader = Some(leader);
                         if hinted {
                             break;
                         }
                     }
-                    Verdict::AskLeader(_) | Verdict::AskNext => {}
+                    RetryDecision::AskLeader(_) | RetryDecision::AskNext => {}
                 }
             }
             if hinted {
@@ -187,7 +195,7 @@ impl Client {
             if silent_rounds == SILENT_ROUNDS_MAX {
                 return Err(self.gave_up(purpose, &asked));
             }
-            sleep(ROUND_PAUSE).await;
+            sleep(RETRY_BACKOFF).await;
         }
     }
 
@@ -233,8 +241,8 @@ impl Client {
             let send = &send;
             async move {
                 let answer = async {
-                    let channel = connect(&target.address, tls, limit.min(CONNECT_LIMIT)).await?;
-                    let answer = timeout(limit.min(ATTEMPT_LIMIT), send(sized(channel))).await;
+                    let channel = connect(&target.address, tls, limit.min(CONNECT_TIMEOUT)).await?;
+                    let answer = timeout(limit.min(ATTEMPT_TIMEOUT), send(sized(channel))).await;
                     answer.unwrap_or_else(|_| Err(Status::deadline_exceeded("it did not answer in time")))
                 };
                 let failed = |status: Status| {
@@ -242,7 +250,7 @@ impl Client {
                         status.code(),
                         Code::Unimplemented | Code::Unauthenticated | Code::PermissionDenied | Code::ResourceExhausted
                     );
-                    if is_answer { status.into() } else { Failure::new(Exit::Unreachable, told(&status)) }
+                    if is_answer { status.into() } else { Failure::new(Exit::Unreachable, describe_status(&status)) }
                 };
                 (target.id, answer.await.map_err(failed))
             }
@@ -258,7 +266,7 @@ impl Client {
             return;
         }
         self.context.controllers = controllers;
-        self.keep_context();
+        self.save_context();
     }
 
     /// Returns a client for [`Self::each`] that asks these controllers and no others.
@@ -282,10 +290,10 @@ impl Client {
             Ok(next) => {
                 let is_of_another = next.authority_pem() != present.authority_pem();
                 self.context.identity = next;
-                if !self.keep_context() && is_of_another {
+                if !self.save_context() && is_of_another {
                     // Presenting it would complete the renewal and lock out the certificate on disk.
                     self.context.identity = present;
-                } else if let Err(error) = self.introduce(target).await {
+                } else if let Err(error) = self.present_certificate(target).await {
                     tracing::debug!(%error, "the next command shows the renewed certificate");
                 }
             }
@@ -294,16 +302,16 @@ impl Client {
     }
 
     /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
-    async fn introduce(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
+    async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
         self.channels.clear();
         let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
-        let channel = connect(&target.address, tls, CONNECT_LIMIT).await?;
-        timeout(CONNECT_LIMIT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
+        let channel = connect(&target.address, tls, CONNECT_TIMEOUT).await?;
+        timeout(CONNECT_TIMEOUT, JoinClient::new(channel).authority(pb::AuthorityRequest {})).await??;
         Ok(())
     }
 
     /// Returns whether the context was written.
-    fn keep_context(&self) -> bool {
+    fn save_context(&self) -> bool {
         let kept = self.context.replace(&self.path);
         if let Err(error) = &kept {
             tracing::warn!(context = %self.path.display(), %error, "the operator context was not brought up to date");
@@ -324,18 +332,18 @@ impl Client {
             Some(channel) => channel.clone(),
             None => {
                 let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
-                let channel = connect(&target.address, tls, left.min(CONNECT_LIMIT)).await?;
+                let channel = connect(&target.address, tls, left.min(CONNECT_TIMEOUT)).await?;
                 self.channels.insert(target.clone(), channel.clone());
                 channel
             }
         };
-        match timeout(left.min(ATTEMPT_LIMIT), send(sized(channel))).await {
+        match timeout(left.min(ATTEMPT_TIMEOUT), send(sized(channel))).await {
             Ok(answer) => {
                 let answer = answer?;
                 let wanted: Option<u64> =
                     answer.metadata().get(RENEW_HEADER).and_then(|at| at.to_str().ok()?.parse().ok());
-                if wanted > self.heeded.max(Some(self.context.identity.as_of().0)) {
-                    (self.renewal, self.heeded) = (Renewal::Now, wanted);
+                if wanted > self.renewal_tried_for.max(Some(self.context.identity.as_of().0)) {
+                    (self.renewal, self.renewal_tried_for) = (Renewal::Now, wanted);
                 }
                 Ok(answer.into_inner())
             }
@@ -359,7 +367,7 @@ impl Client {
         let cluster = &self.context.cluster_name;
         let somebody_answered = asked.values().any(|status| !was_not_sent(status));
         // A controller of the old cluster may still answer.
-        let may_be_made = purpose == Purpose::Change && asked.values().any(is_unclear);
+        let may_be_made = purpose == Purpose::Change && asked.values().any(is_outcome_unknown);
         let is_shut_out = asked.values().any(is_foreign) && !may_be_made;
         let (exit, message) = match (somebody_answered, purpose) {
             _ if is_shut_out => (Exit::Unreachable, renewal::foreign_words(self.context.identity.peer())),
@@ -388,7 +396,7 @@ impl Client {
         let mut failure = Failure::new(exit, message);
         failure.causes = asked
             .iter()
-            .map(|(target, status)| format!("{} at {}: {}", target.id, target.address, told(status)))
+            .map(|(target, status)| format!("{} at {}: {}", target.id, target.address, describe_status(status)))
             .collect();
         failure
     }
@@ -419,19 +427,19 @@ pub fn understood<P, M: TryFrom<P, Error = convert::Error>>(part: P) -> Result<M
     })
 }
 
-fn verdict(status: &Status) -> Verdict {
+fn retry_decision(status: &Status) -> RetryDecision {
     match status::detail(status) {
         Some(Detail::NotLeader { leader: Some(peer) }) => {
-            return Verdict::AskLeader(Target { id: ControllerId(peer.id), address: peer.address });
+            return RetryDecision::AskLeader(Target { id: ControllerId(peer.id), address: peer.address });
         }
-        Some(Detail::NotLeader { leader: None }) => return Verdict::AskNext,
-        Some(Detail::Rejected(_)) => return Verdict::Final,
+        Some(Detail::NotLeader { leader: None }) => return RetryDecision::AskNext,
+        Some(Detail::Rejected(_)) => return RetryDecision::Final,
         None => {}
     }
     let connection_lost = status.source().is_some();
     match status.code() {
-        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => Verdict::AskNext,
-        Code::Unknown | Code::Internal if connection_lost => Verdict::AskNext,
+        Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled => RetryDecision::AskNext,
+        Code::Unknown | Code::Internal if connection_lost => RetryDecision::AskNext,
         Code::Ok
         | Code::Unknown
         | Code::InvalidArgument
@@ -445,12 +453,12 @@ fn verdict(status: &Status) -> Verdict {
         | Code::Unimplemented
         | Code::Internal
         | Code::DataLoss
-        | Code::Unauthenticated => Verdict::Final,
+        | Code::Unauthenticated => RetryDecision::Final,
     }
 }
 
 /// Returns the message of a status with its root cause, which is the useful one.
-fn told(status: &Status) -> String {
+fn describe_status(status: &Status) -> String {
     let deepest = std::iter::successors(status.source(), |&cause| cause.source()).last();
     deepest.map_or_else(|| status.message().to_string(), |cause| format!("{} ({cause})", status.message()))
 }

@@ -43,7 +43,7 @@ pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Re
         .keep_alive_while_idle(true);
     match timeout(limit, endpoint.connect()).await {
         Ok(connected) => connected.map_err(unreachable),
-        Err(_) => Err(unreachable(not_in_time())),
+        Err(_) => Err(unreachable(timed_out())),
     }
 }
 
@@ -65,15 +65,15 @@ pub async fn open_line(agent: &Identity, controller: &Peer, limit: Duration) -> 
         let stream = tcp.oneshot(address).await.map_err(io::Error::other)?;
         tls.connect(name, stream.into_inner()).await
     };
-    let opened = timeout(limit, opened).await.unwrap_or_else(|_| Err(not_in_time()));
-    opened.map_err(|error| unreachable(NoLine(error)))
+    let opened = timeout(limit, opened).await.unwrap_or_else(|_| Err(timed_out()));
+    opened.map_err(|error| unreachable(AgentConnectError(error)))
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error("no line was opened")]
-struct NoLine(#[source] io::Error);
+struct AgentConnectError(#[source] io::Error);
 
-fn not_in_time() -> io::Error {
+fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "no connection in time")
 }
 

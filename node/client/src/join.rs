@@ -44,7 +44,7 @@ pub async fn join(
     let request = request(&token, &pending, joiner);
     let mut last = Failure::new(Exit::Usage, "no controller was named");
     for address in &target.controller {
-        match ask(address, &token, request.clone(), limit).await {
+        match send_request(address, &token, request.clone(), limit).await {
             Ok(reply) => {
                 let identity = complete(&token, pending, &reply, &expected(&reply)?)?;
                 return Ok(Admitted { reply, identity });
@@ -89,7 +89,8 @@ pub async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, F
     let mut last = Failure::new(Exit::Usage, "no controller was named");
     for address in &target.controller {
         let asked = async {
-            let answer = timeout(limit, reach(address, &token, limit).await?.authority(pb::AuthorityRequest {})).await;
+            let answer =
+                timeout(limit, connect_pinned(address, &token, limit).await?.authority(pb::AuthorityRequest {})).await;
             let late = |_| Failure::new(Exit::TimedOut, format!("{address} did not answer in time; no token was used"));
             let cluster = convert::uuid(answer.map_err(late)??.into_inner().cluster, "cluster");
             cluster.map(ClusterId).map_err(|error| Failure::of(Exit::Failed, &error))
@@ -102,7 +103,7 @@ pub async fn cluster_of(target: &Target, limit: Duration) -> Result<ClusterId, F
     Err(last)
 }
 
-async fn reach(address: &str, token: &JoinToken, limit: Duration) -> Result<JoinClient<Channel>, Failure> {
+async fn connect_pinned(address: &str, token: &JoinToken, limit: Duration) -> Result<JoinClient<Channel>, Failure> {
     use quorumfence_node_pki::pin::Error as Pin;
     let pinned = fetch_authority(address, token.authority, limit).await.map_err(|error| {
         let exit = match &error {
@@ -116,13 +117,13 @@ async fn reach(address: &str, token: &JoinToken, limit: Duration) -> Result<Join
     Ok(JoinClient::new(channel).max_decoding_message_size(CONTROL_MESSAGE_BYTES_MAX))
 }
 
-async fn ask(
+async fn send_request(
     address: &str,
     token: &JoinToken,
     request: pb::JoinRequest,
     limit: Duration,
 ) -> Result<pb::JoinReply, Failure> {
-    let mut client = reach(address, token, limit).await?;
+    let mut client = connect_pinned(address, token, limit).await?;
     match timeout(limit, client.join(request)).await {
         Ok(answer) => Ok(answer.map_err(Failure::from)?.into_inner()),
         Err(_) => Err(Failure::new(

@@ -17,13 +17,13 @@ pub const RENEW_HEADER: &str = "quorumfence-renew";
 pub type Trouble = Box<dyn std::error::Error + Send + Sync>;
 
 /// Time for a controller to do a linearizable read and sign.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Requests a new certificate for the current identity, with a locally generated key.
 pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Trouble> {
     let pending = PendingIdentity::generate()?;
     let request = pb::RenewRequest { csr_pem: pending.request_pem().into() };
-    let reply = timeout(ANSWER_LIMIT, RenewalClient::new(channel).renew(request)).await??.into_inner();
+    let reply = timeout(RENEWAL_TIMEOUT, RenewalClient::new(channel).renew(request)).await??.into_inner();
     // During a rotation two are trusted, and a cluster that was restored may know only the older one.
     let shared = certificates(present.authority_pem()).find(|trusted| reply.ca_pem.contains(trusted));
     let signed = SignedCertificate {

@@ -70,21 +70,21 @@ pub struct CredentialsError(#[from] tonic::transport::Error);
 /// Calls peers over gRPC with mutual TLS. Dials lazily, again after every loss, and once per lane.
 #[derive(Clone)]
 pub struct Grpc {
-    dialled: Arc<Mutex<Dialled>>,
+    pool: Arc<Mutex<ConnectionPool>>,
     /// Drives all connections, regardless of which runtime first needs one.
     runtime: Handle,
     /// The last snapshot for each peer; its sender lives as long as the call.
     snapshots: Arc<Mutex<BTreeMap<ControllerId, watch::Receiver<Sent>>>>,
 }
 
-struct Dialled {
+struct ConnectionPool {
     tls: ClientTlsConfig,
-    ways: BTreeMap<(Peer, Lane), Way>,
+    lanes: BTreeMap<(Peer, Lane), LaneClient>,
 }
 
 /// One lane to one peer.
 #[derive(Clone)]
-struct Way {
+struct LaneClient {
     client: RaftClient<Channel>,
     appends: Arc<Appends>,
 }
@@ -98,45 +98,45 @@ impl fmt::Debug for Grpc {
 impl Grpc {
     /// Makes a transport; nothing is dialled yet. Must be called inside the tokio runtime that is to serve its connections.
     pub fn new(credentials: &Credentials) -> Result<Self, CredentialsError> {
-        let dialled = Dialled { tls: credentials.tls()?, ways: BTreeMap::new() };
-        Ok(Self { dialled: Arc::new(Mutex::new(dialled)), runtime: Handle::current(), snapshots: Arc::default() })
+        let pool = ConnectionPool { tls: credentials.tls()?, lanes: BTreeMap::new() };
+        Ok(Self { pool: Arc::new(Mutex::new(pool)), runtime: Handle::current(), snapshots: Arc::default() })
     }
 
     /// Dials with other credentials from the next call on. Calls that are under way end as they began.
     pub fn renew(&self, credentials: &Credentials) -> Result<(), CredentialsError> {
         let tls = credentials.tls()?;
-        *self.dialled() = Dialled { tls, ways: BTreeMap::new() };
+        *self.pool() = ConnectionPool { tls, lanes: BTreeMap::new() };
         Ok(())
     }
 
-    fn dialled(&self) -> MutexGuard<'_, Dialled> {
-        self.dialled.lock().unwrap_or_else(PoisonError::into_inner)
+    fn pool(&self) -> MutexGuard<'_, ConnectionPool> {
+        self.pool.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn snapshots(&self) -> MutexGuard<'_, BTreeMap<ControllerId, watch::Receiver<Sent>>> {
         self.snapshots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn way(&self, peer: &Peer, lane: Lane) -> Result<Way, CallError> {
-        let mut dialled = self.dialled();
-        let place = (peer.clone(), lane);
-        if let Some(way) = dialled.ways.get(&place) {
-            return Ok(way.clone());
+    fn lane_client(&self, peer: &Peer, lane: Lane) -> Result<LaneClient, CallError> {
+        let mut pool = self.pool();
+        let key = (peer.clone(), lane);
+        if let Some(lane_client) = pool.lanes.get(&key) {
+            return Ok(lane_client.clone());
         }
         let _inside = self.runtime.enter();
-        let channel = dial(peer, &dialled.tls).map_err(|error| CallError::Unreachable(chain(&error)))?;
+        let channel = dial(peer, &pool.tls).map_err(|error| CallError::Unreachable(chain(&error)))?;
         let client = RaftClient::new(channel)
             .max_decoding_message_size(RAFT_MESSAGE_BYTES_MAX)
             .max_encoding_message_size(RAFT_MESSAGE_BYTES_MAX);
-        let way = Way { client, appends: Arc::default() };
-        dialled.ways.retain(|(known, known_lane), _| known.id != peer.id || *known_lane != lane);
-        dialled.ways.insert(place, way.clone());
-        Ok(way)
+        let lane_client = LaneClient { client, appends: Arc::default() };
+        pool.lanes.retain(|(known, known_lane), _| known.id != peer.id || *known_lane != lane);
+        pool.lanes.insert(key, lane_client.clone());
+        Ok(lane_client)
     }
 
     async fn send(
         &self,
-        Way { mut client, appends }: Way,
+        LaneClient { mut client, appends }: LaneClient,
         to: ControllerId,
         request: Request,
         deadline: Duration,
@@ -184,8 +184,8 @@ fn dial(peer: &Peer, tls: &ClientTlsConfig) -> Result<Channel, tonic::transport:
 
 impl Transport for Grpc {
     async fn call(&self, peer: &Peer, lane: Lane, request: Request, deadline: Duration) -> Result<Response, CallError> {
-        let way = self.way(peer, lane)?;
-        match tokio::time::timeout(deadline, self.send(way, peer.id, request, deadline)).await {
+        let lane_client = self.lane_client(peer, lane)?;
+        match tokio::time::timeout(deadline, self.send(lane_client, peer.id, request, deadline)).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(status)) => not_leader(&status).map_or_else(|| Err(call_error(&status)), Ok),
             Err(_) => Err(CallError::TimedOut),

@@ -22,7 +22,7 @@ use quorumfence_proto::{RAFT_MESSAGE_BYTES_MAX, pb};
 
 use super::{Lane, Request, Response, SnapshotTransfer, Transport};
 use crate::codec::{CodecError, entry_to_pb, log_id_to_pb, snapshot, vote_to_pb};
-use crate::replica::End;
+use crate::replica::ShutdownHandle;
 use crate::types::{LogId, Snapshot, TypeConfig, Vote};
 use crate::wire;
 use crate::{CallError, Environment, Options, Peer, Runtime};
@@ -34,7 +34,7 @@ const ENTRIES_BYTES_MAX: usize = RAFT_MESSAGE_BYTES_MAX - (1 << 16);
 pub(crate) struct Connections<E: Environment> {
     pub(crate) transport: E::Transport,
     pub(crate) options: Arc<Options>,
-    pub(crate) end: End,
+    pub(crate) end: ShutdownHandle,
 }
 
 impl<E: Environment> Connections<E> {
@@ -65,7 +65,7 @@ impl<E: Environment> RaftNetworkFactory<TypeConfig<E::Runtime>> for Connections<
 pub(crate) struct Connection<E: Environment> {
     transport: E::Transport,
     options: Arc<Options>,
-    end: End,
+    end: ShutdownHandle,
     peer: Peer,
     lane: Lane,
 }
@@ -80,7 +80,7 @@ impl<E: Environment> Connection<E> {
         read: impl FnOnce(Response) -> Result<T, CodecError> + Send,
     ) -> Result<T, RPCError<Config<E>>> {
         let response = self.transport.call(&self.peer, self.lane, request, deadline).await;
-        let response = response.map_err(|error| rpc_error(self.end.heed(error)))?;
+        let response = response.map_err(|error| rpc_error(self.end.stop_if_removed(error)))?;
         read(response).map_err(|error| RPCError::Network(NetworkError::new(&error)))
     }
 }

@@ -45,7 +45,7 @@ impl Appends {
             next = Next::NewStream;
         }
         let (reply, stream) = match next {
-            Next::Stream(stream) => stream.ask(request).await?,
+            Next::Stream(stream) => stream.exchange(request).await?,
             Next::Call { left } => return self.call(client, request, left).await,
             Next::NewStream => match Replication::open(client, request.clone()).await {
                 Err(status) if status.code() == Code::Unimplemented => {
@@ -99,7 +99,7 @@ impl Replication {
         self.replies.message().now_or_never().is_some()
     }
 
-    async fn ask(
+    async fn exchange(
         self: Box<Self>,
         request: pb::AppendEntriesRequest,
     ) -> Result<(pb::AppendEntriesReply, Box<Self>), Status> {

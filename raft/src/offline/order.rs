@@ -22,14 +22,14 @@ pub(super) struct Positions {
     /// The last entry of the log, or the last purged one.
     pub(super) last: Option<LogId>,
     /// The log's entry at the last applied index.
-    pub(super) in_its_place: Option<LogId>,
+    pub(super) at_applied_index: Option<LogId>,
 }
 
 impl Positions {
     /// Records the next log entry, and returns an error message if it is out of order.
     pub(super) fn pass(&mut self, id: LogId) -> Option<String> {
         if self.applied.is_some_and(|applied| applied.index == id.index) {
-            self.in_its_place = Some(id);
+            self.at_applied_index = Some(id);
         }
         let before = self.last.replace(id)?;
         let (earlier, term) = (*before.leader_id, *id.leader_id);
@@ -40,27 +40,27 @@ impl Positions {
     pub(super) fn contradictions(&self) -> Vec<Damage> {
         let index = |id: Option<LogId>| id.map(|id| id.index);
         let mut damages = Vec::new();
-        let mut tell = |place: &str, reason: String| {
+        let mut report = |place: &str, reason: String| {
             damages.push(Damage { place: place.into(), reason, harm: Harm::Replica });
         };
         // A snapshot that is ahead of the records is installed at the next start.
         let state = index(self.applied.max(self.snapshot));
         if let Some(purged) = index(self.purged).filter(|purged| state < Some(*purged)) {
-            tell("the state", format!("it ends at {}, and the log begins behind #{purged}", shown(state)));
+            report("the state", format!("it ends at {}, and the log begins behind #{purged}", shown(state)));
         }
         let known = state.max(index(self.last));
         if let Some(committed) = index(self.committed).filter(|committed| known < Some(*committed)) {
-            tell("the log", format!("it ends at {}, and #{committed} was committed", shown(known)));
+            report("the log", format!("it ends at {}, and #{committed} was committed", shown(known)));
         }
-        if let (Some(applied), Some(found)) = (self.applied, self.in_its_place)
+        if let (Some(applied), Some(found)) = (self.applied, self.at_applied_index)
             && applied != found
         {
             let (at, applied, found) = (applied.index, *applied.leader_id, *found.leader_id);
-            tell("the log", format!("its entry #{at} is of term {found}, applied was one of term {applied}"));
+            report("the log", format!("its entry #{at} is of term {found}, applied was one of term {applied}"));
         }
         let term = self.last.map_or(0, |last| *last.leader_id);
         if self.vote < term {
-            tell("the vote", format!("it is of term {}, and the log has entries of term {term}", self.vote));
+            report("the vote", format!("it is of term {}, and the log has entries of term {term}", self.vote));
         }
         damages
     }
@@ -90,7 +90,7 @@ mod tests {
             applied: id(2, 20),
             snapshot: id(2, 15),
             last: id(3, 30),
-            in_its_place: id(2, 20),
+            at_applied_index: id(2, 20),
         }
     }
 
@@ -110,16 +110,16 @@ mod tests {
         // A snapshot is published, and its records are not there yet.
         check(&Positions { snapshot: id(3, 40), ..sound() }, &[]);
         // Its records are there, and the log was not purged yet.
-        check(&Positions { applied: id(3, 40), snapshot: id(3, 40), in_its_place: None, ..sound() }, &[]);
+        check(&Positions { applied: id(3, 40), snapshot: id(3, 40), at_applied_index: None, ..sound() }, &[]);
         check(&Positions { committed: None, ..sound() }, &[]);
     }
 
     #[test]
     fn what_no_crash_leaves_is_told() {
-        let old = Positions { applied: id(1, 8), snapshot: None, in_its_place: None, ..sound() };
+        let old = Positions { applied: id(1, 8), snapshot: None, at_applied_index: None, ..sound() };
         check(&old, &["the state: it ends at #8, and the log begins behind #10"]);
         check(&Positions { committed: id(3, 31), ..sound() }, &["the log: it ends at #30, and #31 was committed"]);
-        let other = Positions { in_its_place: id(1, 20), ..sound() };
+        let other = Positions { at_applied_index: id(1, 20), ..sound() };
         check(&other, &["the log: its entry #20 is of term 1, applied was one of term 2"]);
         check(&Positions { vote: 2, ..sound() }, &["the vote: it is of term 2, and the log has entries of term 3"]);
     }

@@ -32,22 +32,22 @@ pub(super) type Waiting<E> = (Proposal, oneshot::Sender<Written<E>>);
 impl<E: Environment> Replica<E> {
     /// Hands a proposal to consensus, and returns when it is applied and durable here.
     pub(super) async fn write(&self, proposal: Proposal) -> Written<E> {
-        let place = self.inner.groups.enter(self.inner.options.crowd);
-        if !place.is_crowded {
+        let guard = self.inner.batcher.enter(self.inner.options.crowd);
+        if !guard.should_batch {
             return self.inner.raft.client_write(proposal).await.map(WriteResponse::from);
         }
         let (answer, answered) = oneshot::channel();
-        if let Some(group) = place.join::<E::Runtime>((proposal, answer)) {
+        if let Some(batch) = guard.join::<E::Runtime>((proposal, answer)) {
             // Spawned, or a client that disconnects would cancel the whole batch. Ends with consensus at the latest.
-            drop(E::Runtime::spawn(write_all::<E>(self.inner.raft.clone(), group)));
+            drop(E::Runtime::spawn(write_all::<E>(self.inner.raft.clone(), batch)));
         }
         answered.await.unwrap_or(Err(RaftError::Fatal(Fatal::Stopped)))
     }
 }
 
 /// If consensus has stopped, the replies are dropped: the replica reports the cause once.
-async fn write_all<E: Environment>(raft: Raft<E>, group: impl Future<Output = Vec<Waiting<E>>>) {
-    let wanted = group.await.into_iter().filter(|(_, answer)| !answer.is_closed());
+async fn write_all<E: Environment>(raft: Raft<E>, batch: impl Future<Output = Vec<Waiting<E>>>) {
+    let wanted = batch.await.into_iter().filter(|(_, answer)| !answer.is_closed());
     let (proposals, answers): (Vec<_>, Vec<_>) = wanted.unzip();
     if proposals.is_empty() {
         return;
@@ -61,57 +61,57 @@ async fn write_all<E: Environment>(raft: Raft<E>, group: impl Future<Output = Ve
 }
 
 /// Batches the proposals in flight at one replica.
-pub(super) struct Groups<T>(Arc<Mutex<Queue<T>>>);
+pub(super) struct ProposalBatcher<T>(Arc<Mutex<Queue<T>>>);
 
 struct Queue<T> {
     /// Proposals waiting for their batch or their reply.
-    under_way: usize,
+    in_flight: usize,
     /// Peak number in flight since the last batch was sent.
     expected: usize,
-    group: Vec<T>,
+    batch: Vec<T>,
     /// Dropping this sends the batch.
     lacks: Option<oneshot::Sender<()>>,
 }
 
 /// Counts a proposal as in flight until dropped.
-struct Place<'a, T> {
+struct InFlightGuard<'a, T> {
     queue: &'a Arc<Mutex<Queue<T>>>,
-    is_crowded: bool,
+    should_batch: bool,
 }
 
-impl<T> Groups<T> {
+impl<T> ProposalBatcher<T> {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Queue { under_way: 0, expected: 0, group: Vec::new(), lacks: None })))
+        Self(Arc::new(Mutex::new(Queue { in_flight: 0, expected: 0, batch: Vec::new(), lacks: None })))
     }
 
-    fn enter(&self, crowd: usize) -> Place<'_, T> {
+    fn enter(&self, crowd: usize) -> InFlightGuard<'_, T> {
         let mut queue = lock(&self.0);
-        queue.under_way += 1;
-        queue.expected = queue.expected.max(queue.under_way);
-        Place { queue: &self.0, is_crowded: queue.expected >= crowd }
+        queue.in_flight += 1;
+        queue.expected = queue.expected.max(queue.in_flight);
+        InFlightGuard { queue: &self.0, should_batch: queue.expected >= crowd }
     }
 }
 
-impl<T: Send> Place<'_, T> {
+impl<T: Send> InFlightGuard<'_, T> {
     /// Joins the next batch. Its first member receives the batch's future, which MUST be awaited.
     fn join<R: Runtime>(&self, member: T) -> Option<impl Future<Output = Vec<T>> + Send + use<R, T>> {
         let mut queue = lock(self.queue);
-        let group = queue.group.is_empty().then(|| {
+        let batch = queue.batch.is_empty().then(|| {
             let (lacks, complete) = oneshot::channel();
             queue.lacks = Some(lacks);
             gather::<R, T>(Arc::clone(self.queue), complete, linger(queue.expected))
         });
-        queue.group.push(member);
-        if queue.group.len() >= queue.expected {
+        queue.batch.push(member);
+        if queue.batch.len() >= queue.expected {
             queue.lacks = None;
         }
-        group
+        batch
     }
 }
 
-impl<T> Drop for Place<'_, T> {
+impl<T> Drop for InFlightGuard<'_, T> {
     fn drop(&mut self) {
-        lock(self.queue).under_way -= 1;
+        lock(self.queue).in_flight -= 1;
     }
 }
 
@@ -126,8 +126,8 @@ async fn gather<R: Runtime, T>(
 ) -> Vec<T> {
     R::select2(complete, R::sleep(linger)).await;
     let mut queue = lock(&queue);
-    queue.expected = queue.under_way;
-    std::mem::take(&mut queue.group)
+    queue.expected = queue.in_flight;
+    std::mem::take(&mut queue.batch)
 }
 
 fn lock<T>(queue: &Mutex<Queue<T>>) -> MutexGuard<'_, Queue<T>> {
@@ -145,19 +145,19 @@ mod tests {
     /// So many were under way at once and have their answers. Then proposals come at these milliseconds, and are answered when their
     /// group leaves. Returns when each group left, and how many it held.
     async fn groups_after(before: usize, arrivals: &[u64]) -> Vec<(u128, usize)> {
-        let (groups, began) = (Groups::<oneshot::Sender<()>>::new(), Instant::now());
-        drop((0..before).map(|_| groups.enter(6)).collect::<Vec<_>>());
+        let (batcher, began) = (ProposalBatcher::<oneshot::Sender<()>>::new(), Instant::now());
+        drop((0..before).map(|_| batcher.enter(6)).collect::<Vec<_>>());
         let propose = async |at: &u64| {
             sleep(Duration::from_millis(*at)).await;
-            let (place, (answer, answered)) = (groups.enter(6), oneshot::channel());
-            if !place.is_crowded {
+            let (guard, (answer, answered)) = (batcher.enter(6), oneshot::channel());
+            if !guard.should_batch {
                 return Some((began.elapsed().as_millis(), 1));
             }
-            let Some(group) = place.join::<TokioRuntime>(answer) else {
+            let Some(batch) = guard.join::<TokioRuntime>(answer) else {
                 answered.await.expect_err("the group is dropped");
                 return None;
             };
-            let size = group.await.len();
+            let size = batch.await.len();
             Some((began.elapsed().as_millis(), size))
         };
         join_all(arrivals.iter().map(propose)).await.into_iter().flatten().collect()

@@ -16,7 +16,7 @@ use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
 use crate::{Environment, Point, Runtime};
 
 /// Two streams of the same point in time: the header needs the record count before the records are written.
-pub(super) struct Moment {
+pub(super) struct SnapshotView {
     counted: Streamed,
     written: Written,
 }
@@ -27,7 +27,7 @@ struct Written {
     _job: Job,
 }
 
-impl Moment {
+impl SnapshotView {
     /// MUST be called between two entries.
     pub(super) fn of<K: Kv>(records: &Records<K>, job: Job) -> Result<Self, Error> {
         let (counted, records) = (records.stream()?, records.stream()?);
@@ -57,7 +57,7 @@ impl Iterator for Written {
 /// Writes one snapshot of what the database held at one moment.
 pub(crate) struct SnapshotBuilder<E: Environment> {
     /// The mutex only makes the builder `Sync`, as openraft requires.
-    pub(super) moment: std::sync::Mutex<Option<Result<Moment, io::Error>>>,
+    pub(super) snapshot_view: std::sync::Mutex<Option<Result<SnapshotView, io::Error>>>,
     pub(super) snapshots: Snapshots<E::Files>,
     pub(super) end: Arc<AtomicU64>,
     pub(super) began: <E::Runtime as Runtime>::Instant,
@@ -71,12 +71,15 @@ impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E::Runtime>> for SnapshotBui
     /// (`core/sm/worker.rs`), and asks for the current snapshot when it has one to send.
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
         E::pass(Point::SnapshotBeforePublish).await;
-        let moment = self.moment.get_mut().ok().and_then(Option::take);
-        let moment = moment.ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
-        let Streamed { applied, membership, .. } = &moment.counted;
+        let snapshot_view = self.snapshot_view.get_mut().ok().and_then(Option::take);
+        let snapshot_view = snapshot_view.ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
+        let Streamed { applied, membership, .. } = &snapshot_view.counted;
         let meta = snapshot::position(applied.as_deref(), membership.as_deref()).map_err(io::Error::other)?;
-        let (index, told) = (meta.last_log_id.map_or(0, |id| id.index), meta.clone());
-        self.snapshots.publish_parts(index, move || moment.parts(&told)).await.map_err(io::Error::other)?;
+        let (index, header_meta) = (meta.last_log_id.map_or(0, |id| id.index), meta.clone());
+        self.snapshots
+            .publish_parts(index, move || snapshot_view.parts(&header_meta))
+            .await
+            .map_err(io::Error::other)?;
         self.end.fetch_max(index, Ordering::SeqCst);
         self.took.send_replace(Some(self.began.elapsed()));
         Ok(Snapshot { meta, snapshot: Vec::new() })

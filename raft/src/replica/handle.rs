@@ -17,11 +17,11 @@ use crate::{
 /// What a request of consensus says about its sender.
 struct Claim {
     sender: ControllerId,
-    standing: Standing,
+    role: ClaimedRole,
 }
 
 /// Grounds for accepting a sender that is missing from our log, which may be stale.
-enum Standing {
+enum ClaimedRole {
     /// It says that it was elected with this vote.
     Leader(Vote),
     /// It wants to be elected with a log that ends here.
@@ -34,14 +34,14 @@ impl<E: Environment> Replica<E> {
         if self.stopped() {
             return Err(HandleError::Stopped);
         }
-        let may_speak = match claim(&request)? {
+        let accepts_sender = match claim(&request)? {
             Some(claim) if claim.sender != from => {
                 return Err(HandleError::Impostor { certificate: from, claimed: claim.sender });
             }
-            Some(claim) => self.may_speak(from, &claim.standing),
+            Some(claim) => self.accepts_sender(from, &claim.role),
             None => self.is_member(from),
         };
-        if !may_speak {
+        if !accepts_sender {
             // It may be one of several that were presumed lost, and that would carry on as a separate cluster.
             if self.read(|state| state.has_left(from)) {
                 return Err(HandleError::Left(from));
@@ -63,7 +63,7 @@ impl<E: Environment> Replica<E> {
         Ok(match request {
             Request::AppendEntries(message) => {
                 let needs = message.entries.iter().map(|entry| Version(entry.format)).max();
-                self.require_spoken("the log", needs.unwrap_or_default())?;
+                self.require_supported("the log", needs.unwrap_or_default())?;
                 let request = wire::append_request(message).map_err(malformed)?;
                 let reply = raft.append_entries(request).await.map_err(unwrap)?;
                 E::pass(Point::AppendBeforeReply).await;
@@ -80,7 +80,7 @@ impl<E: Environment> Replica<E> {
                 Response::PreVote(wire::vote_reply(&raft.pre_vote(request).await.map_err(unwrap)?))
             }
             Request::InstallSnapshot(SnapshotTransfer { vote, header, data }) => {
-                self.require_spoken("the leader's snapshot", snapshot::version_of(&data))?;
+                self.require_supported("the leader's snapshot", snapshot::version_of(&data))?;
                 // Read here, where a damaged snapshot is the sender's fault and does not stop this replica.
                 let (meta, _) = snapshot::read(header, &data).map_err(malformed)?;
                 let sender = vote_from_pb(&vote);
@@ -181,16 +181,16 @@ impl<E: Environment> Replica<E> {
 
     /// A node without members accepts any controller of its cluster: it waits to be added. A member accepts members,
     /// and senders that entries it lacks may have added; refusing those could leave the group leaderless for ever.
-    fn may_speak(&self, id: ControllerId, standing: &Standing) -> bool {
+    fn accepts_sender(&self, id: ControllerId, role: &ClaimedRole) -> bool {
         let metrics = self.inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
         if membership.nodes().next().is_none() || membership.get_node(&id.0).is_some() {
             return true;
         }
-        match standing {
-            Standing::Leader(vote) => vote.committed && vote.leader_id.term >= metrics.current_term,
-            Standing::Candidate(last) => *last > metrics.last_applied,
+        match role {
+            ClaimedRole::Leader(vote) => vote.committed && vote.leader_id.term >= metrics.current_term,
+            ClaimedRole::Candidate(last) => *last > metrics.last_applied,
         }
     }
 }
@@ -211,7 +211,7 @@ fn claim(request: &Request) -> Result<Option<Claim>, HandleError> {
     let missing = |message| malformed(CodecError::Missing { message, field: "vote" });
     let leader = |vote: &pb::RaftVote| Claim {
         sender: ControllerId(vote.node_id),
-        standing: Standing::Leader(vote_from_pb(vote)),
+        role: ClaimedRole::Leader(vote_from_pb(vote)),
     };
     Ok(match request {
         Request::AppendEntries(message) => {
@@ -219,8 +219,8 @@ fn claim(request: &Request) -> Result<Option<Claim>, HandleError> {
         }
         Request::Vote(message) | Request::PreVote(message) => {
             let vote = message.vote.as_ref().ok_or_else(|| missing("VoteRequest"))?;
-            let standing = Standing::Candidate(message.last_log_id.as_ref().map(log_id_from_pb));
-            Some(Claim { sender: ControllerId(vote.node_id), standing })
+            let role = ClaimedRole::Candidate(message.last_log_id.as_ref().map(log_id_from_pb));
+            Some(Claim { sender: ControllerId(vote.node_id), role })
         }
         Request::InstallSnapshot(transfer) => Some(leader(&transfer.vote)),
         Request::TransferLeader(message) => {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Why a request got no response.
-enum Unanswered {
+enum ForwardError {
     /// Certainly nothing was done.
     NoLeader(Option<Peer>),
     /// Something may have been done.
@@ -23,7 +23,7 @@ enum Unanswered {
 
 /// Whether a request may be retried after an unknown outcome.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Repeat {
+enum Retry {
     Safe,
     Never,
 }
@@ -49,16 +49,16 @@ impl<E: Environment> Replica<E> {
         if self.stopped() {
             return Err(ProposeError::Stopped);
         }
-        let repeat = if request.is_some() { Repeat::Safe } else { Repeat::Never };
+        let repeat = if request.is_some() { Retry::Safe } else { Retry::Never };
         let deadline = self.inner.clock.now() + self.inner.options.call_deadline;
         E::pass(Point::ProposeBeforeAsk).await;
-        let answered = self.ask_leader(Request::Propose(message), repeat, deadline).await;
+        let answered = self.call_leader(Request::Propose(message), repeat, deadline).await;
         E::pass(Point::ProposeBeforeAnswer).await;
         match answered {
             Ok(Response::Propose(reply)) => answer(reply),
             Ok(other) => Err(ProposeError::Unknown(format!("the leader answered with {other:?}"))),
-            Err(Unanswered::NoLeader(leader)) => Err(ProposeError::NotLeader(leader)),
-            Err(Unanswered::Unknown(why)) => Err(ProposeError::Unknown(why)),
+            Err(ForwardError::NoLeader(leader)) => Err(ProposeError::NotLeader(leader)),
+            Err(ForwardError::Unknown(why)) => Err(ProposeError::Unknown(why)),
         }
     }
 
@@ -87,10 +87,10 @@ impl<E: Environment> Replica<E> {
         }
         E::pass(Point::ReadBeforeIndex).await;
         let deadline = self.inner.clock.now() + self.inner.options.call_deadline;
-        let reply = match self.ask_leader(Request::ReadIndex(pb::ReadIndexRequest {}), Repeat::Safe, deadline).await {
+        let reply = match self.call_leader(Request::ReadIndex(pb::ReadIndexRequest {}), Retry::Safe, deadline).await {
             Ok(Response::ReadIndex(reply)) => reply,
-            Ok(_) | Err(Unanswered::Unknown(_)) => return Err(ReadError::TimedOut),
-            Err(Unanswered::NoLeader(leader)) => return Err(ReadError::NoLeader(leader)),
+            Ok(_) | Err(ForwardError::Unknown(_)) => return Err(ReadError::TimedOut),
+            Err(ForwardError::NoLeader(leader)) => return Err(ReadError::NoLeader(leader)),
         };
         E::pass(Point::ReadAfterIndex).await;
         let wanted = LogIndex(reply.log_id.map_or(0, |id| id.index));
@@ -111,7 +111,7 @@ impl<E: Environment> Replica<E> {
         Ok(self.inner.clock.now() - asked)
     }
 
-    async fn ask_leader(&self, request: Request, repeat: Repeat, deadline: Millis) -> Result<Response, Unanswered> {
+    async fn call_leader(&self, request: Request, repeat: Retry, deadline: Millis) -> Result<Response, ForwardError> {
         let mut leadership = self.leadership();
         let mut hint: Option<Peer> = None;
         let mut doubt: Option<String> = None;
@@ -119,19 +119,19 @@ impl<E: Environment> Replica<E> {
             let left = deadline - self.inner.clock.now();
             let known = leadership.borrow_and_update().leader.clone();
             if left == Millis::ZERO || self.stopped() {
-                return Err(doubt.map_or(Unanswered::NoLeader(known), Unanswered::Unknown));
+                return Err(doubt.map_or(ForwardError::NoLeader(known), ForwardError::Unknown));
             }
             if let Some(target) = hint.take().or(known) {
                 // A dead leader must not eat the whole deadline of a request that can be sent again.
                 let attempt = match repeat {
-                    Repeat::Safe => left.min(self.inner.options.election_max),
-                    Repeat::Never => left,
+                    Retry::Safe => left.min(self.inner.options.election_max),
+                    Retry::Never => left,
                 };
                 match self.attempt(&target, request.clone(), attempt).await {
                     Ok(Response::NotLeader(Some(other))) if other != target => {
                         hint = Some(other);
                         // Two that point at each other must not spin.
-                        E::Runtime::sleep(HINT_PAUSE.into()).await;
+                        E::Runtime::sleep(REDIRECT_BACKOFF.into()).await;
                         continue;
                     }
                     Ok(Response::NotLeader(_)) | Err(CallError::Unreachable(_)) => {}
@@ -140,8 +140,8 @@ impl<E: Environment> Replica<E> {
                         tracing::warn!(leader = %target, why, "the leader refuses requests of this controller");
                     }
                     Err(error @ (CallError::TimedOut | CallError::Broken(_))) => match repeat {
-                        Repeat::Safe => doubt = Some(error.to_string()),
-                        Repeat::Never => return Err(Unanswered::Unknown(error.to_string())),
+                        Retry::Safe => doubt = Some(error.to_string()),
+                        Retry::Never => return Err(ForwardError::Unknown(error.to_string())),
                     },
                 }
             }
@@ -154,7 +154,7 @@ impl<E: Environment> Replica<E> {
         if target.id != self.inner.me {
             // Boxed, or every proposal of a leader carries the kilobytes of a call that it does not make.
             let response = self.inner.transport.call(target, Lane::Log, request, deadline.into()).boxed().await;
-            return response.map_err(|error| self.inner.end.heed(error));
+            return response.map_err(|error| self.inner.end.stop_if_removed(error));
         }
         match E::Runtime::timeout(deadline.into(), self.serve(request)).await {
             Ok(response) => Ok(response?),
@@ -168,7 +168,7 @@ impl<E: Environment> Replica<E> {
 }
 
 /// Backoff before following a leader hint.
-const HINT_PAUSE: Millis = Millis(10);
+const REDIRECT_BACKOFF: Millis = Millis(10);
 
 fn answer(reply: pb::ProposeReply) -> Proposed {
     let unreadable = |why: String| ProposeError::Unknown(format!("the leader's answer is not understood: {why}"));

@@ -9,23 +9,23 @@ use crate::{CallError, Environment};
 
 /// Weak handle that stops a replica. Clones refer to the same one.
 #[derive(Debug, Clone)]
-pub(crate) struct End(Weak<watch::Sender<Option<String>>>);
+pub(crate) struct ShutdownHandle(Weak<watch::Sender<Option<String>>>);
 
-impl End {
+impl ShutdownHandle {
     pub(super) fn new(ended: Weak<watch::Sender<Option<String>>>) -> Self {
         Self(ended)
     }
 
     /// Stops the replica if a peer reports it as removed: it would wait for ever, or run beside the cluster.
-    pub(crate) fn heed(&self, error: CallError) -> CallError {
+    pub(crate) fn stop_if_removed(&self, error: CallError) -> CallError {
         if let CallError::Left(why) = &error {
-            self.because(why.clone());
+            self.stop(why.clone());
         }
         error
     }
 
     /// Stops the replica, unless it has stopped already.
-    pub(crate) fn because(&self, why: String) {
+    pub(crate) fn stop(&self, why: String) {
         let Some(ended) = self.0.upgrade() else { return };
         ended.send_if_modified(|ended| {
             let is_first = ended.is_none();

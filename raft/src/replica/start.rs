@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::leadership::{ClusterClock, Leadership, Publisher};
 use super::state_machine::StateMachine;
-use super::{End, Groups, Inner, Replica, Setup};
+use super::{Inner, ProposalBatcher, Replica, Setup, ShutdownHandle};
 use crate::codec::Codec;
 use crate::network::Connections;
 use crate::types::TypeConfig;
@@ -33,7 +33,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
     let shared = machine.shared();
     let (ended, ended_seen) = watch::channel(None);
     let ended = Arc::new(ended);
-    let end = End::new(Arc::downgrade(&ended));
+    let end = ShutdownHandle::new(Arc::downgrade(&ended));
     let connections =
         Connections::<E> { transport: transport.clone(), options: Arc::clone(&options), end: end.clone() };
     let raft = super::Raft::<E>::new(identity.node, config, connections, log, machine)
@@ -55,7 +55,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
         me: ControllerId(identity.node),
         options,
         raft,
-        groups: Groups::new(),
+        batcher: ProposalBatcher::new(),
         durable,
         shared,
         transport,

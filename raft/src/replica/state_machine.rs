@@ -17,7 +17,7 @@ use sync_wrapper::SyncWrapper;
 use tokio::sync::watch;
 
 use super::Members;
-use super::builder::{Moment, SnapshotBuilder};
+use super::builder::{SnapshotBuilder, SnapshotView};
 use super::jobs::{Job, Jobs};
 use crate::codec::{anchor, log_id_to_pb, row_from_value, row_to_stored, snapshot, stored_membership_to_pb};
 use crate::trail::Trail;
@@ -28,7 +28,7 @@ use crate::{Audited, CodecError, Environment, Link, OpenError, Passage, Point, R
 const BATCH_ENTRIES_MAX: usize = 1024;
 
 /// Apply backlog from which entries share a sync. Below it each may have its own; a lower value measured no faster.
-const CROWD: u64 = 8;
+const SHARED_SYNC_BACKLOG_MIN: u64 = 8;
 
 /// Entries that are applied in memory, and neither durable nor answered.
 struct Unsynced<E: Environment> {
@@ -48,7 +48,7 @@ impl<E: Environment> Default for Unsynced<E> {
 
 /// The state and its audit trail, always of the same entry.
 #[derive(Debug)]
-struct Held {
+struct AppliedState {
     state: State,
     trail: Trail,
 }
@@ -56,7 +56,7 @@ struct Held {
 /// What readers share with the state machine.
 #[derive(Debug)]
 pub(crate) struct Shared {
-    held: RwLock<Held>,
+    held: RwLock<AppliedState>,
     applied: watch::Sender<LogIndex>,
     events: watch::Sender<u64>,
     members: watch::Sender<Members>,
@@ -69,7 +69,7 @@ impl Shared {
     pub(super) fn new(state: State, trail: Trail, applied: LogIndex, members: Members) -> Self {
         let newest = newest_event(&state, 0);
         Self {
-            held: RwLock::new(Held { state, trail }),
+            held: RwLock::new(AppliedState { state, trail }),
             applied: watch::Sender::new(applied),
             events: watch::Sender::new(newest),
             members: watch::Sender::new(members),
@@ -82,8 +82,8 @@ impl Shared {
         &self.jobs
     }
 
-    pub(crate) fn read<T>(&self, look: impl FnOnce(&State) -> T) -> T {
-        look(&self.held.read().expect("a panic while applying ends the replica").state)
+    pub(crate) fn read<T>(&self, reader: impl FnOnce(&State) -> T) -> T {
+        reader(&self.held.read().expect("a panic while applying ends the replica").state)
     }
 
     /// Returns at most `most` events of the audit trail from number `first` on.
@@ -110,14 +110,14 @@ impl Shared {
 
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut held = self.held.write().expect("a panic while applying ends the replica");
-        let Held { state, trail } = &mut *held;
+        let AppliedState { state, trail } = &mut *held;
         let changed = change(state);
         trail.follow(state);
         changed
     }
 
     fn replace(&self, state: State, trail: Trail) {
-        *self.held.write().expect("a panic while applying ends the replica") = Held { state, trail };
+        *self.held.write().expect("a panic while applying ends the replica") = AppliedState { state, trail };
     }
 
     fn publish(&self, applied: LogIndex) {
@@ -199,18 +199,18 @@ impl<E: Environment> StateMachine<E> {
     /// Reads the records on a thread that may block. Anything that keeps the database open MUST hold the job.
     async fn with_records<T: Send + 'static>(
         &mut self,
-        look: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
+        reader: impl FnOnce(&Records<E::Kv>, Job) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, io::Error> {
-        self.settle().await?;
+        self.flush().await?;
         let job = self.shared.jobs.begin().ok_or_else(|| io::Error::other("this replica was shut down"))?;
         let records = self.records.clone();
-        let look = move || {
-            let seen = look(&records, job.clone());
+        let reader = move || {
+            let seen = reader(&records, job.clone());
             drop(records);
             drop(job);
             seen
         };
-        Ok(E::Runtime::spawn_blocking(look).await??)
+        Ok(E::Runtime::spawn_blocking(reader).await??)
     }
 
     pub(crate) fn shared(&self) -> Arc<Shared> {
@@ -246,7 +246,7 @@ impl<E: Environment> StateMachine<E> {
     }
 
     /// Persists the applied entries and replies to them. MUST be called before the records are read or replaced.
-    async fn settle(&mut self) -> Result<(), Error> {
+    async fn flush(&mut self) -> Result<(), Error> {
         let unsynced = std::mem::take(&mut self.unsynced);
         if unsynced.entries == 0 {
             return Ok(());
@@ -307,7 +307,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         self.records.refuse_if_stopped()?;
         let committed = self.committed.index();
         let waiting = committed.saturating_sub(index(self.applied.as_ref()).0);
-        if self.unsynced.entries == 0 && waiting >= CROWD {
+        if self.unsynced.entries == 0 && waiting >= SHARED_SYNC_BACKLOG_MIN {
             self.unsynced.until = committed;
         }
         while let Some((entry, responder)) = entries.try_next().await? {
@@ -319,12 +319,12 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
             self.unsynced.members_changed |= matches!(entry.payload, EntryPayload::Membership(_));
             self.unsynced.answers.extend(responder.map(|responder| (responder.into(), answer)));
             if self.unsynced.entries == BATCH_ENTRIES_MAX {
-                self.settle().await?;
+                self.flush().await?;
             }
         }
         // Consensus acts on its members when this returns.
         if self.unsynced.members_changed || index(self.applied.as_ref()).0 >= self.unsynced.until {
-            self.settle().await?;
+            self.flush().await?;
         }
         Ok(())
     }
@@ -332,8 +332,8 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder<E> {
         let (began, took) = (Instant::now(), self.shared.snapshot_time.clone());
         let (snapshots, end) = (self.snapshots.clone(), Arc::clone(&self.snapshot_end));
-        let moment = Some(self.with_records(Moment::of).await).into();
-        SnapshotBuilder { moment, snapshots, end, began, took }
+        let snapshot_view = Some(self.with_records(SnapshotView::of).await).into();
+        SnapshotBuilder { snapshot_view, snapshots, end, began, took }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> Result<(), io::Error> {
@@ -341,7 +341,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         let anchor = snapshot::anchor(&data).map_err(io::Error::other)?;
         let state = State::from_records(rows.clone());
         let trail = Trail::open(anchor, &state);
-        self.settle().await?;
+        self.flush().await?;
         let header = snapshot::header(meta, rows.len() as u64).encode_to_vec();
         // The file first: a crash while the records are replaced leaves it to install from again.
         self.snapshots.publish(index(meta.last_log_id.as_ref()).0, &header, &data).await?;

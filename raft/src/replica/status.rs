@@ -112,14 +112,14 @@ impl<E: Environment> Replica<E> {
             let votes = membership.get_joint_config().iter().any(|config| config.contains(id));
             if votes { voters.push(peer) } else { learners.push(peer) }
         }
-        let place = |id: &Option<LogId>| id.as_ref().map(|id| LogIndex(id.index));
+        let log_index = |id: &Option<LogId>| id.as_ref().map(|id| LogIndex(id.index));
         let last = metrics.last_log_index;
-        let committed = place(&metrics.cluster_committed);
-        let members_at = place(metrics.membership_config.log_id()).unwrap_or(LogIndex(0));
+        let committed = log_index(&metrics.cluster_committed);
+        let members_at = log_index(metrics.membership_config.log_id()).unwrap_or(LogIndex(0));
         let follower = |id: u64, matched: &Option<LogId>| {
             let has = matched.as_ref().map_or(0, |id| id.index + 1);
             Follower {
-                matched: place(matched),
+                matched: log_index(matched),
                 lag: last.map_or(0, |last| last + 1).saturating_sub(has),
                 snapshot: self.inner.transport.snapshot_sent(ControllerId(id)),
             }
@@ -132,9 +132,9 @@ impl<E: Environment> Replica<E> {
             leader: leadership.leader,
             last_log: last.map(LogIndex),
             committed,
-            applied: place(&metrics.last_applied),
-            snapshot: place(&metrics.snapshot),
-            purged: place(&metrics.purged),
+            applied: log_index(&metrics.last_applied),
+            snapshot: log_index(&metrics.snapshot),
+            purged: log_index(&metrics.purged),
             members_at,
             changing: committed.is_some_and(|committed| committed < members_at)
                 || membership.get_joint_config().len() > 1,

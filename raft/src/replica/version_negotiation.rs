@@ -27,7 +27,7 @@ impl<E: Environment> Replica<E> {
         match self.inner.transport.call(peer, Lane::Log, request, deadline).await {
             Ok(Response::Speaks(reply)) => Ok(Version(reply.version)),
             Ok(_) => Err(CallError::Broken("it answered another question".into())),
-            Err(error) => Err(self.inner.end.heed(error)),
+            Err(error) => Err(self.inner.end.stop_if_removed(error)),
         }
     }
 
@@ -41,9 +41,9 @@ impl<E: Environment> Replica<E> {
     }
 
     /// Stops this replica if it receives data of an unsupported version, which it must not skip.
-    pub(super) fn require_spoken(&self, what: &'static str, needs: Version) -> Result<(), HandleError> {
+    pub(super) fn require_supported(&self, what: &'static str, needs: Version) -> Result<(), HandleError> {
         TooOld::check(what, needs, self.speaks()).map_err(|why| {
-            self.inner.end.because(why.to_string());
+            self.inner.end.stop(why.to_string());
             HandleError::Stopped
         })
     }

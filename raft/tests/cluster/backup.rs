@@ -7,7 +7,7 @@ use crate::group::{Group, create};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_backs_up_what_was_acknowledged_elsewhere() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (leader, follower) = group.leader_and_follower().await;
     for number in 10..30 {
         let name = format!("s{number}");

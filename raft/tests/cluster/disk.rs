@@ -79,7 +79,7 @@ async fn commit_apart(group: &Group, (leader, follower): (u64, u64)) -> JoinSet<
 #[tokio::test(flavor = "local")]
 async fn what_was_committed_while_a_disk_stood_still_shares_one_sync_and_is_answered_after_it() {
     let call_deadline = Millis(DEADLINE.as_secs() * 1000);
-    let mut group = Group::found_with(3, Options { call_deadline, ..Options::default() }).await;
+    let mut group = Group::bootstrap_with(3, Options { call_deadline, ..Options::default() }).await;
     let (leader, follower) = group.leader_and_follower().await;
     create(group.replica(leader), "before").await;
     let syncs = Arc::clone(&group.running[&leader].syncs);
@@ -109,15 +109,15 @@ async fn what_was_committed_while_a_disk_stood_still_shares_one_sync_and_is_answ
 
 #[tokio::test]
 async fn each_of_a_crowd_gets_its_own_answer_although_the_first_ones_hang_up() {
-    let group = Group::found_with(3, Options::default()).await;
+    let group = Group::bootstrap_with(3, Options::default()).await;
     let leader = group.leader().await;
     create(leader, "s13").await;
     let propose = |number: usize| Box::pin(leader.propose(operator(), None, creation(&format!("s{number}"))));
     // No other task runs meanwhile: five go by themselves, and the sixth begins the group of all others.
-    let mut crowd: Vec<_> = (0..20).map(propose).collect();
-    assert!(crowd.iter_mut().all(|proposal| proposal.now_or_never().is_none()));
-    drop(crowd.drain(..10));
-    for (number, answer) in (10..).zip(join_all(crowd).await) {
+    let mut proposals: Vec<_> = (0..20).map(propose).collect();
+    assert!(proposals.iter_mut().all(|proposal| proposal.now_or_never().is_none()));
+    drop(proposals.drain(..10));
+    for (number, answer) in (10..).zip(join_all(proposals).await) {
         match answer {
             Err(ProposeError::Rejected(Rejected::SegmentExists(_))) => assert_eq!(number, 13),
             answer => assert!(answer.is_ok() && number != 13, "s{number}: {answer:?}"),

@@ -9,7 +9,7 @@ use crate::group::{Group, create, eventually, operator, segments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_elect_one_leader_and_agree_on_the_state() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let leader = group.agreed_leader().await;
     let at = create(group.replica(leader), "a").await;
     group.digest_at(at).await;
@@ -24,7 +24,7 @@ async fn three_nodes_elect_one_leader_and_agree_on_the_state() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_others_elect_a_leader_when_the_leader_stops() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let first = group.agreed_leader().await;
     let term = group.replica(first).leadership().borrow().lead_term.unwrap();
     create(group.replica(first), "before").await;
@@ -39,7 +39,7 @@ async fn the_others_elect_a_leader_when_the_leader_stops() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn five_nodes_bear_the_loss_of_two() {
-    let mut group = Group::found(5).await;
+    let mut group = Group::bootstrap(5).await;
     let leader = group.agreed_leader().await;
     create(group.replica(leader), "five").await;
     group.stop(leader).await;
@@ -53,7 +53,7 @@ async fn five_nodes_bear_the_loss_of_two() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_a_quorum_steps_back_and_its_proposals_are_never_acknowledged() {
-    let mut group = Group::found_with(3, impatient()).await;
+    let mut group = Group::bootstrap_with(3, short_timeouts()).await;
     let leader = group.agreed_leader().await;
     let others: Vec<u64> = group.running.keys().copied().filter(|id| *id != leader).collect();
     for id in others {
@@ -69,13 +69,13 @@ async fn a_leader_without_a_quorum_steps_back_and_its_proposals_are_never_acknow
 }
 
 /// For tests whose calls must end without an answer.
-pub(crate) fn impatient() -> Options {
+pub(crate) fn short_timeouts() -> Options {
     Options { call_deadline: Millis(2000), ..Options::fast() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_answer_without_a_request_id_is_unknown_and_the_change_may_stand() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (_, follower) = group.leader_and_follower().await;
     group.running[&follower].faults.answers_to_lose.store(1, Ordering::SeqCst);
     let change = Change::SegmentCreate { segment: Segment { id: "a".parse().unwrap(), ..Segment::default() } };
@@ -87,7 +87,7 @@ async fn a_lost_answer_without_a_request_id_is_unknown_and_the_change_may_stand(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_lost_answer_with_a_request_id_is_asked_for_again_and_the_change_is_done_once() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (_, follower) = group.leader_and_follower().await;
     group.running[&follower].faults.answers_to_lose.store(2, Ordering::SeqCst);
     // Done twice, the second would be rejected: the segment exists.
@@ -98,7 +98,7 @@ async fn a_lost_answer_with_a_request_id_is_asked_for_again_and_the_change_is_do
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_forwards_proposals_to_the_leader() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (_, follower) = group.leader_and_follower().await;
     let change = Change::Arm { reason: "tested".into() };
     let (at, reply) = group.replica(follower).propose(operator(), None, change).await.unwrap();
@@ -110,7 +110,7 @@ async fn a_follower_forwards_proposals_to_the_leader() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rejection_of_the_machine_reaches_a_follower() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (_, follower) = group.leader_and_follower().await;
     let change = Change::HostMaintenance { host: "nowhere".parse().unwrap(), reason: None };
     let outcome = group.replica(follower).propose(operator(), None, change).await;
@@ -120,7 +120,7 @@ async fn a_rejection_of_the_machine_reaches_a_follower() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leadership_is_handed_over() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (leader, target) = group.leader_and_follower().await;
     group.replica(leader).hand_over(Some(ControllerId(target))).await.unwrap();
     assert_eq!(group.agreed_leader().await, target);
@@ -130,7 +130,7 @@ async fn the_leadership_is_handed_over() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_leadership_goes_to_nobody_who_could_not_lead() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let (lead, silent) = group.leader_and_follower().await;
     let other = (1..=3).find(|id| ![lead, silent].contains(id)).unwrap();
     let [unknown, learner] = [8, 9].map(ControllerId);
@@ -149,7 +149,7 @@ async fn the_leadership_goes_to_nobody_who_could_not_lead() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_far_behind_is_not_asked_to_lead() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let (lead, late) = group.leader_and_follower().await;
     let (leader, late) = (group.replica(lead), ControllerId(late));
     group.running[&lead].faults.entries_lost_to.store(late.0, Ordering::SeqCst);
@@ -166,14 +166,14 @@ async fn a_voter_far_behind_is_not_asked_to_lead() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_without_another_voter_keeps_the_leadership() {
-    let group = Group::found(1).await;
+    let group = Group::bootstrap(1).await;
     assert_eq!(group.leader().await.hand_over(None).await, Err(MembershipError::NoSuccessor));
     assert!(group.replica(1).status().leads);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_cluster_clock_goes_on_under_the_next_leader() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let clock = |group: &Group, id: u64| group.replica(id).read(|state| state.cluster().unwrap().clock);
     let first = group.agreed_leader().await;
     let at = create(group.replica(first), "a").await;

@@ -29,7 +29,7 @@ use tower::{ServiceExt, service_fn};
 
 use crate::certificates::Authority;
 use crate::disk::{Disk, Syncs};
-use crate::witness::Heard;
+use crate::witness::RecordingObserver;
 
 /// Nothing in these tests takes this long unless it is broken.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
@@ -67,7 +67,7 @@ pub(crate) struct Faults {
 }
 
 impl Lossy {
-    pub(crate) fn faithful(inner: Grpc) -> Self {
+    pub(crate) fn lossless(inner: Grpc) -> Self {
         Self { inner, faults: Arc::default() }
     }
 }
@@ -132,8 +132,8 @@ pub(crate) struct Running {
     pub(crate) replica: Member,
     /// What goes wrong with the calls of this node.
     pub(crate) faults: Arc<Faults>,
-    /// What its witness heard since its start.
-    pub(crate) heard: Arc<Heard>,
+    /// What its apply observer recorded since its start.
+    pub(crate) observed: Arc<RecordingObserver>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) syncs: Arc<Syncs>,
     stop: watch::Sender<bool>,
@@ -144,7 +144,7 @@ pub(crate) struct Group {
     pub(crate) authority: Authority,
     pub(crate) options: Options,
     /// Whether nodes start with an apply observer, which reads the whole state after each entry.
-    pub(crate) is_witnessed: bool,
+    pub(crate) is_observed: bool,
     folder: TempDir,
     addresses: BTreeMap<u64, SocketAddr>,
     pub(crate) running: BTreeMap<u64, Running>,
@@ -152,11 +152,11 @@ pub(crate) struct Group {
 
 impl Group {
     /// Founds a group of this many voters, with a cluster in its log.
-    pub(crate) async fn found(size: u64) -> Self {
-        Self::found_with(size, Options::fast()).await
+    pub(crate) async fn bootstrap(size: u64) -> Self {
+        Self::bootstrap_with(size, Options::fast()).await
     }
 
-    pub(crate) async fn found_with(size: u64, options: Options) -> Self {
+    pub(crate) async fn bootstrap_with(size: u64, options: Options) -> Self {
         let mut group = Self::empty(options);
         group.start(1, Expect::New).await;
         let address = group.peer(1).address;
@@ -183,7 +183,7 @@ impl Group {
     pub(crate) fn empty(options: Options) -> Self {
         let folder = TempDir::new().unwrap();
         let (addresses, running) = (BTreeMap::new(), BTreeMap::new());
-        Self { authority: Authority::new(), options, is_witnessed: true, folder, addresses, running }
+        Self { authority: Authority::new(), options, is_observed: true, folder, addresses, running }
     }
 
     /// Starts a node and makes it a voter.
@@ -204,9 +204,9 @@ impl Group {
 
     pub(crate) async fn start_as(&mut self, id: u64, expect: Expect, credentials: &Credentials) {
         let listener = self.listen(id).await;
-        let transport = Lossy::faithful(Grpc::new(credentials).unwrap());
+        let transport = Lossy::lossless(Grpc::new(credentials).unwrap());
         let faults = Arc::clone(&transport.faults);
-        let heard = Arc::new(Heard::default());
+        let observed = Arc::new(RecordingObserver::default());
         let kv = Disk::from(open_database(&self.path(id).join("db")).await);
         let syncs = Arc::clone(&kv.syncs);
         let replica = Replica::<Production>::open(Setup {
@@ -218,7 +218,7 @@ impl Group {
             transport,
             clock: SystemClock,
             fatal: Fatal::new(|error| panic!("the disk failed: {error}")),
-            witness: self.is_witnessed.then(|| Arc::clone(&heard) as Arc<dyn Witness>),
+            witness: self.is_observed.then(|| Arc::clone(&observed) as Arc<dyn Witness>),
         })
         .await
         .unwrap();
@@ -236,7 +236,7 @@ impl Group {
             let stopped = async { stopped.changed().await.unwrap_or_default() };
             router.serve_with_incoming_shutdown(answer, incoming, stopped).await.unwrap();
         });
-        self.running.insert(id, Running { replica, faults, heard, streams, syncs, stop, server });
+        self.running.insert(id, Running { replica, faults, observed, streams, syncs, stop, server });
     }
 
     /// Stops a node in order and lets go of its database.
@@ -368,11 +368,11 @@ pub(crate) async fn eventually<F: Future<Output = bool>>(what: &str, condition: 
     eventually_some(what, || async { condition().await.then_some(()) }).await;
 }
 
-pub(crate) async fn eventually_some<T, F: Future<Output = Option<T>>>(what: &str, look: impl Fn() -> F) -> T {
+pub(crate) async fn eventually_some<T, F: Future<Output = Option<T>>>(what: &str, poll: impl Fn() -> F) -> T {
     let search = async {
         loop {
-            if let Some(found) = look().await {
-                return found;
+            if let Some(value) = poll().await {
+                return value;
             }
             tokio::time::sleep(Duration::from_millis(10)).await;
         }

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 use quorumfence_machine::{ControllerId, Event, Millis};
 use quorumfence_raft::{Expect, MembershipError, Options, Peer};
 
-use crate::election::impatient;
+use crate::election::short_timeouts;
 use crate::group::{Group, create, eventually};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_machine_learns_the_voters_from_the_log() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let at = create(group.leader().await, "a").await;
     group.digest_at(at).await;
     for id in 1..=3 {
@@ -21,7 +21,7 @@ async fn the_machine_learns_the_voters_from_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn adding_and_promoting_twice_changes_nothing() {
-    let group = Group::found(2).await;
+    let group = Group::bootstrap(2).await;
     let leader = group.leader().await;
     let before = leader.status().voters;
     leader.add_learner(group.peer(2)).await.unwrap();
@@ -34,7 +34,7 @@ async fn adding_and_promoting_twice_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_never_answered_is_not_promoted() {
-    let group = Group::found_with(1, Options::fast()).await;
+    let group = Group::bootstrap_with(1, Options::fast()).await;
     let leader = group.leader().await;
     assert_eq!(leader.promote(ControllerId(9)).await, Err(MembershipError::UnknownController(ControllerId(9))));
     let absent = Peer { id: ControllerId(9), address: "127.0.0.1:1".into() };
@@ -44,7 +44,7 @@ async fn a_learner_that_never_answered_is_not_promoted() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_is_known_as_soon_as_it_was_added() {
-    let group = Group::found_with(1, Options::fast()).await;
+    let group = Group::bootstrap_with(1, Options::fast()).await;
     let leader = group.leader().await;
     for id in (10..60).map(ControllerId) {
         let absent = Peer { id, address: "127.0.0.1:1".into() };
@@ -58,7 +58,7 @@ async fn a_member_is_known_as_soon_as_it_was_added() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_voter_leaves_by_way_of_being_a_learner() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let leader = group.leader().await;
     let me = leader.id();
     let other = ControllerId(if me.0 == 3 { 2 } else { 3 });
@@ -81,7 +81,7 @@ async fn a_voter_leaves_by_way_of_being_a_learner() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_vote_is_not_taken_where_no_majority_would_answer() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let lead = group.agreed_leader().await;
     let [silent, other] = [1, 2, 3].into_iter().filter(|id| *id != lead).collect::<Vec<_>>()[..] else { panic!() };
     group.stop(silent).await;
@@ -104,7 +104,7 @@ async fn a_vote_is_not_taken_where_no_majority_would_answer() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_that_may_be_taken_back_are_not_told_as_applied() {
-    let group = Group::found_with(2, impatient()).await;
+    let group = Group::bootstrap_with(2, short_timeouts()).await;
     let (leader, follower) = group.leader_and_follower().await;
     let cut = &group.running[&leader].faults.appends_lost_to;
     let leader = group.replica(leader);
@@ -151,7 +151,7 @@ async fn add_caught_up(group: &mut Group, id: u64) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dead_voter_gives_its_vote_to_a_learner_in_one_change() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let (lead, dead) = group.leader_and_follower().await;
     let (new, old) = (ControllerId(4), ControllerId(dead));
     assert_eq!(group.replica(lead).replace(old, new).await, Err(MembershipError::UnknownController(new)));
@@ -180,7 +180,7 @@ async fn a_dead_voter_gives_its_vote_to_a_learner_in_one_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_is_not_replaced_before_it_hands_over() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     let [first, second, third] = [1, 2, 3].map(ControllerId);
     add_caught_up(&mut group, 2).await;
     assert_eq!(group.replica(1).replace(first, second).await, Err(MembershipError::LastVoter(first)));
@@ -195,8 +195,8 @@ async fn a_leader_is_not_replaced_before_it_hands_over() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_second_change_waits_for_the_first() {
     // The leader's lease outlives the call, so that it still leads when it is asked again.
-    let options = Options { election_min: Millis(5000), election_max: Millis(10_000), ..impatient() };
-    let group = Group::found_with(2, options).await;
+    let options = Options { election_min: Millis(5000), election_max: Millis(10_000), ..short_timeouts() };
+    let group = Group::bootstrap_with(2, options).await;
     let (lead, follower) = group.leader_and_follower().await;
     group.running[&lead].faults.appends_lost_to.store(follower, Ordering::SeqCst);
     let absent = |id| Peer { id: ControllerId(id), address: "127.0.0.1:1".into() };
@@ -207,7 +207,7 @@ async fn a_second_change_waits_for_the_first() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn between_two_sets_of_voters_no_other_change_is_made() {
-    let mut group = Group::found_with(1, impatient()).await;
+    let mut group = Group::bootstrap_with(1, short_timeouts()).await;
     add_caught_up(&mut group, 2).await;
     add_caught_up(&mut group, 3).await;
     let (leader, [second, third]) = (group.replica(1), [2, 3].map(ControllerId));

@@ -19,8 +19,8 @@ fn read(group: &Group, id: u64) -> Option<(Survey, Vec<LogIndex>)> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_every_kind_of_replica_are_whole() {
-    let eager = Options { snapshot_after: 20, log_kept: 2, ..Options::fast() };
-    let mut group = Group::found_with(3, eager).await;
+    let frequent_snapshots = Options { snapshot_after: 20, log_kept: 2, ..Options::fast() };
+    let mut group = Group::bootstrap_with(3, frequent_snapshots).await;
     let (leader, behind) = group.leader_and_follower().await;
     group.stop(behind).await;
     let mut last = LogIndex(0);

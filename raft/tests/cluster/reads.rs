@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 
 use quorumfence_raft::ReadError;
 
-use crate::election::impatient;
+use crate::election::short_timeouts;
 use crate::group::{Group, create, has_segment};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_linearizable_read_on_any_node_sees_what_was_acknowledged_on_another() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     for round in 0..20_u64 {
         let writer = round % 3 + 1;
         let name = format!("r{round}");
@@ -24,7 +24,7 @@ async fn a_linearizable_read_on_any_node_sees_what_was_acknowledged_on_another()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_that_lacks_acknowledged_entries_does_not_answer_a_linearizable_read() {
-    let group = Group::found_with(3, impatient()).await;
+    let group = Group::bootstrap_with(3, short_timeouts()).await;
     let (leader, follower) = group.leader_and_follower().await;
     let cut = &group.running[&leader].faults.appends_lost_to;
     cut.store(follower, Ordering::SeqCst);
@@ -39,7 +39,7 @@ async fn a_follower_that_lacks_acknowledged_entries_does_not_answer_a_linearizab
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nobody_reads_linearizably_without_a_quorum() {
-    let mut group = Group::found_with(3, impatient()).await;
+    let mut group = Group::bootstrap_with(3, short_timeouts()).await;
     let leader = group.agreed_leader().await;
     let others: Vec<u64> = group.running.keys().copied().filter(|id| *id != leader).collect();
     for id in others {
@@ -51,7 +51,7 @@ async fn nobody_reads_linearizably_without_a_quorum() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_has_a_pulse_without_a_quorum_and_none_once_it_stopped() {
-    let mut group = Group::found_with(2, impatient()).await;
+    let mut group = Group::bootstrap_with(2, short_timeouts()).await;
     let (leader, follower) = group.leader_and_follower().await;
     let (leading, following) = (group.replica(leader).clone(), group.replica(follower).clone());
     assert_eq!((leading.quorum_silence().is_some(), following.quorum_silence()), (true, None));

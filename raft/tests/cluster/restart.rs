@@ -6,7 +6,7 @@ use crate::group::{Group, Lossy, Production, create, segments};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarting_each_node_in_turn_keeps_every_acknowledged_change() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let mut expected = Vec::new();
     for id in 1..=3 {
         let leader = group.agreed_leader().await;
@@ -27,7 +27,7 @@ async fn restarting_each_node_in_turn_keeps_every_acknowledged_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarting_all_nodes_at_once_keeps_every_acknowledged_change() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let leader = group.agreed_leader().await;
     let names: Vec<String> = (10..30).map(|number| format!("s{number}")).collect();
     let mut last = None;
@@ -51,7 +51,7 @@ async fn restarting_all_nodes_at_once_keeps_every_acknowledged_change() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restarted_leader_is_elected_again_in_a_later_term() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     let before = group.replica(1).leadership().borrow().lead_term.unwrap();
     group.stop(1).await;
     group.start(1, Expect::Existing).await;
@@ -68,7 +68,7 @@ async fn an_empty_database_of_a_known_node_is_refused() {
         options: Options::fast(),
         kv: Rocks::open(&group.path(1).join("db")).unwrap().into(),
         files: Folder::open(&group.path(1).join("snapshots")).unwrap(),
-        transport: Lossy::faithful(group.client("controller-1")),
+        transport: Lossy::lossless(group.client("controller-1")),
         clock: SystemClock,
         fatal: Fatal::new(|error| panic!("the disk failed: {error}")),
         witness: None,

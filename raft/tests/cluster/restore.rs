@@ -9,7 +9,7 @@ use quorumfence_raft::{Backup, CallError, Clock, Expect, Lane, Request, SystemCl
 
 use crate::group::{Group, create, eventually, has_segment, operator, segments};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Loses controller 1 with its disk, and restores it from a backup while the others live: what an operator must never do.
 async fn restored_beside_the_living(group: &mut Group, backup: &[u8]) -> Beginning {
@@ -27,7 +27,7 @@ async fn restored_beside_the_living(group: &mut Group, backup: &[u8]) -> Beginni
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_cluster_hears_no_old_controller_and_ends_each_that_it_meets() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     create(group.leader().await, "before").await;
     let backup = group.replica(1).backup().await.unwrap();
     create(group.leader().await, "after").await;
@@ -43,7 +43,7 @@ async fn a_restored_cluster_hears_no_old_controller_and_ends_each_that_it_meets(
     assert!(beginning.at > last && newest > beginning.at, "a token of before could come again");
     // The old leader first: its follower hears nobody else once it is gone.
     for old in [old_leader, 5 - old_leader] {
-        let why = tokio::time::timeout(PATIENCE, group.replica(old).wait_for_fatal()).await.unwrap();
+        let why = tokio::time::timeout(TIMEOUT, group.replica(old).wait_for_fatal()).await.unwrap();
         assert!(why.starts_with(&format!("controller-{old} left the cluster for good")), "{why}");
         assert!(has_segment(group.replica(old), "old") && !has_segment(group.replica(old), "fresh"));
         group.stop(old).await;
@@ -57,7 +57,7 @@ async fn a_restored_cluster_hears_no_old_controller_and_ends_each_that_it_meets(
 /// An old controller may have been in elections for months: no term of its own makes it heard.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_controller_refuses_whatever_an_old_one_asks() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     let backup = group.replica(1).backup().await.unwrap();
     group.stop(1).await;
     let beginning = restored_beside_the_living(&mut group, &backup).await;
@@ -74,14 +74,14 @@ async fn a_restored_controller_refuses_whatever_an_old_one_asks() {
         Request::ReadIndex(pb::ReadIndexRequest {}),
     ];
     for request in requests {
-        let answer = old.call(&group.peer(1), Lane::Log, request, PATIENCE).await;
+        let answer = old.call(&group.peer(1), Lane::Log, request, TIMEOUT).await;
         assert!(matches!(&answer, Err(CallError::Left(why)) if why.starts_with("controller-2 left")), "{answer:?}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_cluster_keeps_what_was_decided_and_says_who_restored_it() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     create(group.replica(1), "before").await;
     let settings = Settings { storm_fences_max: 9, ..Settings::default() };
     group.replica(1).propose(operator(), None, Change::SettingsSet { settings: settings.clone() }).await.unwrap();
@@ -101,7 +101,7 @@ async fn a_restored_cluster_keeps_what_was_decided_and_says_who_restored_it() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_backup_restored_twice_begins_at_two_places() {
-    let group = Group::found(1).await;
+    let group = Group::bootstrap(1).await;
     let backup = Backup::read(&group.replica(1).backup().await.unwrap()).unwrap();
     let mut begun = Vec::new();
     for days in [1, 3] {
@@ -131,7 +131,7 @@ async fn one_backup_restored_twice_begins_at_two_places() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_cluster_that_is_lost_again_goes_on_behind_itself_each_time() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     let backup = group.replica(1).backup().await.unwrap();
     group.stop(1).await;
     let mut before = restored_beside_the_living(&mut group, &backup).await;

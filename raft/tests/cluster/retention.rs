@@ -25,9 +25,10 @@ const KEPT_MIB_MAX: u64 = 64;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_files_of_a_replica_stop_growing_however_much_is_written() {
-    let mut group = Group::found_with(1, Options { snapshot_after: 1000, log_kept: 100, ..Options::default() }).await;
+    let mut group =
+        Group::bootstrap_with(1, Options { snapshot_after: 1000, log_kept: 100, ..Options::default() }).await;
     group.stop(1).await;
-    group.is_witnessed = false;
+    group.is_observed = false;
     group.start(1, Expect::Existing).await;
     let replica = group.leader().await;
     replica.propose(operator(), None, Change::ClusterUpgrade { to: Version::NEWEST }).await.unwrap();

@@ -7,13 +7,13 @@ use quorumfence_raft::{Expect, Options};
 use crate::group::{Group, create, eventually, segments};
 
 /// Snapshots come early and hardly any log stays behind them.
-pub(crate) fn eager() -> Options {
+pub(crate) fn frequent_snapshots() -> Options {
     Options { snapshot_after: 20, log_kept: 2, ..Options::fast() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_that_lagged_gets_a_snapshot_and_then_the_log() {
-    let mut group = Group::found_with(3, eager()).await;
+    let mut group = Group::bootstrap_with(3, frequent_snapshots()).await;
     let (_, behind) = group.leader_and_follower().await;
     let had = group.replica(behind).status().last_log.unwrap();
     group.stop(behind).await;
@@ -36,7 +36,7 @@ async fn a_node_that_lagged_gets_a_snapshot_and_then_the_log() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_restarts_from_an_installed_snapshot() {
-    let mut group = Group::found_with(1, eager()).await;
+    let mut group = Group::bootstrap_with(1, frequent_snapshots()).await;
     for number in 100..150 {
         create(group.replica(1), &format!("s{number}")).await;
     }
@@ -52,7 +52,7 @@ async fn a_node_restarts_from_an_installed_snapshot() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_snapshots_are_gone_sends_its_records() {
-    let mut group = Group::found_with(1, Options { snapshot_after: 40, ..eager() }).await;
+    let mut group = Group::bootstrap_with(1, Options { snapshot_after: 40, ..frequent_snapshots() }).await;
     for number in 100..150 {
         create(group.replica(1), &format!("s{number}")).await;
     }
@@ -73,7 +73,7 @@ fn snapshots(group: &Group) -> Vec<PathBuf> {
 
 /// The older snapshot ends before the log begins, and cannot stand for the newest one.
 async fn starts_without_its_newest_snapshot(harm: fn(&Path) -> std::io::Result<()>) {
-    let mut group = Group::found_with(1, eager()).await;
+    let mut group = Group::bootstrap_with(1, frequent_snapshots()).await;
     for number in 100..160 {
         create(group.replica(1), &format!("s{number}")).await;
     }

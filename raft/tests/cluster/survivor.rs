@@ -17,7 +17,7 @@ const BOOT: BootId = BootId([1; 16]);
 async fn a_survivor_knows_what_was_acknowledged_although_it_had_not_applied_it() {
     // A next leader would apply everything.
     let unelecting = Options { election_min: Millis(30_000), election_max: Millis(60_000), ..Options::fast() };
-    let mut group = Group::found_with(2, unelecting).await;
+    let mut group = Group::bootstrap_with(2, unelecting).await;
     group.running[&1].faults.commits_lost_to.store(2, Ordering::SeqCst);
     let first = create(group.replica(1), "first").await;
     group.join(3).await;
@@ -37,7 +37,7 @@ async fn a_survivor_knows_what_was_acknowledged_although_it_had_not_applied_it()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_permit_of_before_a_recovery_proves_anything() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     enrol(group.replica(1)).await;
     let old = permitted(group.replica(1)).await;
     group.stop(1).await;
@@ -47,7 +47,7 @@ async fn no_permit_of_before_a_recovery_proves_anything() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn no_permit_that_was_given_behind_a_backup_proves_anything_after_its_restoration() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     enrol(group.replica(1)).await;
     let backup = Backup::read(&group.replica(1).backup().await.unwrap()).unwrap();
     let old = permitted(group.replica(1)).await;

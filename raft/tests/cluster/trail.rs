@@ -26,7 +26,7 @@ async fn agreed(group: &Group, at: LogIndex) -> (u64, usize, Link) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restart_a_snapshot_and_a_restored_backup_carry_the_chain_on() {
     let options = Options { snapshot_after: 20, log_kept: 2, ..Options::fast() };
-    let mut group = Group::found_with(1, options).await;
+    let mut group = Group::bootstrap_with(1, options).await;
     for number in 100..150 {
         create(group.replica(1), &format!("s{number}")).await;
     }
@@ -58,7 +58,7 @@ async fn a_restart_a_snapshot_and_a_restored_backup_carry_the_chain_on() {
 /// Whoever can write the files can also make a checksum fit.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_history_somebody_changed_has_another_chain() {
-    let mut group = Group::found(3).await;
+    let mut group = Group::bootstrap(3).await;
     let (_, forged) = group.leader_and_follower().await;
     let at = create(group.leader().await, "s1").await;
     let (last, _, _) = agreed(&group, at).await;

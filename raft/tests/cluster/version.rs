@@ -6,13 +6,13 @@ use quorumfence_proto::pb;
 use quorumfence_raft::{Expect, Lane, ProposeError, Request, SnapshotTransfer, Transport};
 
 use crate::group::{DEADLINE, Group, create, eventually, operator};
-use crate::snapshot::eager;
+use crate::snapshot::frequent_snapshots;
 
 const SECOND: Version = Version(2);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_log_holds_nothing_of_a_later_version_before_the_upgrade() {
-    let group = Group::found(2).await;
+    let group = Group::bootstrap(2).await;
     let (lead, follower) = group.leader_and_follower().await;
     let retire = Change::ControllerRetire { controller: ControllerId(9) };
     for id in [lead, follower] {
@@ -29,7 +29,7 @@ async fn the_log_holds_nothing_of_a_later_version_before_the_upgrade() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_release_stops_at_what_it_cannot_understand_and_changes_nothing() {
-    let mut group = Group::found(2).await;
+    let mut group = Group::bootstrap(2).await;
     group.options.speaks = Version::FIRST;
     group.join(3).await;
     if group.agreed_leader().await == 3 {
@@ -61,7 +61,7 @@ async fn an_older_release_stops_at_what_it_cannot_understand_and_changes_nothing
 /// A learner that is far behind is told by whichever comes first: the entries that the leader probes it with, or the snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_release_does_not_join_an_upgraded_cluster() {
-    let mut group = Group::found_with(1, eager()).await;
+    let mut group = Group::bootstrap_with(1, frequent_snapshots()).await;
     group.replica(1).propose(operator(), None, Change::ClusterUpgrade { to: SECOND }).await.unwrap();
     for number in 100..150 {
         create(group.replica(1), &format!("s{number}")).await;
@@ -77,7 +77,7 @@ async fn an_older_release_does_not_join_an_upgraded_cluster() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_older_release_installs_no_snapshot_that_it_cannot_understand() {
-    let mut group = Group::found(1).await;
+    let mut group = Group::bootstrap(1).await;
     group.replica(1).propose(operator(), None, Change::ClusterUpgrade { to: SECOND }).await.unwrap();
     let cluster = group.replica(1).read(|state| Record::Cluster(state.cluster().unwrap().clone()));
     group.options.speaks = Version::FIRST;

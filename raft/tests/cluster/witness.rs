@@ -7,17 +7,17 @@ use quorumfence_raft::{Passage, Said, Witness};
 
 use crate::group::{Group, create};
 
-/// What one node's witness heard.
+/// Records what one node applied.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<Vec<(LogIndex, String)>>);
+pub(crate) struct RecordingObserver(Mutex<Vec<(LogIndex, String)>>);
 
-impl Heard {
+impl RecordingObserver {
     fn note(&self, at: LogIndex, words: String) {
         self.0.lock().unwrap().push((at, words));
     }
 }
 
-impl Witness for Heard {
+impl Witness for RecordingObserver {
     fn applied(&self, passage: &Passage<'_>) {
         let said = match passage.entry {
             Said::Blank => "blank".into(),
@@ -35,19 +35,19 @@ impl Witness for Heard {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_node_hears_every_entry_once_in_order_and_with_its_events() {
-    let group = Group::found(3).await;
+    let group = Group::bootstrap(3).await;
     let leader = group.agreed_leader().await;
     let mut last = LogIndex(0);
     for name in ["s1", "s2", "s3"] {
         last = create(group.replica(leader), name).await;
     }
     group.digest_at(last).await;
-    let heard = |id: u64| group.running[&id].heard.0.lock().unwrap().clone();
-    let first = heard(1);
+    let observed = |id: u64| group.running[&id].observed.0.lock().unwrap().clone();
+    let first = observed(1);
     let indexes: Vec<u64> = first.iter().map(|(at, _)| at.0).collect();
     assert_eq!(indexes, (indexes[0]..=last.0).collect::<Vec<_>>());
     assert!(first.last().unwrap().1.contains("SegmentCreated"), "{first:?}");
     for id in 2..=3 {
-        assert_eq!(heard(id), first, "node {id}");
+        assert_eq!(observed(id), first, "node {id}");
     }
 }

@@ -10,7 +10,7 @@ use super::{Batch, Column, Kv, Pair, Range};
 pub async fn check<K: Kv>(kv: K) {
     a_batch_is_seen_whole_and_in_order(&kv);
     columns_are_apart(&kv);
-    scans_keep_their_borders(&kv);
+    scans_keep_their_bounds(&kv);
     a_deleted_range_excludes_its_end(&kv);
     clones_share_the_data(&kv);
     a_stream_is_of_the_moment_of_its_call(&kv);
@@ -37,7 +37,7 @@ fn columns_are_apart<K: Kv>(kv: &K) {
     assert_eq!(scan(kv, Column::Records, &Range::all()), []);
 }
 
-fn scans_keep_their_borders<K: Kv>(kv: &K) {
+fn scans_keep_their_bounds<K: Kv>(kv: &K) {
     let mut batch = Batch::default();
     for key in [b"\xff".as_slice(), b"\x00", b"\x01\x00", b"\x01", b"\x02"] {
         batch.put(Column::Records, key, key);

@@ -11,7 +11,7 @@ use rocksdb::{
 use stream::Stream;
 use tokio::sync::oneshot;
 
-use self::offline::Still;
+use self::offline::ReadOnlyGuard;
 use super::{Batch, Column, Kv, Op, Pair, Pairs, Range};
 use crate::error::Error;
 use crate::store::chain;
@@ -48,7 +48,7 @@ struct Inner {
     syncs: Option<mpsc::SyncSender<Waiter>>,
     syncer: Option<JoinHandle<()>>,
     /// Keeps others out of a database that is only read.
-    _still: Option<Still>,
+    _guard: Option<ReadOnlyGuard>,
 }
 
 type Waiter = oneshot::Sender<Result<(), String>>;
@@ -70,12 +70,12 @@ impl Rocks {
     /// [`Error::InUse`] means that a replica runs on it; none can start while this is open. MUST NOT be called in a process
     /// that has the database open itself: the kernel would take that replica's lock away.
     pub fn open_read_only(path: &Path) -> Result<Rocks, Error> {
-        let still = Still::hold(path)?;
+        let guard = ReadOnlyGuard::hold(path)?;
         let mut options = database_options();
         options.create_if_missing(false);
         options.create_missing_column_families(false);
-        let db = DB::open_cf_descriptors_read_only(&options, still.folder(), columns(), false);
-        Self::with(db.map_err(|error| rejected("open", error))?, Some(still))
+        let db = DB::open_cf_descriptors_read_only(&options, guard.folder(), columns(), false);
+        Self::with(db.map_err(|error| rejected("open", error))?, Some(guard))
     }
 
     /// Writes everything anew, without what was overwritten or deleted. The old files are gone with the last handle.
@@ -99,7 +99,7 @@ impl Rocks {
         }
     }
 
-    fn with(db: DB, still: Option<Still>) -> Result<Rocks, Error> {
+    fn with(db: DB, guard: Option<ReadOnlyGuard>) -> Result<Rocks, Error> {
         let db = Arc::new(db);
         let (syncs, queue) = mpsc::sync_channel(SYNCS_QUEUED_MAX);
         let syncer = std::thread::Builder::new()
@@ -109,7 +109,7 @@ impl Rocks {
                 move || answer_syncs(&db, &queue)
             })
             .map_err(|error| Error::Database { doing: "start the thread that syncs", source: Box::new(error) })?;
-        Ok(Rocks { inner: Arc::new(Inner { db, syncs: Some(syncs), syncer: Some(syncer), _still: still }) })
+        Ok(Rocks { inner: Arc::new(Inner { db, syncs: Some(syncs), syncer: Some(syncer), _guard: guard }) })
     }
 
     fn family(&self, column: Column) -> &ColumnFamily {

@@ -15,7 +15,7 @@ use crate::store::Store;
 const CHECK_ENTRIES: usize = 1024;
 
 /// The ends of the log, kept beside the database so that a read knows what it must find.
-pub(super) struct Borders<C: RaftTypeConfig> {
+pub(super) struct LogBounds<C: RaftTypeConfig> {
     /// The last id that was purged.
     pub(super) purged: Option<LogIdOf<C>>,
     /// The index of the first entry; `None` when the log holds none.
@@ -24,7 +24,7 @@ pub(super) struct Borders<C: RaftTypeConfig> {
     pub(super) last: Option<LogIdOf<C>>,
 }
 
-impl<C: RaftTypeConfig> Borders<C> {
+impl<C: RaftTypeConfig> LogBounds<C> {
     /// Returns the indexes of the entries, `start..end`; both are 0 when there is none.
     pub(super) fn present(&self) -> (u64, u64) {
         match (self.first, &self.last) {
@@ -40,16 +40,16 @@ impl<C: RaftTypeConfig> Borders<C> {
 }
 
 /// Reads the whole log and returns its bounds, or the first error.
-pub(super) fn read<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>>(store: &Store<K>) -> Result<Borders<C>, Error> {
+pub(super) fn read<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>>(store: &Store<K>) -> Result<LogBounds<C>, Error> {
     let purged = get_meta(store, &purged::KEY, "purged log id", E::decode_log_id)?;
     let start = purged.as_ref().map_or(0, |id: &LogIdOf<C>| id.index() + 1);
-    let mut borders = Borders { last: purged.clone(), purged, first: None };
+    let mut bounds = LogBounds { last: purged.clone(), purged, first: None };
     let mut expected = start;
     let mut from = Vec::new();
     loop {
         let pairs = store.scan(Column::Log, &Range { from, to: None, limit: CHECK_ENTRIES })?;
         let Some((last_key, _)) = pairs.last() else {
-            return Ok(borders);
+            return Ok(bounds);
         };
         from = [last_key.as_slice(), &[0]].concat();
         for (key, sealed) in &pairs {
@@ -58,9 +58,9 @@ pub(super) fn read<C: RaftTypeConfig, K: Kv, E: EntryCodec<C>>(store: &Store<K>)
             if found != expected {
                 return Err(Error::Hole { expected, found: Some(found) });
             }
-            borders.last = Some(shared::decode::<C, E>(found, sealed)?.log_id());
+            bounds.last = Some(shared::decode::<C, E>(found, sealed)?.log_id());
             expected = found + 1;
         }
-        borders.first = Some(start);
+        bounds.first = Some(start);
     }
 }

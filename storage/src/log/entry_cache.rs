@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 const BYTES_MAX: usize = 256 << 10;
 
 /// Entries with consecutive indexes.
-pub(super) struct Recent<T> {
+pub(super) struct EntryCache<T> {
     /// The index of the first one.
     first: u64,
     /// Each with its encoded length.
@@ -16,7 +16,7 @@ pub(super) struct Recent<T> {
     bytes: usize,
 }
 
-impl<T: Clone> Recent<T> {
+impl<T: Clone> EntryCache<T> {
     pub(super) fn new() -> Self {
         Self { first: 0, entries: VecDeque::new(), bytes: 0 }
     }
@@ -48,30 +48,30 @@ impl<T: Clone> Recent<T> {
 mod tests {
     use super::*;
 
-    fn pushed(entries: &[(u64, char, usize)]) -> Recent<char> {
-        let mut recent = Recent::new();
-        entries.iter().for_each(|(index, entry, bytes)| recent.push(*index, *entry, *bytes));
-        recent
+    fn pushed(entries: &[(u64, char, usize)]) -> EntryCache<char> {
+        let mut cache = EntryCache::new();
+        entries.iter().for_each(|(index, entry, bytes)| cache.push(*index, *entry, *bytes));
+        cache
     }
 
     #[test]
     fn a_range_is_returned_whole_or_not_at_all() {
-        let recent = pushed(&[(5, 'a', 1), (6, 'b', 1), (7, 'c', 1)]);
-        let got = [(5, 8), (6, 7), (4, 6), (7, 9)].map(|(start, end)| recent.get(start, end));
+        let cache = pushed(&[(5, 'a', 1), (6, 'b', 1), (7, 'c', 1)]);
+        let got = [(5, 8), (6, 7), (4, 6), (7, 9)].map(|(start, end)| cache.get(start, end));
         assert_eq!(got, [Some(vec!['a', 'b', 'c']), Some(vec!['b']), None, None]);
     }
 
     #[test]
     fn what_was_cut_off_is_never_returned_for_what_replaced_it() {
-        let recent = pushed(&[(5, 'a', 1), (6, 'b', 1), (7, 'c', 1), (6, 'x', 1)]);
-        let got = [(6, 7), (5, 7), (6, 8)].map(|(start, end)| recent.get(start, end));
+        let cache = pushed(&[(5, 'a', 1), (6, 'b', 1), (7, 'c', 1), (6, 'x', 1)]);
+        let got = [(6, 7), (5, 7), (6, 8)].map(|(start, end)| cache.get(start, end));
         assert_eq!(got, [Some(vec!['x']), None, None]);
     }
 
     #[test]
     fn the_oldest_go_when_there_is_no_room() {
-        let recent = pushed(&[(1, 'a', 1), (2, 'b', BYTES_MAX - 1), (3, 'c', 1)]);
-        assert_eq!([recent.get(1, 4), recent.get(2, 4)], [None, Some(vec!['b', 'c'])]);
+        let cache = pushed(&[(1, 'a', 1), (2, 'b', BYTES_MAX - 1), (3, 'c', 1)]);
+        assert_eq!([cache.get(1, 4), cache.get(2, 4)], [None, Some(vec!['b', 'c'])]);
         assert_eq!(pushed(&[(1, 'a', BYTES_MAX + 1)]).get(1, 2), None);
     }
 }

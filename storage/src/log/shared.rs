@@ -6,8 +6,8 @@ use openraft::RaftTypeConfig;
 use openraft::alias::LogIdOf;
 use openraft::entry::RaftEntry;
 
-use super::bounds::Borders;
-use super::entry_cache::Recent;
+use super::bounds::LogBounds;
+use super::entry_cache::EntryCache;
 use super::{EntryCodec, put_meta};
 use crate::codec::{corrupt, seal, unseal};
 use crate::error::Error;
@@ -23,37 +23,37 @@ const INDEX_BYTES: usize = 8;
 /// and never across an await.
 pub(super) struct Shared<C: RaftTypeConfig, K> {
     pub(super) store: Store<K>,
-    borders: RwLock<Borders<C>>,
+    bounds: RwLock<LogBounds<C>>,
     /// Locked only while the lock on the bounds is held.
-    recent: RwLock<Recent<C::Entry>>,
+    cache: RwLock<EntryCache<C::Entry>>,
 }
 
 impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
-    pub(super) fn new(store: Store<K>, borders: Borders<C>) -> Self {
-        Shared { store, borders: RwLock::new(borders), recent: RwLock::new(Recent::new()) }
+    pub(super) fn new(store: Store<K>, bounds: LogBounds<C>) -> Self {
+        Shared { store, bounds: RwLock::new(bounds), cache: RwLock::new(EntryCache::new()) }
     }
 
-    pub(super) fn with_borders<T>(&self, look: impl FnOnce(&Borders<C>) -> T) -> T {
-        look(&self.borders.read().unwrap_or_else(PoisonError::into_inner))
+    pub(super) fn with_bounds<T>(&self, reader: impl FnOnce(&LogBounds<C>) -> T) -> T {
+        reader(&self.bounds.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Returns the entries of `start..end` that the log holds, at most `limit`.
     ///
     /// What lies before the first or behind the last entry is left out; a hole between them is an error.
     pub(super) fn read<E: EntryCodec<C>>(&self, start: u64, end: u64, limit: u64) -> Result<Vec<C::Entry>, Error> {
-        let borders = self.borders.read().unwrap_or_else(PoisonError::into_inner);
-        let (first, next) = borders.present();
+        let bounds = self.bounds.read().unwrap_or_else(PoisonError::into_inner);
+        let (first, next) = bounds.present();
         let start = start.max(first);
         let end = end.min(next).min(start.saturating_add(limit));
         if start >= end {
             return Ok(Vec::new());
         }
-        if let Some(entries) = self.recent.read().unwrap_or_else(PoisonError::into_inner).get(start, end) {
+        if let Some(entries) = self.cache.read().unwrap_or_else(PoisonError::into_inner).get(start, end) {
             return Ok(entries);
         }
         let range = Range { from: entry::key(start).into(), to: Some(entry::key(end).into()), limit: usize::MAX };
         let pairs = self.store.scan(Column::Log, &range)?;
-        drop(borders);
+        drop(bounds);
         let mut expected = start;
         let mut entries = Vec::with_capacity(pairs.len());
         for (key, sealed) in pairs {
@@ -80,21 +80,21 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
             written.push((entry, sealed.len()));
             batch.put(Column::Log, key, sealed);
         }
-        let mut borders = self.borders.write().unwrap_or_else(PoisonError::into_inner);
+        let mut bounds = self.bounds.write().unwrap_or_else(PoisonError::into_inner);
         let Some(first) = written.first().map(|(entry, _)| entry.index()) else {
             return Ok(());
         };
-        let next = borders.next().unwrap_or(first);
+        let next = bounds.next().unwrap_or(first);
         for (expected, found) in (next..).zip(written.iter().map(|(entry, _)| entry.index())) {
             if found != expected {
                 return Err(Error::NotConsecutive { expected, found });
             }
         }
         self.store.write(batch)?;
-        borders.first.get_or_insert(first);
-        borders.last = written.last().map(|(entry, _)| entry.log_id());
-        let mut recent = self.recent.write().unwrap_or_else(PoisonError::into_inner);
-        written.into_iter().for_each(|(entry, bytes)| recent.push(entry.index(), entry, bytes));
+        bounds.first.get_or_insert(first);
+        bounds.last = written.last().map(|(entry, _)| entry.log_id());
+        let mut cache = self.cache.write().unwrap_or_else(PoisonError::into_inner);
+        written.into_iter().for_each(|(entry, bytes)| cache.push(entry.index(), entry, bytes));
         Ok(())
     }
 
@@ -104,8 +104,8 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
             Some(index) => self.read::<E>(index, index + 1, 1)?.first().map(|entry| entry.log_id()),
             None => None,
         };
-        let mut borders = self.borders.write().unwrap_or_else(PoisonError::into_inner);
-        let (first, next) = borders.present();
+        let mut bounds = self.bounds.write().unwrap_or_else(PoisonError::into_inner);
+        let (first, next) = bounds.present();
         let from = last.map_or(first, |index| index + 1).max(first);
         if from >= next {
             return Ok(());
@@ -114,28 +114,28 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
         batch.delete_range(Column::Log, entry::key(from), entry::key(next));
         self.store.write(batch)?;
         if from == first {
-            borders.first = None;
-            borders.last = borders.purged.clone();
+            bounds.first = None;
+            bounds.last = bounds.purged.clone();
         } else {
-            borders.last = kept;
+            bounds.last = kept;
         }
         Ok(())
     }
 
     /// Returns whether this entry is the last that was purged: what it did is in the records.
     pub(super) fn has_purged_last(&self, id: &LogIdOf<C>) -> bool {
-        let borders = self.borders.read().unwrap_or_else(PoisonError::into_inner);
-        borders.purged.as_ref() == Some(id)
+        let bounds = self.bounds.read().unwrap_or_else(PoisonError::into_inner);
+        bounds.purged.as_ref() == Some(id)
     }
 
     /// Deletes all entries up to and with `upto`, and notes it in the same batch.
     pub(super) fn purge<E: EntryCodec<C>>(&self, upto: LogIdOf<C>) -> Result<(), Error> {
-        let mut borders = self.borders.write().unwrap_or_else(PoisonError::into_inner);
-        let already = borders.purged.as_ref().is_some_and(|purged| purged.index() >= upto.index());
+        let mut bounds = self.bounds.write().unwrap_or_else(PoisonError::into_inner);
+        let already = bounds.purged.as_ref().is_some_and(|purged| purged.index() >= upto.index());
         if already {
             return Ok(());
         }
-        let (first, next) = borders.present();
+        let (first, next) = bounds.present();
         let rest = upto.index() + 1;
         let mut batch = Batch::default();
         put_meta(&mut batch, &purged::KEY, &E::encode_log_id(&upto));
@@ -145,12 +145,12 @@ impl<C: RaftTypeConfig<Entry: Clone>, K: Kv> Shared<C, K> {
         }
         self.store.write(batch)?;
         if rest >= next {
-            borders.first = None;
-            borders.last = Some(upto.clone());
+            bounds.first = None;
+            bounds.last = Some(upto.clone());
         } else {
-            borders.first = Some(first.max(rest));
+            bounds.first = Some(first.max(rest));
         }
-        borders.purged = Some(upto);
+        bounds.purged = Some(upto);
         Ok(())
     }
 }

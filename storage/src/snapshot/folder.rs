@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 use super::{Content, SnapshotFiles};
 
 /// The suffix of a file whose publication has not finished.
-const ASIDE: &str = ".aside";
+const TEMPORARY_SUFFIX: &str = ".aside";
 
 /// Written at once; a record has some kilobytes.
 const BUFFER_BYTES: usize = 256 << 10;
@@ -25,7 +25,7 @@ impl Folder {
     pub fn open(path: &Path) -> io::Result<Folder> {
         fs::create_dir_all(path)?;
         let folder = Folder { path: path.to_owned() };
-        for name in folder.all_names()?.into_iter().filter(|name| name.ends_with(ASIDE)) {
+        for name in folder.all_names()?.into_iter().filter(|name| name.ends_with(TEMPORARY_SUFFIX)) {
             fs::remove_file(path.join(name))?;
         }
         Ok(folder)
@@ -54,7 +54,7 @@ impl Folder {
 impl SnapshotFiles for Folder {
     fn names(&self) -> io::Result<Vec<String>> {
         let mut names = self.all_names()?;
-        names.retain(|name| !name.ends_with(ASIDE));
+        names.retain(|name| !name.ends_with(TEMPORARY_SUFFIX));
         Ok(names)
     }
 
@@ -81,7 +81,7 @@ impl SnapshotFiles for Folder {
 }
 
 fn write_aside_and_rename(folder: &Path, name: &str, content: impl Content) -> io::Result<()> {
-    let aside = folder.join(format!("{name}{ASIDE}"));
+    let aside = folder.join(format!("{name}{TEMPORARY_SUFFIX}"));
     let mut file = BufWriter::with_capacity(BUFFER_BYTES, File::create(&aside)?);
     content.write_to(&mut file)?;
     file.into_inner()?.sync_all()?;

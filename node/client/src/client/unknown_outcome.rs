@@ -17,13 +17,13 @@ pub(super) fn was_not_sent(status: &Status) -> bool {
 }
 
 /// Returns whether the request may have arrived although the call timed out or the connection broke.
-pub(super) fn is_unclear(status: &Status) -> bool {
+pub(super) fn is_outcome_unknown(status: &Status) -> bool {
     status.code() == Code::DeadlineExceeded || (status.source().is_some() && !was_not_sent(status))
 }
 
 /// Picks which of a controller's two errors to report: the later, unless it hides an earlier unknown outcome.
-pub(super) fn telling(earlier: Option<Status>, later: Status) -> Status {
-    earlier.filter(is_unclear).unwrap_or(later)
+pub(super) fn status_to_report(earlier: Option<Status>, later: Status) -> Status {
+    earlier.filter(is_outcome_unknown).unwrap_or(later)
 }
 
 #[cfg(test)]
@@ -48,20 +48,20 @@ mod tests {
         let never_made =
             [unreachable(refused()), unavailable(Some(Arc::new(tonic::ConnectError(Box::new(refused())))))];
         for status in never_made {
-            assert_eq!((was_not_sent(&status), is_unclear(&status)), (true, false), "{status:?}");
+            assert_eq!((was_not_sent(&status), is_outcome_unknown(&status)), (true, false), "{status:?}");
         }
         // What tonic makes of keep-alives that nobody answered: the request may be under way.
         let lost = unavailable(Some(Arc::new(io::Error::from(io::ErrorKind::TimedOut))));
-        assert_eq!((was_not_sent(&lost), is_unclear(&lost)), (false, true));
+        assert_eq!((was_not_sent(&lost), is_outcome_unknown(&lost)), (false, true));
         let own_word = unavailable(None);
-        assert_eq!((was_not_sent(&own_word), is_unclear(&own_word)), (false, false));
+        assert_eq!((was_not_sent(&own_word), is_outcome_unknown(&own_word)), (false, false));
     }
 
     #[test]
     fn a_later_refusal_does_not_show_that_an_earlier_try_did_nothing() {
         let (late, no_leader) = (|| Status::deadline_exceeded("no answer"), || unavailable(None));
-        assert!(is_unclear(&telling(Some(late()), no_leader())));
-        assert!(is_unclear(&telling(Some(no_leader()), late())));
-        assert!(!is_unclear(&telling(Some(no_leader()), no_leader())));
+        assert!(is_outcome_unknown(&status_to_report(Some(late()), no_leader())));
+        assert!(is_outcome_unknown(&status_to_report(Some(no_leader()), late())));
+        assert!(!is_outcome_unknown(&status_to_report(Some(no_leader()), no_leader())));
     }
 }

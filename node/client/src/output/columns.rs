@@ -6,13 +6,13 @@ use super::{Format, Printed, table};
 #[derive(Debug)]
 pub struct Column<T> {
     name: &'static str,
-    place: Place,
+    visibility: Visibility,
     cell: fn(&T) -> String,
 }
 
 /// When a column is shown by default.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Place {
+enum Visibility {
     Everywhere,
     Wide,
 }
@@ -20,12 +20,12 @@ enum Place {
 impl<T> Column<T> {
     /// Creates a column that is always shown.
     pub const fn new(name: &'static str, cell: fn(&T) -> String) -> Self {
-        Self { name, place: Place::Everywhere, cell }
+        Self { name, visibility: Visibility::Everywhere, cell }
     }
 
     /// Creates a column that is shown with `-o wide`, or when it is asked for.
     pub const fn wide(name: &'static str, cell: fn(&T) -> String) -> Self {
-        Self { name, place: Place::Wide, cell }
+        Self { name, visibility: Visibility::Wide, cell }
     }
 
     /// Returns the name as it is typed: without capitals and spaces.
@@ -48,7 +48,7 @@ pub fn listing<T: Listed>(format: Format, items: &[T]) -> String {
 }
 
 pub fn usual<T: Listed>(format: Format) -> Vec<&'static Column<T>> {
-    T::COLUMNS.iter().filter(|column| column.place == Place::Everywhere || format == Format::Wide).collect()
+    T::COLUMNS.iter().filter(|column| column.visibility == Visibility::Everywhere || format == Format::Wide).collect()
 }
 
 /// Returns the output of a command that prints only a list.

@@ -19,9 +19,9 @@ const TICK: Duration = Duration::from_millis(200);
 const SILENCE_MAX: Duration = Duration::from_secs(1);
 
 /// A process has one terminal.
-static SILENCE: Mutex<Silence> = Mutex::new(Silence { length: Duration::ZERO, pauses: 0, line: None });
+static SILENCE: Mutex<IdleSpinner> = Mutex::new(IdleSpinner { length: Duration::ZERO, pauses: 0, line: None });
 
-struct Silence {
+struct IdleSpinner {
     length: Duration,
     pauses: u32,
     line: Option<ProgressBar>,
@@ -46,12 +46,12 @@ pub fn during<T>(command: impl FnOnce() -> T) -> T {
     })
 }
 
-fn silence() -> MutexGuard<'static, Silence> {
+fn silence() -> MutexGuard<'static, IdleSpinner> {
     // A panic while drawing must not end the command.
     SILENCE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Silence {
+impl IdleSpinner {
     fn tick(&mut self) {
         if self.pauses > 0 {
             return;

@@ -183,7 +183,7 @@ impl ProbeView {
         pings.chain(enrolment.health_checks().map(|address| view("health", address))).collect()
     }
 
-    fn words(&self) -> String {
+    fn description(&self) -> String {
         let address = &self.address;
         match (&self.not_sent, self.answers) {
             (Some(why), _) => format!("{address} CANNOT BE SENT: {why}"),
@@ -208,7 +208,7 @@ impl From<pb::FenceBounds> for BoundsView {
 
 impl BoundsView {
     fn lines(&self) -> Vec<(&'static str, String)> {
-        let words = |lost: u64, fenced: Option<u64>| {
+        let description = |lost: u64, fenced: Option<u64>| {
             let lost = if lost.is_multiple_of(1000) { span(lost) } else { Millis(lost).to_string() };
             match fenced.map(|fenced| span(fenced.next_multiple_of(1000))) {
                 Some(fenced) => format!("lost after {lost}; fenced within {fenced} with all retries, unless held back"),
@@ -216,8 +216,8 @@ impl BoundsView {
             }
         };
         let dead = self.dead_fenced_within_ms;
-        let mut lines = Vec::from_iter(dead.map(|_| ("if it reads off", words(self.suspect_after_ms, dead))));
-        lines.push(("if only silent", words(self.lost_after_ms, self.silent_fenced_within_ms)));
+        let mut lines = Vec::from_iter(dead.map(|_| ("if it reads off", description(self.suspect_after_ms, dead))));
+        lines.push(("if only silent", description(self.lost_after_ms, self.silent_fenced_within_ms)));
         lines.extend(self.stop_grace_ms.map(|grace| ("stop grace", span(grace))));
         lines
     }
@@ -286,7 +286,7 @@ impl Listed for HostView {
         Column::new("HEARTBEAT", |host| age(host.heartbeat_age_ms)),
         Column::wide("LEASE LEFT", |host| age(host.lease_left_ms)),
         Column::new("LEVELS", |host| host.levels.len().to_string()),
-        Column::wide("FENCEABLE", |host| dash(host.readiness.as_ref().map(ReadinessView::word))),
+        Column::wide("FENCEABLE", |host| dash(host.readiness.as_ref().map(ReadinessView::cell))),
         Column::new("INSTANCES", |host| host.running.to_string()),
         Column::wide("MEMORY MIB", |host| dash(host.memory_mib)),
         Column::wide("MACHINE", |host| dash(host.system_uuid)),
@@ -322,30 +322,30 @@ pub fn host_facts(host: &HostView) -> String {
         ("memory", host.memory_mib.map_or_else(|| "-".into(), |mib| format!("{mib} MiB"))),
     ]);
     for kind in ["ping", "health"] {
-        let mut probes = host.probes.iter().filter(|probe| probe.kind == kind).map(ProbeView::words);
+        let mut probes = host.probes.iter().filter(|probe| probe.kind == kind).map(ProbeView::description);
         lines.push((kind, dash(probes.next())));
-        lines.extend(probes.map(|words| (kind, words)));
+        lines.extend(probes.map(|description| (kind, description)));
     }
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
     lines.extend(host.compute_stopped.then(|| ("nova-compute", "has stopped, as a monitor said last".into())));
     if host.laboratory {
-        let words = "YES: its agent may be held at any step, and what it runs may be simulated";
-        lines.insert(0, ("laboratory", words.into()));
+        let description = "YES: its agent may be held at any step, and what it runs may be simulated";
+        lines.insert(0, ("laboratory", description.into()));
     }
     if host.cannot_refuse {
-        let words =
+        let description =
             "NOT KEPT: it is given no instances, and starts that it refused stay open; look at its disk, or fence it";
-        lines.push(("refusals", words.into()));
+        lines.push(("refusals", description.into()));
     }
     if host.levels.is_empty() {
         lines.push(("fencing", "no level: only a new boot or a person can prove this host dead".into()));
     } else {
-        let words = host.readiness.as_ref().map_or_else(|| "not known yet".into(), ReadinessView::words);
-        lines.push(("fenceable", words));
+        let description = host.readiness.as_ref().map_or_else(|| "not known yet".into(), ReadinessView::description);
+        lines.push(("fenceable", description));
     }
     for level in &host.levels {
-        lines.extend(level.devices.iter().map(|device| ("fencing", device.words())));
+        lines.extend(level.devices.iter().map(|device| ("fencing", device.description())));
     }
     lines.extend(host.bounds.iter().flat_map(BoundsView::lines));
     lines.extend(host.reasons.iter().map(|reason| ("waits for", reason.clone())));
@@ -363,11 +363,11 @@ impl From<pb::Readiness> for ReadinessView {
 }
 
 impl ReadinessView {
-    fn word(&self) -> &'static str {
+    fn cell(&self) -> &'static str {
         if self.fenceable { "yes" } else { "NO" }
     }
 
-    fn words(&self) -> String {
+    fn description(&self) -> String {
         let checked = instant(WallMillis(self.checked_at_ms));
         match self.proven_fenceable_at_ms {
             Some(_) if self.fenceable => format!("yes, proven {checked}"),
@@ -378,7 +378,7 @@ impl ReadinessView {
 }
 
 impl DeviceView {
-    fn words(&self) -> String {
+    fn description(&self) -> String {
         let suite = dash(self.suite);
         let identity = match &self.identity {
             Some(identity) => format!("machine {identity}"),

@@ -7,9 +7,9 @@ use crate::replica::Members;
 use crate::trail::Trail;
 
 #[derive(Clone, Default)]
-struct Hand(Arc<AtomicU64>);
+struct ManualClock(Arc<AtomicU64>);
 
-impl Clock for Hand {
+impl Clock for ManualClock {
     fn now(&self) -> Millis {
         Millis(self.0.load(Ordering::SeqCst))
     }
@@ -19,7 +19,7 @@ impl Clock for Hand {
     }
 }
 
-impl Hand {
+impl ManualClock {
     fn set(&self, now: u64) {
         self.0.store(now, Ordering::SeqCst);
     }
@@ -45,35 +45,35 @@ fn shared_at(clock: u64) -> Shared {
 
 #[test]
 fn a_leader_continues_the_applied_clock_by_its_own() {
-    let hand = Hand::default();
-    let clock = ClusterClock::new(hand.clone());
+    let manual = ManualClock::default();
+    let clock = ClusterClock::new(manual.clone());
     let shared = shared_at(500);
-    hand.set(10_000);
+    manual.set(10_000);
     assert_eq!(clock.read(Term(1), &shared), ClusterTime(500));
-    hand.set(10_250);
+    manual.set(10_250);
     assert_eq!(clock.read(Term(1), &shared), ClusterTime(750));
 }
 
 #[test]
 fn time_without_leadership_is_lost_and_never_gained() {
-    let hand = Hand::default();
-    let clock = ClusterClock::new(hand.clone());
+    let manual = ManualClock::default();
+    let clock = ClusterClock::new(manual.clone());
     let shared = shared_at(500);
     assert_eq!(clock.read(Term(1), &shared), ClusterTime(500));
-    hand.set(60_000);
+    manual.set(60_000);
     assert_eq!(clock.read(Term(2), &shared), ClusterTime(500));
-    hand.set(60_001);
+    manual.set(60_001);
     assert_eq!(clock.read(Term(2), &shared), ClusterTime(501));
 }
 
 #[test]
 fn a_higher_applied_clock_is_never_undercut() {
-    let hand = Hand::default();
-    let clock = ClusterClock::new(hand.clone());
+    let manual = ManualClock::default();
+    let clock = ClusterClock::new(manual.clone());
     assert_eq!(clock.read(Term(1), &shared_at(500)), ClusterTime(500));
-    hand.set(100);
+    manual.set(100);
     let later = shared_at(9000);
     assert_eq!(clock.read(Term(1), &later), ClusterTime(9000));
-    hand.set(150);
+    manual.set(150);
     assert_eq!(clock.read(Term(1), &later), ClusterTime(9050));
 }

@@ -23,15 +23,15 @@ const IMAGES_MAX: u32 = 100;
 
 /// Keeps replicas out of a database until it is dropped.
 #[derive(Debug)]
-pub(super) struct Still {
+pub(super) struct ReadOnlyGuard {
     folder: PathBuf,
     image: Option<Image>,
     _lock: Option<File>,
 }
 
-impl Still {
+impl ReadOnlyGuard {
     /// Refuses a folder without a database, one that a replica has open, and a damaged end.
-    pub(super) fn hold(folder: &Path) -> Result<Still, Error> {
+    pub(super) fn hold(folder: &Path) -> Result<ReadOnlyGuard, Error> {
         let failed = |source: io::Error| Error::Database { doing: "look at its files", source: Box::new(source) };
         if !has_data(folder).map_err(failed)? {
             return Err(Error::Absent);
@@ -45,7 +45,7 @@ impl Still {
         if let Some(image) = &image {
             torn::cut(&image.path)?;
         }
-        Ok(Still { folder: folder.to_owned(), image, _lock: lock })
+        Ok(ReadOnlyGuard { folder: folder.to_owned(), image, _lock: lock })
     }
 
     /// Returns where the database can be read.
