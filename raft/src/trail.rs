@@ -10,7 +10,7 @@
 //! in every snapshot and backup.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::str::FromStr;
 
 use prost::Message;
@@ -101,7 +101,7 @@ impl Trail {
 
 impl fmt::Display for Link {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -116,10 +116,7 @@ impl FromStr for Link {
 
     fn from_str(text: &str) -> Result<Self, ParseLinkError> {
         let mut link = Self::default();
-        for (byte, digits) in link.0.iter_mut().zip(text.as_bytes().chunks(2)) {
-            let digits = std::str::from_utf8(digits).map_err(|_| ParseLinkError)?;
-            *byte = u8::from_str_radix(digits, 16).map_err(|_| ParseLinkError)?;
-        }
+        hex::decode_to_slice(text, &mut link.0).map_err(|_| ParseLinkError)?;
         // Only the canonical, lower-case form is accepted.
         if link.to_string() == text { Ok(link) } else { Err(ParseLinkError) }
     }
@@ -127,9 +124,7 @@ impl FromStr for Link {
 
 impl From<Link> for String {
     fn from(link: Link) -> Self {
-        let mut text = Self::with_capacity(64);
-        write!(text, "{link}").expect("a text grows as needed");
-        text
+        hex::encode(link.0)
     }
 }
 

@@ -39,11 +39,7 @@ pub(crate) fn unseal<'a>(column: Column, key: &[u8], sealed: &'a [u8]) -> Result
 }
 
 pub(crate) fn corrupt(column: Column, key: &[u8], reason: String) -> Error {
-    Error::Corrupt { column, key: hex(key), reason }
-}
-
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Error::Corrupt { column, key: hex::encode(key), reason }
 }
 
 fn checksum(column: Column, key: &[u8], payload: &[u8]) -> u32 {
@@ -57,7 +53,7 @@ mod tests {
 
     #[test]
     fn sealed_bytes_are_frozen() {
-        assert_eq!(hex(&seal(Column::Meta, &[1], b"vote")), "012a714882766f7465");
+        assert_eq!(hex::encode(seal(Column::Meta, &[1], b"vote")), "012a714882766f7465");
     }
 
     #[test]

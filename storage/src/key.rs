@@ -40,22 +40,21 @@ pub(crate) fn column_ordinal(column: Column) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::hex;
 
     #[test]
     fn key_bytes_are_frozen() {
         let keys: Vec<(&str, String)> = vec![
-            ("entry 0", hex(&entry::key(0))),
-            ("entry 258", hex(&entry::key(258))),
-            ("entry max", hex(&entry::key(u64::MAX))),
-            ("stamp", hex(&stamp::KEY)),
-            ("vote", hex(&vote::KEY)),
-            ("purged", hex(&purged::KEY)),
-            ("committed", hex(&committed::KEY)),
-            ("installing", hex(&installing::KEY)),
-            ("applied", hex(&applied::KEY)),
-            ("membership", hex(&membership::KEY)),
-            ("record", hex(&record::key(7, b"node-1"))),
+            ("entry 0", hex::encode(entry::key(0))),
+            ("entry 258", hex::encode(entry::key(258))),
+            ("entry max", hex::encode(entry::key(u64::MAX))),
+            ("stamp", hex::encode(stamp::KEY)),
+            ("vote", hex::encode(vote::KEY)),
+            ("purged", hex::encode(purged::KEY)),
+            ("committed", hex::encode(committed::KEY)),
+            ("installing", hex::encode(installing::KEY)),
+            ("applied", hex::encode(applied::KEY)),
+            ("membership", hex::encode(membership::KEY)),
+            ("record", hex::encode(record::key(7, b"node-1"))),
         ];
         assert_eq!(
             keys,

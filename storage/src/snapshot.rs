@@ -222,7 +222,6 @@ fn failed(doing: &'static str, name: &str, source: io::Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::codec::hex;
 
     fn encode(index: u64, meta: &[u8], data: &[u8]) -> Vec<u8> {
         let (parts, mut file) = (whole(meta, data), Vec::new());
@@ -235,7 +234,7 @@ mod tests {
         let expected = "5146454e43452d534e415053484f540a\
                         00000001000000000000010200000001\
                         00000000000000046d6461746148b77cae";
-        assert_eq!(hex(&encode(258, b"m", b"data")), expected);
+        assert_eq!(hex::encode(encode(258, b"m", b"data")), expected);
     }
 
     #[test]
