@@ -55,7 +55,7 @@ pub fn document<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T])
             items.iter().map(|item| serde_json::to_string(item).expect("documents have text keys") + "\n").collect()
         }
         Format::Json => serde_json::to_string_pretty(&document).expect("documents have text keys") + "\n",
-        Format::Yaml => yaml(&document),
+        Format::Yaml => yaml::to_string(&document),
     }
 }
 
@@ -79,15 +79,6 @@ pub fn print<T: Printed>(format: Format, items: &[T], text: impl FnOnce(&[T]) ->
 /// Prints one item of a stream: its line for people, or one document.
 pub fn print_line<T: Printed>(format: Format, item: &T, text: impl FnOnce(&T) -> String) -> Result<(), Failure> {
     write(&part(format, std::slice::from_ref(item), |items| items.first().map(text).unwrap_or_default()))
-}
-
-/// Returns a value as YAML.
-fn yaml(value: &impl Serialize) -> String {
-    let mut bytes = Vec::new();
-    let mut serializer = serde_json::Serializer::with_formatter(&mut bytes, yaml::Yaml::default());
-    value.serialize(&mut serializer).expect("documents have text keys");
-    let text = String::from_utf8(bytes).expect("a serializer writes text");
-    text.trim_start().lines().map(|line| line.trim_end().to_string() + "\n").collect()
 }
 
 /// Returns rows in columns, or `empty` when there is no row.

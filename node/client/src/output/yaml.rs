@@ -1,133 +1,62 @@
-//! The documents of scripts as YAML: the same fields in the same order, in blocks.
+//! YAML output: the JSON document in block style, with the same values for YAML 1.1 and 1.2 parsers.
 
-use std::io::{self, Write};
+use std::fmt::Write;
 
-use serde_json::ser::{CharEscape, CompactFormatter, Formatter};
+use serde::Serialize;
+use yaml_rust2::{Yaml, YamlEmitter, YamlLoader};
 
-/// Words that YAML's readers take for something else than a text.
-const NO_TEXTS: [&str; 9] = ["true", "false", "yes", "no", "on", "off", "null", "y", "n"];
-
-/// Writes what is serialized as JSON in YAML's blocks. Lines may end in a space.
-#[derive(Debug, Default)]
-pub(super) struct Yaml {
-    depth: usize,
-    /// Whether the innermost list or object has anything in it.
-    is_filled: bool,
-    /// Whether the line has only a dash yet: the first key of an object follows on the same one.
-    after_dash: bool,
-    /// Whether a text is under way, which is in `text` as far as it came.
-    in_text: bool,
-    text: Vec<u8>,
-    has_escapes: bool,
-}
-
-impl Yaml {
-    fn line<W: ?Sized + Write>(&self, writer: &mut W) -> io::Result<()> {
-        write!(writer, "\n{:width$}", "", width = 2 * self.depth.saturating_sub(1))
-    }
-
-    fn begin(&mut self) {
-        self.depth += 1;
-        self.is_filled = false;
-    }
-
-    fn end<W: ?Sized + Write>(&mut self, writer: &mut W, empty: &str) -> io::Result<()> {
-        self.depth -= 1;
-        if self.is_filled { Ok(()) } else { writer.write_all(empty.as_bytes()) }
-    }
-
-    fn filled(&mut self) {
-        (self.is_filled, self.after_dash) = (true, false);
-    }
-
-    /// A number may be a key too, and a key is a text.
-    fn number<W: ?Sized + Write>(&mut self, writer: &mut W, value: impl ToString) -> io::Result<()> {
-        let value = value.to_string();
-        if self.in_text { self.text.write_all(value.as_bytes()) } else { writer.write_all(value.as_bytes()) }
-    }
-}
-
-macro_rules! numbers {
-    ($($method:ident($type:ty)),+) => {
-        $(fn $method<W: ?Sized + Write>(&mut self, writer: &mut W, value: $type) -> io::Result<()> {
-            self.number(writer, value)
-        })+
+/// Returns `value` as one YAML document, without a `---` marker.
+pub(super) fn to_string(value: &impl Serialize) -> String {
+    // JSON is valid YAML. Loading its text keeps the order of keys, which `serde_json::Value` would sort.
+    let json = to_json(value);
+    let Some(document) = YamlLoader::load_from_str(&json).ok().and_then(|mut documents| documents.pop()) else {
+        // The loader rejects duplicate keys, which `#[serde(flatten)]` can produce.
+        return json + "\n";
     };
+    let mut text = String::new();
+    YamlEmitter::new(&mut text).dump(&portable(document)).expect("writing to a string cannot fail");
+    format!("{}\n", text.strip_prefix("---\n").unwrap_or(&text))
 }
 
-impl Formatter for Yaml {
-    numbers!(write_i8(i8), write_i16(i16), write_i32(i32), write_i64(i64), write_i128(i128));
-    numbers!(write_u8(u8), write_u16(u16), write_u32(u32), write_u64(u64), write_u128(u128));
-
-    fn begin_string<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
-        self.text.clear();
-        (self.in_text, self.has_escapes) = (true, false);
-        Ok(())
-    }
-
-    fn write_string_fragment<W: ?Sized + Write>(&mut self, _: &mut W, fragment: &str) -> io::Result<()> {
-        self.text.write_all(fragment.as_bytes())
-    }
-
-    fn write_char_escape<W: ?Sized + Write>(&mut self, _: &mut W, escape: CharEscape) -> io::Result<()> {
-        self.has_escapes = true;
-        CompactFormatter.write_char_escape(&mut self.text, escape)
-    }
-
-    fn end_string<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.in_text = false;
-        let quote: &[u8] = if !self.has_escapes && is_plain(&self.text) { b"" } else { b"\"" };
-        [quote, &self.text, quote].into_iter().try_for_each(|part| writer.write_all(part))
-    }
-
-    fn begin_array<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
-        self.begin();
-        Ok(())
-    }
-
-    fn begin_array_value<W: ?Sized + Write>(&mut self, writer: &mut W, _: bool) -> io::Result<()> {
-        self.line(writer)?;
-        self.after_dash = true;
-        writer.write_all(b"- ")
-    }
-
-    fn end_array_value<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
-        self.filled();
-        Ok(())
-    }
-
-    fn end_array<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.end(writer, "[]")
-    }
-
-    fn begin_object<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
-        self.begin();
-        Ok(())
-    }
-
-    fn begin_object_key<W: ?Sized + Write>(&mut self, writer: &mut W, _: bool) -> io::Result<()> {
-        if std::mem::take(&mut self.after_dash) { Ok(()) } else { self.line(writer) }
-    }
-
-    fn begin_object_value<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        writer.write_all(b": ")
-    }
-
-    fn end_object_value<W: ?Sized + Write>(&mut self, _: &mut W) -> io::Result<()> {
-        self.filled();
-        Ok(())
-    }
-
-    fn end_object<W: ?Sized + Write>(&mut self, writer: &mut W) -> io::Result<()> {
-        self.end(writer, "{}")
+/// Fixes the spelling of scalars on which parsers disagree. The emitter writes a [`Yaml::Real`] verbatim.
+fn portable(node: Yaml) -> Yaml {
+    match node {
+        Yaml::Array(items) => Yaml::Array(items.into_iter().map(portable).collect()),
+        Yaml::Hash(map) => Yaml::Hash(map.into_iter().map(|(key, value)| (portable(key), portable(value))).collect()),
+        // The emitter quotes keywords such as `off`, but not `0o7`, `1_000`, dates or some control characters.
+        Yaml::String(text) if !is_identifier(&text) => Yaml::Real(to_json(&text)),
+        Yaml::Real(number) => Yaml::Real(portable_number(&number)),
+        Yaml::Null => Yaml::Real("null".into()),
+        Yaml::String(_) | Yaml::Integer(_) | Yaml::Boolean(_) | Yaml::Alias(_) | Yaml::BadValue => node,
     }
 }
 
-/// Returns whether every reader takes these letters for a text.
-fn is_plain(text: &[u8]) -> bool {
-    let is_letter = |byte: &u8| byte.is_ascii_alphanumeric() || b"_-./".contains(byte);
-    let is_other = NO_TEXTS.iter().any(|word| word.as_bytes().eq_ignore_ascii_case(text));
-    text.first().is_some_and(u8::is_ascii_alphabetic) && text.iter().all(is_letter) && !is_other
+fn is_identifier(text: &str) -> bool {
+    text.starts_with(|first: char| first.is_ascii_alphabetic())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-./".contains(&byte))
+}
+
+/// YAML 1.1 reads scientific notation as a number only with a decimal point and a signed exponent.
+fn portable_number(number: &str) -> String {
+    let Some((mantissa, exponent)) = number.split_once('e') else { return number.into() };
+    let point = if mantissa.contains('.') { "" } else { ".0" };
+    let sign = if exponent.starts_with(['+', '-']) { "" } else { "+" };
+    format!("{mantissa}{point}e{sign}{exponent}")
+}
+
+/// Returns JSON that also escapes the characters which YAML forbids, or which YAML 1.1 reads as line breaks.
+fn to_json(value: &impl Serialize) -> String {
+    let json = serde_json::to_string_pretty(value).expect("documents have text keys");
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        match u32::from(character) {
+            code @ (0x7f..=0x9f | 0x2028 | 0x2029 | 0xfeff | 0xfffe | 0xffff) => {
+                write!(escaped, "\\u{code:04x}").expect("writing to a string cannot fail");
+            }
+            _ => escaped.push(character),
+        }
+    }
+    escaped
 }
 
 #[cfg(test)]
@@ -136,7 +65,7 @@ mod tests {
 
     use serde::Serialize;
 
-    use crate::output::yaml;
+    use super::to_string;
 
     #[derive(Serialize)]
     struct Sample {
@@ -175,8 +104,7 @@ words:
   - quorumfence.dev/v1
 none: null
 nested:
-  -
-    - is_up: true
+  - - is_up: true
       rows:
         a: -1
         b: 2
@@ -190,6 +118,25 @@ counts:
     rows:
       c: 3
 "#;
-        assert_eq!(yaml(&sample), expected);
+        assert_eq!(to_string(&sample), expected);
+    }
+
+    #[test]
+    fn strings_that_resemble_other_types_are_quoted() {
+        for text in "on Off y no null ~ 1e3 0o7 0b1 1_000 12:30 2026-01-02T03:04:05Z .inf << =".split(' ') {
+            assert_eq!(to_string(&BTreeMap::from([(text, text)])), format!("\"{text}\": \"{text}\"\n"));
+        }
+    }
+
+    #[test]
+    fn control_characters_and_line_separators_are_escaped() {
+        let text = "a\0\u{1b}\u{7f}\u{85}\u{2028}\u{ffff}";
+        assert_eq!(to_string(&[text]), "- \"a\\u0000\\u001b\\u007f\\u0085\\u2028\\uffff\"\n");
+    }
+
+    #[test]
+    fn numbers_keep_their_values() {
+        let expected = "- 18446744073709551615\n- -9223372036854775808\n- 2.0\n- 1.0e+30\n- 1.5e-30\n";
+        assert_eq!(to_string(&(u64::MAX, i64::MIN, 2.0, 1e30, 1.5e-30)), expected);
     }
 }
