@@ -1,5 +1,6 @@
 //! Join client: authenticates the cluster, then presents the join token and receives a certificate.
 
+use std::fmt;
 use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::{ClusterId, ControllerId};
@@ -16,7 +17,7 @@ use super::{Exit, Failure};
 use crate::dial::connect;
 
 /// Options shared by all join commands.
-#[derive(Debug, clap::Args)]
+#[derive(clap::Args)]
 pub struct Target {
     /// The join token that 'quorumfence token create' printed.
     #[arg(long, env = "QUORUMFENCE_JOIN_TOKEN", hide_env_values = true)]
@@ -26,10 +27,24 @@ pub struct Target {
     controller: Vec<String>,
 }
 
+impl fmt::Debug for Target {
+    /// Omits the join token.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Target").field("controller", &self.controller).finish_non_exhaustive()
+    }
+}
+
 /// The result of a successful join.
 pub struct Admitted {
     pub reply: pb::JoinReply,
     pub identity: Identity,
+}
+
+impl fmt::Debug for Admitted {
+    /// Omits both fields, which may hold private keys.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Admitted").finish_non_exhaustive()
+    }
 }
 
 /// Joins through the first controller that answers. A retry with the same key is idempotent.
