@@ -161,14 +161,14 @@ impl<E: Environment> Replica<E> {
     pub async fn shutdown(&self) {
         self.inner.closing.store(true, Ordering::SeqCst);
         if let Err(error) = self.inner.raft.shutdown().await {
-            tracing::warn!(node = %self.inner.me, %error, "consensus did not stop in order");
+            tracing::warn!(node = %self.inner.me, %error, "consensus did not stop cleanly");
         }
         self.inner.shared.jobs().end().await;
         let publisher = self.inner.publisher.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(publisher) = publisher
             && let Err(error) = publisher.await
         {
-            tracing::warn!(node = %self.inner.me, %error, "the leadership's publisher did not stop in order");
+            tracing::warn!(node = %self.inner.me, %error, "the leadership's publisher did not stop cleanly");
         }
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn unseal<'a>(column: Column, key: &[u8], sealed: &'a [u8]) -> Result
         return Err(corrupt(column, key, format!("{} bytes are too few for a header", sealed.len())));
     };
     if version != VERSION {
-        return Err(corrupt(column, key, format!("its version is {version}, known is {VERSION}")));
+        return Err(corrupt(column, key, format!("its version is {version}, this release reads {VERSION}")));
     }
     let stored = u32::from_be_bytes([a, b, c, d]);
     let actual = checksum(column, key, payload);

@@ -197,7 +197,7 @@ fn decode(mut bytes: Vec<u8>) -> Result<Snapshot, String> {
     let (version, rest) = rest.split_first_chunk::<4>().ok_or_else(short)?;
     let version = u32::from_be_bytes(*version);
     if version != VERSION {
-        return Err(format!("its version is {version}, known is {VERSION}"));
+        return Err(format!("its version is {version}, this release reads {VERSION}"));
     }
     let (index, rest) = rest.split_first_chunk::<8>().ok_or_else(short)?;
     let (meta_length, rest) = rest.split_first_chunk::<4>().ok_or_else(short)?;

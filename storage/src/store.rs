@@ -84,7 +84,7 @@ impl Fatal {
         Fatal::new(|error| {
             tracing::error!(
                 reason = chain(error),
-                "The disk failed. This replica cannot keep its promises, so the process stops. Check the disk, then \
+                "The disk failed. This replica cannot guarantee durability, so the process stops. Check the disk, then \
                  start it again."
             );
             std::process::abort();

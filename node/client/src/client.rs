@@ -206,7 +206,7 @@ impl Client {
         let request = pb::ReadRequest { local: false };
         self.read(request, |mut client, request| async move { client.status(request).await }).await?;
         if self.context.identity.certificate_pem() == present {
-            let message = "no other certificate was signed; you keep the present one";
+            let message = "the certificate was not renewed; the current one stays in use";
             return Err(Failure::new(Exit::Failed, message));
         }
         Ok(self.context.identity.validity().until())
@@ -222,7 +222,7 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let Some(address) = self.context.controllers.get(&id).cloned() else {
-            return Err(Failure::new(Exit::NotFound, format!("nobody knows the address of {id}")));
+            return Err(Failure::new(Exit::NotFound, format!("the address of {id} is not known")));
         };
         Ok(self.attempt(&Target { id, address }, self.limit, send).await?)
     }
@@ -381,7 +381,7 @@ impl Client {
             (true, _) if may_be_made => (
                 Exit::TimedOut,
                 format!(
-                    "cluster {cluster} did not answer for good in time; the change may or may not be made. Look at \
+                    "cluster {cluster} gave no final answer in time; the change may or may not be made. Look at \
                      'quorumfence event list' before you ask again"
                 ),
             ),

@@ -70,7 +70,7 @@ pub async fn open_line(agent: &Identity, controller: &Peer, limit: Duration) -> 
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("no line was opened")]
+#[error("the agent connection failed")]
 struct AgentConnectError(#[source] io::Error);
 
 fn timed_out() -> io::Error {

@@ -12,7 +12,8 @@ const UNITS: [(&str, u64); 5] = [("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_
 
 /// Returns the duration that a text such as `500ms`, `30s`, `5m`, `1h` or `2d` means.
 pub fn parse(text: &str) -> Result<Duration, String> {
-    let help = || format!("'{text}' is no duration; write a whole number and a unit, such as 500ms, 30s, 5m, 1h or 2d");
+    let help =
+        || format!("'{text}' is not a duration; write a whole number and a unit, such as 500ms, 30s, 5m, 1h or 2d");
     let digits = text.trim_end_matches(|character: char| character.is_ascii_lowercase());
     let unit = &text[digits.len()..];
     let millis_per_unit = UNITS.iter().find(|(name, _)| *name == unit).map(|(_, millis)| *millis).ok_or_else(help)?;

@@ -48,7 +48,7 @@ pub fn foreign_words(member: &identity::Peer) -> String {
         }
     };
     format!(
-        "a controller shows another authority than that of {member}, so neither believes the other. If the cluster was restored \
-         as a new one, or retired its authority without this member: {remedy}. If not, somebody else answers at that address"
+        "a controller shows another authority than that of {member}, so neither trusts the other. If the cluster was restored \
+         as a new one, or retired its authority without this member: {remedy}. If not, another server answers at that address"
     )
 }

@@ -57,7 +57,7 @@ pub fn carried<T>(part: Option<T>) -> Result<T, Failure> {
     part.ok_or_else(|| {
         Failure::new(
             Exit::Failed,
-            "the controller's answer lacks a part; use the command line of the controllers' version",
+            "the controller's answer lacks a required field; use the command line of the controllers' version",
         )
     })
 }

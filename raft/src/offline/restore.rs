@@ -47,7 +47,7 @@ pub enum RestoreError {
     #[error("the backup holds no cluster, so nothing was written; take an older or a later one")]
     NoCluster,
     /// The wall clock, which orders a restore after the backup, is behind.
-    #[error("this machine's clock stands before what the backup holds, so nothing was written; set the clock")]
+    #[error("this machine's clock is behind the backup, so nothing was written; set the clock")]
     Clock,
     /// The folder cannot be made.
     #[error("cannot make {}", place.database.display())]
@@ -59,7 +59,7 @@ pub enum RestoreError {
         source: io::Error,
     },
     /// The database was not written to its end, and a controller will not start on it.
-    #[error("the database was not written to its end; remove {} and restore again", place.database.display())]
+    #[error("the database was only partly written; remove {} and restore again", place.database.display())]
     Database {
         /// Where.
         place: Place,

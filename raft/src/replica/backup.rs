@@ -55,7 +55,7 @@ pub enum BackupError {
         bytes: usize,
     },
     /// It is intact but does not decode.
-    #[error("it is whole, and this release does not understand it")]
+    #[error("it is intact, but this release does not understand it")]
     Codec(#[from] CodecError),
 }
 

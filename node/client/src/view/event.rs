@@ -35,7 +35,7 @@ impl Listed for EventView {
         Column::new("BY", |event| event.by.clone()),
         Column::new("MESSAGE", |event| event.message.clone()),
     ];
-    const NONE: &'static str = "No such event is kept.";
+    const NONE: &'static str = "No retained event matches.";
 }
 
 impl From<EventRecord> for EventView {

@@ -303,7 +303,7 @@ impl Listed for HostView {
 pub fn host_facts(host: &HostView) -> String {
     let agent = match (host.agent_joined, host.attending) {
         (true, true) => "attends this controller",
-        (true, false) => "joined, does not attend this controller",
+        (true, false) => "joined, not connected to this controller",
         (false, _) => "not joined",
     };
     let mut lines = vec![("host", host.name.to_string()), ("state", host.condition())];
@@ -328,7 +328,9 @@ pub fn host_facts(host: &HostView) -> String {
     }
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
-    lines.extend(host.compute_stopped.then(|| ("nova-compute", "has stopped, as a monitor said last".into())));
+    lines.extend(
+        host.compute_stopped.then(|| ("nova-compute", "has stopped, according to the last monitor report".into())),
+    );
     if host.laboratory {
         let description = "YES: its agent may be held at any step, and what it runs may be simulated";
         lines.insert(0, ("laboratory", description.into()));
@@ -382,7 +384,7 @@ impl DeviceView {
         let suite = dash(self.suite);
         let identity = match &self.identity {
             Some(identity) => format!("machine {identity}"),
-            None => "offers no identity: that it belongs to this host rests on the operator's word".into(),
+            None => "offers no identity: the cluster cannot verify that it belongs to this host".into(),
         };
         format!("{} {} as {}, cipher suite {suite}, {identity}", self.driver, self.address, self.user)
     }
