@@ -1,7 +1,7 @@
 //! Service layer: the operations of a controller, independent of the transport.
 //!
 //! An operation is one function of the [`Node`], the [`Caller`] and a request. It authorizes the caller, validates the
-//! request, and then proposes a change or reads the state with the consistency that it needs. An API only authenticates,
+//! request, and then proposes a change or reads the state with the required consistency. An API only authenticates,
 //! decodes, calls the operation and maps the [`Error`].
 //!
 //! Most requests and results are protobuf messages, used as plain data. [`view`] turns results into the CLI's JSON.

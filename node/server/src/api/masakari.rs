@@ -1,6 +1,6 @@
 //! The Masakari v1 API, OpenStack's Instance HA, for its clients and its monitors.
 //!
-//! A failover segment is a [`Segment`](quorumfence_machine::Segment), a host is one that is enrolled in a segment, and a
+//! A failover segment is a [`Segment`](quorumfence_machine::Segment), a host is one enrolled in a segment, and a
 //! notification is evidence. This adapter keeps no data: a write is answered once it is committed, and a read sees
 //! every earlier write. It MUST NOT claim what the product does not do: unsupported requests get a Masakari fault.
 

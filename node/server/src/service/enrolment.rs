@@ -55,7 +55,7 @@ pub async fn enrol<E: Environment>(
         return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
     }
     let edit = checked(node, request).await?;
-    // The checks take seconds, so the merge uses what the host has now, and this controller merges one change at a time.
+    // The checks take seconds, so the merge uses what the host has now; this controller merges one change at a time.
     let _guard = if current(node, &edit.host).is_some() {
         let guard = node.settings_turn.lock().await;
         replica.linearizable().await?;

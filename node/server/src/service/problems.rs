@@ -1,7 +1,7 @@
 //! Host problems: what `status`, `host list`, `doctor` and the metrics report about a host (L4).
 //!
-//! Conditions come from the log. Whether the hypervisor and the fencing devices answer, and whether probes can be sent, is
-//! what the answering controller has observed.
+//! Conditions come from the log. Whether the hypervisor and fencing devices answer, and whether probes can be sent,
+//! is what the answering controller has observed.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -66,7 +66,7 @@ impl Edit {
         Ok(enrolment)
     }
 
-    /// Returns the given probes that the host does not have yet, each with its name for messages. Refuses malformed ones.
+    /// Returns the given probes that the host lacks, each with its name for messages. Refuses malformed ones.
     pub(super) fn new_probes(&self, known: Option<&Enrolment>) -> Result<Vec<(String, Probe)>, Error> {
         let known = known.map(parts).unwrap_or_default();
         let pings = self.pings.given.iter().map(|address| (PING, address, Probe::ping(address)));
