@@ -1,7 +1,7 @@
 # Alerts of a Quorumfence cluster, for Prometheus. One scrape job holds one cluster's controllers.
 #
-# What is replicated is the same on every controller, so the maximum over them is taken. A controller that cannot be scraped
-# is Prometheus' own business: alert on `up` as for everything else.
+# Every controller reports the replicated values, so the rules take their maximum. A controller that cannot be scraped
+# is not covered: add your own alert on `up`.
 
 groups:
   - name: quorumfence
@@ -12,8 +12,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No controller leads, so no dead host is fenced and nothing is started elsewhere.
-          action: Start the controllers that are down, or mend the network between them; a majority must reach each other.
+          summary: The cluster has no leader, so it cannot fence hosts or recover guests.
+          action: Start the controllers that are down, or repair the network between them; a majority must reach each other.
 
       - alert: QuorumfenceOneFailureFromLoss
         expr: min by (job) (quorumfence_raft_voters_answering - floor(quorumfence_raft_voters / 2)) <= 1
@@ -21,7 +21,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The next controller that fails takes the quorum with it, and then nothing is fenced.
+          summary: One more controller failure will lose the quorum and stop all fencing.
           action: Bring back the controllers that do not answer ('quorumfence member list'), or add and promote another.
 
       - alert: QuorumfenceControllerLags
@@ -31,7 +31,7 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.controller }} is {{ $value }} log entries behind; it cannot replace one that fails."
-          action: Look whether it runs, and how fast its disk and its network are.
+          action: Check that it is running, and check its disk and network latency.
 
       - alert: QuorumfenceFenceNeedsHuman
         expr: max by (job) (quorumfence_fences_open{stage="needs_human"}) > 0
@@ -50,8 +50,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Host {{ $labels.host }} is dead to a majority, and something holds its fence back."
-          action: "'quorumfence explain host {{ $labels.host }}' says what, and what to do about it."
+          summary: "Host {{ $labels.host }} was voted dead, but its fence is blocked."
+          action: "'quorumfence explain host {{ $labels.host }}' says why, and what to do."
 
       - alert: QuorumfenceFencedHostAlive
         expr: max by (job, host) (quorumfence_host_needs_person{problem="fenced_but_alive"})
@@ -171,7 +171,7 @@ groups:
           severity: warning
         annotations:
           summary: "No controller reaches the fencing devices of host {{ $labels.host }}; if it died now, it could not be fenced."
-          action: "See what they answer with 'quorumfence fence test {{ $labels.host }}', and mend the BMC or the way to it."
+          action: "Run 'quorumfence fence test {{ $labels.host }}', and repair the BMC or its network."
 
       - alert: QuorumfenceDisarmed
         expr: max by (job) (quorumfence_armed) == 0
@@ -179,15 +179,15 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The cluster has been disarmed for four hours; it watches and fences nothing.
-          action: "'quorumfence status' shows the reason that was given. If it is over, 'quorumfence arm --reason TEXT'."
+          summary: The cluster has been disarmed for four hours; dead hosts are not fenced.
+          action: "'quorumfence status' shows the reason. If the work is over, run 'quorumfence arm --reason TEXT'."
 
       - alert: QuorumfenceStormBrakeClosed
         expr: max by (job) (quorumfence_storm_brake_closed) == 1
         labels:
           severity: critical
         annotations:
-          summary: Too many hosts were fenced in a short time, and no more are until a person allows it.
+          summary: The storm limit has tripped after too many fences; automatic power-offs are suspended.
           action: Look for the common cause first (power, network, a bad change), then 'quorumfence arm --reason TEXT'.
 
       - alert: QuorumfenceInstancesParked
@@ -196,7 +196,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} instance(s) of dead hosts found no place and are down."
+          summary: "{{ $value }} instance(s) of dead hosts are down because no host can take them."
           action: See why with 'quorumfence instance list'; make room in their segment, or bring a host back.
 
       - alert: QuorumfenceGuestRunsTwice
@@ -257,8 +257,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The hypervisor at {{ $labels.instance }} lists no instances, so nothing can be started there."
-          action: Look at libvirtd on that host, and at the log of its agent.
+          summary: "The hypervisor at {{ $labels.instance }} does not answer, so nothing can be started there."
+          action: Check libvirtd and the agent log on that host.
 
       - alert: QuorumfenceCertExpiry
         expr: quorumfence_certificate_expiry_timestamp_seconds - time() < 20 * 86400
@@ -266,7 +266,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends soon and was not renewed; then nobody lets that node in."
+          summary: "The certificate of {{ $labels.instance }} was not renewed and expires soon; the node will then be unable to connect."
           action: Its log says why. A node renews by itself with a month left, at any controller that reaches a quorum.
 
       - alert: QuorumfenceLeaderChangesOften
@@ -275,8 +275,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Leadership changes again and again, and each time the wait for a silent host begins anew."
-          action: "Look for controllers that restart, and at their disks and network; raft_profile 'fast' needs quick ones."
+          summary: "The leader changes often, and each change restarts the wait for a silent host."
+          action: "Check the controllers for restarts, and for slow disks and networks; raft_profile 'fast' needs quick ones."
 
       - alert: QuorumfenceControllerBehind
         expr: increase(quorumfence_verdicts_withheld_total[5m]) > 0
@@ -284,7 +284,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Hosts keep waiting for {{ $labels.instance }}, so it cannot tell which are dead; a fence may come minutes late."
+          summary: "{{ $labels.instance }} is overloaded and cannot tell which hosts are dead; a fence may be minutes late."
           action: Give it more processor time, or find out why agents lose their connections; its log has the numbers.
 
       - alert: QuorumfenceRecoverySlow
@@ -293,7 +293,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Instances of dead hosts have been on their way for ten minutes; {{ $value }} are still down."
+          summary: "Instances of dead hosts have been in recovery for ten minutes; {{ $value }} are still down."
           action: "Find the host with 'quorumfence fence status'; 'quorumfence explain host HOST' says what they wait for."
 
       - alert: QuorumfenceInstancesStay
@@ -311,7 +311,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} instance(s) take part and would stay down if their host died: {{ $labels.reason }}."
+          summary: "{{ $value }} protected instance(s) would stay down if their host died: {{ $labels.reason }}."
           action: "Enrol their hosts with a BMC in a segment that evacuates, or end the maintenance; see 'quorumfence doctor'."
 
       - alert: QuorumfenceCapacityNPlus1Lost
@@ -321,4 +321,4 @@ groups:
           severity: warning
         annotations:
           summary: "Segment {{ $labels.segment }} has a host whose instances would not all find room elsewhere."
-          action: "Add a host or bring one back, or take instances of low priority out."
+          action: "Add a host or bring one back, or remove the protection of low-priority instances."
