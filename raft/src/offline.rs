@@ -1,6 +1,6 @@
 //! Offline inspection and compaction of a stopped replica's files.
 //!
-//! [`inspect`] reads everything, changes nothing and continues past damage: it reports what the next start would find.
+//! [`survey`] reads everything, changes nothing and continues past damage: it reports what the next start would find.
 //! Nothing here may be called in a process whose own replica runs on the same files.
 
 mod damage;
