@@ -1,8 +1,8 @@
-//! The command line: parse, ask a controller, print.
+//! Command line: parses the arguments, calls a controller and prints the result.
 //!
-//! One verb is one file below [`commands`]: its arguments with their help, then one function. Every answer is a table
-//! for people or, with `-o json`, a document whose shape stays. Every failure says what happened, what it means and
-//! what to do, and ends the process with the [`Exit`] code that scripts can rely on.
+//! Each command is one file below [`commands`]: its arguments with their help, then one function. Output is a table or,
+//! with `-o json`, a document with a stable shape. Every failure says what happened, what it means and what to do, and
+//! ends the process with an [`Exit`] code that scripts can rely on.
 
 pub mod commands;
 mod confirm;
@@ -26,7 +26,8 @@ use quorumfence_node_pki::operator;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::telemetry;
 
-/// High availability for virtual machines: finds dead hosts by a quorum, proves them off, restarts their instances.
+/// High availability for virtual machines: detects dead hosts by quorum, powers them off, and restarts their instances
+/// elsewhere.
 #[derive(Debug, Parser)]
 #[command(name = "quorumfence", version, max_term_width = 100, propagate_version = true)]
 #[command(after_help = "Exit codes: 0 ok; 1 failed; 2 usage; 3 not found; 4 refused by safety policy; \
@@ -38,22 +39,23 @@ pub struct Cli {
     command: commands::Command,
 }
 
-/// What every verb understands.
+/// Options that every command takes.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Globals {
-    /// How to print the answer.
+    /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
     pub output: Format,
-    /// How long to try or to wait, such as 500ms, 30s or 5m.
+    /// How long to retry or wait, such as 500ms, 30s or 5m.
     #[arg(long, global = true, value_parser = quorumfence_node_client::duration::parse, default_value = "30s", value_name = "TIME")]
     pub timeout: Duration,
     /// Do not ask for confirmation.
     #[arg(long, global = true)]
     pub yes: bool,
-    /// The operator context to use [default: $QUORUMFENCE_CONTEXT or ~/.config/quorumfence/operator.toml].
+    /// The file with your certificate and the controllers' addresses [default: $QUORUMFENCE_CONTEXT or
+    /// ~/.config/quorumfence/operator.toml].
     #[arg(long, global = true, value_name = "FILE")]
     pub context: Option<PathBuf>,
-    /// How log lines on standard error look.
+    /// Format of the log lines on standard error.
     #[arg(long, global = true, value_enum, default_value_t = telemetry::Format::Human, value_name = "FORMAT")]
     pub log: telemetry::Format,
 }
@@ -82,13 +84,13 @@ impl Globals {
 /// Runs the program that the arguments ask for.
 pub fn main() -> ExitCode {
     let cli = Cli::parse();
-    // The demo talks to people, and its log goes to a file.
+    // The demo uses the terminal itself, and logs to a file.
     if !matches!(cli.command, commands::Command::Demo(_)) {
         telemetry::start(cli.globals.log);
     }
     quorumfence_node_server::daemon::process::forbid_core_dumps();
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    // With its LIFO slot tokio runs a task that is woken before all that wait: of many proposals each would be written alone.
+    // With its LIFO slot, tokio runs a woken task before all queued ones, so proposals would never be batched.
     #[cfg(tokio_unstable)]
     runtime.disable_lifo_slot();
     let runtime = match runtime.enable_all().build() {

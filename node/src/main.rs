@@ -1,6 +1,8 @@
+//! Entry point of the `quorumfence` binary.
+
 use std::process::ExitCode;
 
-/// With the C library's, an eighth of a busy controller's time goes into getting and freeing memory.
+/// With the C library's allocator, a busy controller spends an eighth of its time allocating and freeing.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

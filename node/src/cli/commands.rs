@@ -1,4 +1,4 @@
-//! The verbs. One file each: its arguments with their help, then one function.
+//! Top-level commands and their dispatch.
 
 mod agent;
 mod arm;
@@ -34,10 +34,10 @@ use quorumfence_node_client::Failure;
 
 use super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Found a cluster, see how its controllers are, and back it up.
+    /// Create, inspect, back up, restore or upgrade the cluster.
     #[command(subcommand)]
     Cluster(cluster::Verb),
     /// Run or join a controller.
@@ -46,81 +46,81 @@ pub enum Command {
     /// Run or join a host's agent.
     #[command(subcommand)]
     Agent(agent::Verb),
-    /// Admit controllers, agents and people.
+    /// Manage join tokens for controllers, agents and operators.
     #[command(subcommand)]
     Token(token::Verb),
-    /// Join as a person.
+    /// Get an operator's certificate and context file.
     #[command(subcommand)]
     Operator(operator::Verb),
-    /// See and end the certificates that members have.
+    /// List, renew or revoke certificates.
     #[command(subcommand)]
     Cert(cert::Verb),
-    /// See and replace the authority that signs all certificates.
+    /// Show or rotate the cluster's certificate authority (CA).
     #[command(subcommand)]
     Authority(authority::Verb),
-    /// See and change the controllers that decide.
+    /// List, add, remove or replace controllers.
     #[command(subcommand)]
     Member(member::Verb),
-    /// Change who leads the controllers.
+    /// Move the leadership to another controller.
     #[command(subcommand)]
     Leader(leader::Verb),
-    /// Show whether the cluster is well and what it is doing.
+    /// Show the cluster's health and current activity.
     Status(status::Args),
-    /// See and change hosts.
+    /// Enrol, inspect, drain, fence or power hosts.
     #[command(subcommand)]
     Host(host::Verb),
-    /// Test fencing devices, and see or cancel fences.
+    /// Test fencing devices, and show or cancel fences.
     #[command(subcommand)]
     Fence(fence::Verb),
-    /// See and change segments: groups of hosts with one recovery policy.
+    /// Manage segments: groups of hosts with one recovery policy.
     #[command(subcommand)]
     Segment(segment::Verb),
-    /// See and change locations: groups of segments that inherit a policy.
+    /// Manage locations: groups of segments that inherit a policy.
     #[command(subcommand)]
     Location(location::Verb),
-    /// See instances and where they belong.
+    /// Inspect, protect, start or stop instances (guests).
     #[command(subcommand)]
     Instance(instance::Verb),
-    /// See what happened.
+    /// Show the cluster's event history.
     #[command(subcommand)]
     Event(event::Verb),
-    /// Keep the history outside of the cluster, and prove that nobody changed it.
+    /// Export the audit trail, and check it for tampering.
     #[command(subcommand)]
     Audit(audit::Verb),
-    /// Tell why something is, or is not, done.
+    /// Explain what the cluster decided about a host or an instance.
     #[command(subcommand)]
     Explain(explain::Verb),
-    /// Tell whether it is safe to let the cluster fence. Switches nothing.
+    /// Check whether it is safe to let the cluster fence. Changes nothing.
     Doctor(doctor::Args),
-    /// Let the cluster fence. Consults the doctor first, and shows what arming sets off.
+    /// Enable fencing, or reset the storm limit. Runs the doctor first, and shows what will follow.
     Arm(arm::Args),
     /// Stop fencing: no new fence starts, and fences that are decided are paused.
     Disarm(disarm::Args),
-    /// See and change the cluster's policy.
+    /// Show or change cluster-wide timings and limits.
     #[command(subcommand)]
     Settings(settings::Verb),
-    /// Let controllers in at an OpenStack cloud.
+    /// Set up the controllers' access to an OpenStack cloud.
     #[command(subcommand, name = "openstack")]
     OpenStack(openstack::Verb),
     /// Check and show the configuration of a node.
     #[command(subcommand)]
     Config(config::Verb),
-    /// Print what lets a shell complete commands.
+    /// Print a shell completion script.
     Completions(completions::Args),
-    /// Write the manual's pages.
+    /// Write the man pages to a directory.
     Manual(manual::Args),
-    /// Read a stopped controller's store.
+    /// Inspect, verify or compact a stopped controller's database.
     #[command(subcommand)]
     Store(store::Verb),
-    /// Measure how fast a cluster is on its machines.
+    /// Run benchmarks.
     #[command(subcommand)]
     Bench(bench::Verb),
-    /// Show a host's death and its guests' recovery, on this machine.
+    /// Demonstrate a host failure and the recovery of its guests, on this machine.
     Demo(quorumfence_node_demo::Args),
 }
 
 impl Command {
-    /// Returns whether it tells by itself what goes on: in its log, or with lines of its own.
+    /// Returns whether the command reports its own progress, in its log or its output.
     pub(super) fn tells_its_progress(&self) -> bool {
         matches!(
             self,

@@ -1,4 +1,4 @@
-//! Confirmation of what cannot be taken back.
+//! Confirmation prompts and the `--reason` option of destructive commands.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -9,16 +9,16 @@ use quorumfence_proto::pb;
 
 use super::Globals;
 
-/// Why something is taken away.
+/// The optional `--reason` of a change.
 #[derive(Debug, clap::Args)]
 pub(super) struct Why {
-    /// Why; it stands in the history and the audit trail.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: Option<String>,
 }
 
 impl Why {
-    /// Returns the frame of one change.
+    /// Returns a fresh request id with the reason.
     pub(super) fn mutation(&self) -> pb::Mutation {
         mutation(self.words())
     }
@@ -29,7 +29,7 @@ impl Why {
     }
 }
 
-/// Returns whether anybody can confirm what `meaning` says.
+/// Fails unless there is a terminal or `--yes` to confirm `meaning`.
 pub(super) fn somebody_is_there(globals: &Globals, meaning: &str) -> Result<(), Failure> {
     if globals.yes || std::io::stdin().is_terminal() {
         return Ok(());
@@ -42,9 +42,9 @@ pub(super) fn somebody_is_there(globals: &Globals, meaning: &str) -> Result<(), 
     ))
 }
 
-/// Lets a person type the name of what is at stake; scripts say `--yes`.
+/// Asks the operator to type the name of the affected object, unless `--yes` was given.
 ///
-/// `meaning` says what follows. Without a terminal and without `--yes` the answer is no.
+/// `meaning` describes the consequences. Without a terminal and without `--yes` the answer is no.
 pub(super) fn typed_name(globals: &Globals, name: &str, meaning: &str) -> Result<(), Failure> {
     somebody_is_there(globals, meaning)?;
     if globals.yes {

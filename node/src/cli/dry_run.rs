@@ -1,4 +1,4 @@
-//! `--dry-run`: what a change would do, as the state machine and the leader say themselves.
+//! `--dry-run`: the effects of a change, as computed by the state machine and the leader.
 
 use quorumfence_machine::{Change, Event, Version};
 use quorumfence_node_client::client::Client;
@@ -11,10 +11,10 @@ use serde::Serialize;
 
 use super::Globals;
 
-/// What every verb understands that changes the log or a store.
+/// The option of every command that changes the log or a store.
 #[derive(Debug, clap::Args)]
 pub(super) struct DryRun {
-    /// Show what it would do, and change nothing.
+    /// Show what the command would do, and change nothing.
     #[arg(long = "dry-run")]
     pub is_wanted: bool,
 }
@@ -25,7 +25,7 @@ pub(super) struct DryRun {
 pub(super) struct Foreseen {
     /// What it would change.
     pub(super) events: Vec<String>,
-    /// What would change next, by what the leader decides because of it.
+    /// What the leader would decide as a result.
     pub(super) next: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ pub(super) async fn foreseen_member(globals: &Globals, wish: member_wish::Wish) 
     foreseen(&mut globals.client()?, wish).await
 }
 
-/// Returns what a wish would do if it were granted at this moment, or fails as it would.
+/// Returns what a request would do at this moment, or fails as it would.
 pub(super) async fn foreseen(client: &mut Client, wish: Wish) -> Result<Foreseen, Failure> {
     Ok(foreseen_with_effects(client, wish).await?.0)
 }

@@ -1,4 +1,4 @@
-//! Listings: their columns, and looking at them again and again. Every verb that shows something goes through here.
+//! `--watch` and `--columns`: output options of the commands that show or list something.
 
 use std::io::{IsTerminal, Write};
 use std::time::Duration;
@@ -12,19 +12,19 @@ use tokio::time::sleep;
 
 use super::Globals;
 
-/// What every verb understands that shows something.
+/// The option of every command that shows something.
 #[derive(Debug, clap::Args)]
 pub struct Look {
-    /// Look again after this long, or after two seconds, until interrupted.
+    /// Refresh at this interval (2s if none is given), until interrupted.
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "2s",
         value_parser = duration::parse)]
     watch: Option<Duration>,
 }
 
-/// What every verb understands that lists something.
+/// The options of every command that lists something.
 #[derive(Debug, clap::Args)]
 pub struct LookAtList {
-    /// Print these columns, in this order, such as host,state. '-o wide' prints all that there are.
+    /// Print these columns, in this order, such as host,state. '-o wide' prints all columns.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     columns: Vec<String>,
     #[command(flatten)]
@@ -32,7 +32,7 @@ pub struct LookAtList {
 }
 
 impl LookAtList {
-    /// Prints what `ask` returns, once or again and again.
+    /// Prints what `fetch` returns, once or at each refresh.
     pub async fn print<T: Listed>(
         &self,
         globals: &Globals,
@@ -44,7 +44,7 @@ impl LookAtList {
 }
 
 impl Look {
-    /// Prints what `ask` returns, as `text` for people, once or again and again.
+    /// Prints what `fetch` returns, once or at each refresh. `text` renders the table format.
     pub async fn print<T: Printed>(
         &self,
         globals: &Globals,
@@ -57,7 +57,7 @@ impl Look {
         self.show(globals, ask, text).await
     }
 
-    /// Who watches wants to see a failure pass: only one that will not ends it.
+    /// With `--watch`, transient failures are printed and only a permanent one ends the loop.
     async fn show<T: Printed>(
         &self,
         globals: &Globals,
@@ -83,7 +83,7 @@ impl Look {
     }
 }
 
-/// Returns what makes room for the next look: an empty screen for people, nothing for whoever reads it all.
+/// Returns the sequence that clears the screen, or nothing if the output is not a terminal.
 fn fresh_screen() -> String {
     if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J".into() } else { String::new() }
 }

@@ -1,4 +1,4 @@
-//! Where a node's files are when nobody says: where `cluster init` and the joins write them, and the units read them.
+//! Default paths of a node's files, where `cluster init` and the joins write them and the systemd units read them.
 
 pub(super) const CONTROLLER_DIRECTORY: &str = "/var/lib/quorumfence";
 pub(super) const CONTROLLER_CONFIG: &str = "/var/lib/quorumfence/controller.toml";

@@ -1,6 +1,6 @@
-//! The reference of all commands, `deploy/docs/cli.md`: what `--help` says, in one page that can be searched.
+//! Command reference: generates `deploy/docs/cli.md` from `--help`.
 //!
-//! `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib reference` writes it anew.
+//! `QUORUMFENCE_BLESS=1 ./deploy/cargo.sh test --workspace --lib reference` regenerates it.
 
 use std::fmt::Write;
 

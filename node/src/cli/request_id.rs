@@ -1,4 +1,4 @@
-//! `--request-id`: a command that is given again changes the state once.
+//! `--request-id`: makes a repeated command change the state at most once.
 
 use prost::Message;
 use quorumfence_machine::Change;
@@ -12,21 +12,21 @@ use sha2::{Digest, Sha256};
 
 use super::dry_run::foreseen;
 
-/// What the verbs understand that change the cluster. One of several steps gives the frame to its last, so that it can go on when it
-/// was cut off.
+/// The option of every command that changes the cluster. A command with several steps uses the id for its last one, so
+/// that it can resume after an interruption.
 #[derive(Debug, clap::Args)]
 pub(super) struct Once {
-    /// Any text. The same command under the same text changes nothing more, says what became of the first, and ends with
-    /// exit code 7, until the cluster has answered 4096 later requests.
+    /// Any text that makes this command safe to retry. If you repeat the command with the same text, it changes
+    /// nothing, reports the first result and exits with code 7. The cluster remembers the last 4096 requests.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     request_id: Option<String>,
 }
 
 impl Once {
-    /// Returns the frame of one change. `wish` MUST be the same whenever the same command is given.
+    /// Returns the request id and reason of one change. `operation` MUST be the same whenever the command is.
     ///
-    /// A request that was answered before fails here. Its first answer would pass for news: "disarmed", of a cluster that has
-    /// been armed since.
+    /// A request that was already answered fails here. Replaying its answer would mislead: "disarmed", of a cluster
+    /// that has been armed since.
     pub(super) async fn mutation(
         &self,
         client: &mut Client,
@@ -38,7 +38,7 @@ impl Once {
 
     /// As [`Self::mutation`], for a change that depends on what is in force, or that a controller completes.
     ///
-    /// `given` are the verb's arguments. They MUST NOT hold a secret: their hash stands in the log, and can be guessed at.
+    /// `given` are the command's arguments. They MUST NOT hold a secret: their hash is in the log, open to guessing.
     pub(super) async fn mutation_of(
         &self,
         client: &mut Client,
@@ -48,7 +48,7 @@ impl Once {
         self.frame(client, words(verb, given).as_bytes(), "").await
     }
 
-    /// As [`Self::mutation`], for a change that a few words tell, such as `member demote controller-2`.
+    /// As [`Self::mutation`], for a change that a short text identifies, such as `member demote controller-2`.
     pub(super) async fn mutation_to(
         &self,
         client: &mut Client,
@@ -71,7 +71,7 @@ impl Once {
     }
 }
 
-/// Adds to the news of an earlier request that it may have had another password.
+/// Adds to the error for a repeated request that the first one may have had another password.
 pub(super) fn whatever_password(mut failure: Failure) -> Failure {
     if failure.exit == Exit::Conflict {
         failure.message.push_str(". Passwords are not compared: if this one is new, the cluster does not have it");
@@ -79,13 +79,13 @@ pub(super) fn whatever_password(mut failure: Failure) -> Failure {
     failure
 }
 
-/// TOML leaves out what was not given and sorts the rest, so a release with more options has the same words.
+/// TOML omits absent options and sorts the rest, so a release with more options produces the same text.
 fn words(verb: &str, given: &impl Serialize) -> String {
     format!("{verb} {}", toml::Value::try_from(given).expect("arguments are words, small numbers and lists"))
 }
 
-/// The log answers a known name without looking at what is asked. So who asks for what is part of it: a script that disarms and
-/// arms under one text must not be told that it has armed.
+/// The state machine deduplicates by id alone, so the id covers the caller and the operation. Otherwise a script that
+/// disarms and arms with one text would be told that it has armed.
 fn name(by: &Peer, text: &str, wish: &[u8]) -> [u8; 16] {
     let parts = [by.to_string().into_bytes(), text.into(), wish.into()];
     let hash = parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part))).finalize();

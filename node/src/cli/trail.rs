@@ -1,7 +1,7 @@
-//! Audit trails as files and controllers tell them, and where two of them part.
+//! Audit trail verification: parses exported files, checks hash chains and finds where two of them diverge.
 //!
-//! A file alone shows whether its lines fit each other. Whoever changes a line and then makes all later links anew is
-//! found by holding the file against the controllers, who all tell the same links.
+//! A file alone only shows whether its chain is consistent. An edit that also recomputes all later links is found by
+//! comparing the file with the controllers, which all have the same links.
 
 #[cfg(test)]
 mod tests;
@@ -14,7 +14,7 @@ use quorumfence_proto::CONTROL_MESSAGE_BYTES_MAX;
 use quorumfence_raft::{Audited, Link};
 use serde::{Deserialize, Serialize};
 
-/// What an event says came in one message, and JSON takes up to six letters for one of its bytes.
+/// An event's content came in one message, and JSON needs up to six characters for a byte.
 const LINE_BYTES_MAX: u64 = 8 * CONTROL_MESSAGE_BYTES_MAX as u64;
 
 /// One line of an exported trail.
@@ -28,7 +28,7 @@ struct Line {
     link: Link,
 }
 
-/// The first entry at which a trail does not fit itself.
+/// The first inconsistency in a trail.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Flaw {
     #[error("'quorumfence audit export' writes no such line")]
@@ -50,13 +50,13 @@ pub(super) enum Comparison {
     Equal { until: u64 },
     /// This is the first event that was changed, removed or inserted.
     Differs { event: u64, how: &'static str },
-    /// All events that both tell are equal, and their links are not: the difference is older than this event.
+    /// The common events are equal but their links are not, so the difference is older than this event.
     DiffersBefore { event: u64 },
     /// There is no event of which both know the link.
     Apart,
 }
 
-/// What a file or a controller tells: its newest events, and the links of these and of the one before them.
+/// The newest events of a file or controller, with their links and the link before them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Chain {
     first: u64,
@@ -64,18 +64,18 @@ pub(super) struct Chain {
     events: BTreeMap<u64, EventRecord>,
 }
 
-/// An exported file as far as it is whole.
+/// An exported file, up to its first error.
 #[derive(Debug, Default)]
 pub(super) struct Exported {
     pub(super) chain: Chain,
-    /// What stands behind its whole lines: a crash while it was written may leave part of one.
+    /// The bytes after the last complete line, as a crash during an export leaves them.
     pub(super) rest: Vec<u8>,
-    /// The line and the flaw at which reading ended.
+    /// The line number and the error at which reading ended.
     pub(super) flaw: Option<(usize, Flaw)>,
 }
 
 impl Chain {
-    /// Takes the next event.
+    /// Appends the next event.
     pub(super) fn push(&mut self, audited: Audited) -> Result<(), Flaw> {
         let link = audited.link();
         let Audited { previous, record } = audited;
@@ -88,7 +88,7 @@ impl Chain {
                 self.links.insert(event - 1, previous);
             }
             Some((last, _)) if event <= last => return Err(Flaw::Inserted { event, after: last }),
-            // Events that one entry pushed out at once are in no trail, and the chain leads over them.
+            // Events that were evicted by the entry that made them are in no trail, and the chain skips them.
             Some((_, head)) if previous == head => {}
             Some((last, _)) if event > last + 1 => return Err(Flaw::Removed { first: last + 1, last: event - 1 }),
             Some(_) => return Err(Flaw::Replaced { event }),
@@ -122,7 +122,7 @@ impl Chain {
         self.events.last_key_value().map(|(_, record)| record)
     }
 
-    /// Tells where `other` parts from this chain, which is trusted.
+    /// Finds where `other` diverges from this trusted chain.
     pub(super) fn compare(&self, other: &Self) -> Comparison {
         let (Some((mine, _)), Some((others, _))) = (self.head(), other.head()) else { return Comparison::Apart };
         let until = mine.min(others);
@@ -149,7 +149,7 @@ impl Chain {
     }
 }
 
-/// Returns the trail that most of these tell, and how many do. Whoever lags behind tells it too, as far as it got.
+/// Returns the trail that most of these agree with, and how many do. A lagging trail agrees if it is a prefix.
 pub(super) fn told_by_most<'a>(chains: &[&'a Chain]) -> Option<(&'a Chain, usize)> {
     let tell = |chain: &Chain| {
         let equal = |other: &&&Chain| matches!(chain.compare(other), Comparison::Equal { .. });
@@ -166,7 +166,7 @@ pub(super) fn line(audited: Audited) -> String {
     serde_json::to_string(&Line { record, previous, link }).expect("events have text keys") + "\n"
 }
 
-/// Reads an exported trail up to its first flaw.
+/// Reads an exported trail up to its first error.
 pub(super) fn read(mut file: impl BufRead) -> io::Result<Exported> {
     let mut exported = Exported::default();
     for number in 1.. {
@@ -187,7 +187,7 @@ pub(super) fn read(mut file: impl BufRead) -> io::Result<Exported> {
 fn take(chain: &mut Chain, text: &[u8]) -> Result<(), Flaw> {
     let Line { record, previous, link } = serde_json::from_slice(text).map_err(|_| Flaw::Unreadable)?;
     let (event, audited) = (record.sequence, Audited { previous, record });
-    // Every letter counts: what a reader sees must be what the link vouches for.
+    // Compare the bytes too, so that a line cannot show anything that the link does not cover.
     if audited.link() != link || line(audited.clone()).as_bytes() != text {
         return Err(Flaw::Changed { event });
     }

@@ -1,4 +1,4 @@
-//! `quorumfence agent`: the nodes that are looked after.
+//! `quorumfence agent`: the daemon on each hypervisor host.
 
 mod guard;
 mod join;
@@ -8,10 +8,10 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Run this host's agent until it is told to stop.
+    /// Run this host's agent in the foreground.
     Run(run::Args),
     /// Join this machine to a cluster as a host.
     Join(join::Args),

@@ -25,16 +25,16 @@ use crate::cli::request_id::Once;
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// So much of a finding stands in the history: a reason has a limit.
+/// Longest part of a finding that is recorded, because the length of a reason is limited.
 const FINDING_CHARS_MAX: usize = 200;
 
 /// Arguments of `arm`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Why; it stands in the history with your name.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
-    /// Arm a cluster for the first time although 'quorumfence doctor' objects, and say why; it stands in the history too.
+    /// Override the objections of 'quorumfence doctor' when arming for the first time. REASON is recorded too.
     #[arg(long, value_name = "REASON")]
     despite: Option<String>,
     #[command(flatten)]
@@ -56,8 +56,8 @@ impl<T: Printed> Printed for WithPreview<'_, T> {
     const KIND: &'static str = T::KIND;
 }
 
-/// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while much is broken.
-/// It never prompts, because scripts run on terminals too.
+/// Only the first arming is refused for the doctor's objections: later, a storm limit may have to be reset while much
+/// is broken. It never prompts, because scripts run on terminals too.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let status = status::glance(&mut client, false).await?;
@@ -69,7 +69,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let text = dry_run::text(&document) + &preview.text(globals.output);
         return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
     }
-    // What the doctor finds may be another thing the next time.
+    // The findings may differ on a retry, so they are not part of the request id.
     let request = args.once.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
     // A dry run that fails does not stop the command. If the change is refused too, that is the only error.
     if foreseen.is_ok() {

@@ -1,4 +1,4 @@
-//! `quorumfence audit`: who did what, in a chain that shows every change made to it later.
+//! `quorumfence audit`: the hash-chained audit trail.
 
 mod export;
 mod verify;
@@ -13,19 +13,19 @@ use tonic::Streaming;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Write the audit trail as JSON lines.
     ///
-    /// The controllers keep the last 10,000 events. A FILE that is exported again and again, more often than so much happens,
-    /// keeps them all: it goes on where it ended, once the controllers have shown that they know its end. What stands in it is
+    /// The controllers keep the last 10,000 events. To keep all events, export to the same FILE before that many new
+    /// ones occur. Each export checks the file's last event against the controllers, then appends. Existing lines are
     /// never changed.
     Export(export::Args),
-    /// Compare what the controllers tell of the past, and hold an exported file against it.
+    /// Compare the controllers' audit trails with each other, and with an exported file.
     ///
-    /// Every voter is asked, and what most of them tell is believed. A cluster that was restored from a backup tells its past
-    /// otherwise from that backup on; its event "restored from a backup" says when that was.
+    /// Every voter is asked, and the majority's trail is trusted. After a restore, the trail differs from earlier
+    /// exports from the backup's last event on; look for the event "restored from a backup".
     Verify(verify::Args),
 }
 
@@ -38,7 +38,7 @@ impl Verb {
     }
 }
 
-/// Returns the next event that a controller tells.
+/// Returns the next event of a controller's stream.
 async fn next(rows: &mut Streaming<pb::AuditedEvent>) -> Result<Option<Audited>, Failure> {
     let Some(pb::AuditedEvent { record, previous }) = rows.message().await? else { return Ok(None) };
     let previous = carried(previous.try_into().ok().map(Link))?;

@@ -1,4 +1,4 @@
-//! `quorumfence authority`: who signs the certificates of all members.
+//! `quorumfence authority`: the cluster's certificate authority (CA).
 
 mod retire;
 mod rotate;
@@ -8,14 +8,14 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Show which authority signs, and who has not renewed under it.
+    /// Show the current CA, and the members that still have a certificate from the old one.
     Show(show::Args),
-    /// Let another authority sign. The old one stays trusted, and members renew while they run.
+    /// Switch to a new CA. The old one stays trusted, and members renew their certificates without a restart.
     Rotate(rotate::Args),
-    /// Trust the old authority no more. Refused while a member has neither renewed nor been revoked.
+    /// Stop trusting the old CA. Refused until every member has renewed or been revoked.
     Retire(retire::Args),
 }
 

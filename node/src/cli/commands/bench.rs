@@ -1,4 +1,4 @@
-//! `quorumfence bench`: how fast a cluster is, and what it bears.
+//! `quorumfence bench`: latency, throughput and scale benchmarks.
 
 mod commit;
 mod hosts;
@@ -14,16 +14,16 @@ use super::super::Globals;
 pub enum Verb {
     /// Measure commits and linearizable reads, which change nothing.
     ///
-    /// A commit asks to revoke a join token that nobody made: it is written to the log, synced by a quorum, applied and refused.
-    /// The cluster remembers one answered request for each client, and forgets it again by itself.
+    /// Each commit revokes a join token that does not exist: it is written to the log, synced by a quorum, applied and
+    /// refused. All that remains is one request record for each client, which expires by itself.
     Commit(commit::Args),
-    /// Measure what simulated hosts cost, and how soon a silent one is missed.
+    /// Measure the controllers' load and detection time with simulated hosts.
     ///
-    /// Starts three controllers of its own on this machine, and ends them again; no other cluster is touched. Each host joins,
-    /// is enrolled, and sends one heartbeat a second to each controller over connections of its own. Nothing is switched
-    /// off. The simulated agents share the machine: what is measured holds while cores are left idle.
+    /// Runs three temporary controllers on this machine; no other cluster is touched. Each host joins, is enrolled, and
+    /// sends one heartbeat a second to each controller over its own connections. Nothing is powered off. The simulated
+    /// agents share this machine, so the results are valid only while it has idle cores.
     Hosts(hosts::Args),
-    /// Play the agents that `bench hosts` hands over.
+    /// Run simulated agents for `bench hosts`.
     #[command(hide = true)]
     Agents,
 }
@@ -38,14 +38,14 @@ impl Verb {
     }
 }
 
-/// Begins a line on standard error that changes, where that is a terminal.
+/// Starts a progress bar on standard error, if that is a terminal.
 fn progress(what: &'static str, steps: u64) -> ProgressBar {
     let style = ProgressStyle::with_template("{prefix} {bar:24} {msg}").expect("the template is well formed");
     let bar = ProgressBar::new(steps).with_finish(ProgressFinish::AndClear);
     bar.with_style(style.progress_chars("##-")).with_prefix(what)
 }
 
-/// Returns a time as people read it.
+/// Formats microseconds as milliseconds.
 fn millis(micros: u128) -> String {
     format!("{}.{:02} ms", micros / 1000, micros % 1000 / 10)
 }

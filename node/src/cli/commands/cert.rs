@@ -1,4 +1,4 @@
-//! `quorumfence cert`: who is let in, and with what.
+//! `quorumfence cert`: the members' certificates.
 
 mod list;
 mod revoke;
@@ -11,14 +11,14 @@ use quorumfence_proto::pb;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// List controllers, agents and people with the certificates that they showed last.
+    /// List controllers, agents and operators with the certificate that each last presented.
     List(list::Args),
-    /// Let in nobody any more who has a certificate of this member. Its name is free to join again.
+    /// Revoke all certificates of an agent or operator. The name can join again with a new token.
     Revoke(revoke::Args),
-    /// Give a member another key and certificate now. It goes on meanwhile.
+    /// Renew a member's key and certificate now, without a restart.
     Rotate(rotate::Args),
 }
 
@@ -36,7 +36,7 @@ fn member(text: &str) -> Result<Peer, String> {
     text.parse().map_err(|error: quorumfence_node_pki::identity::Error| error.to_string())
 }
 
-/// Ends what a member has, and returns the entry that did it.
+/// Revokes a member's certificates or requests their renewal, and returns the log index.
 async fn end(client: &mut Client, of: &Peer, end: pb::CertificatesEnd, mutation: pb::Mutation) -> Result<u64, Failure> {
     let of = quorumfence_machine::Actor::from(of.clone());
     let request = pb::CertificateEndRequest { mutation: Some(mutation), of: Some(of.into()), end: end.into() };

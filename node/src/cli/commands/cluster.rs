@@ -14,28 +14,29 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Found a cluster: its authority, its first controller and an operator.
+    /// Create a cluster: its CA, its first controller and its first operator.
     Init(init::Args),
     /// Show each controller's term, lag, lease and health.
     ///
-    /// Every controller is asked for itself, so this answers without a quorum too. Only the leader has a lease.
+    /// Each controller is asked directly, so this works without a quorum. Only the leader has a lease.
     Status(status::Args),
-    /// Save everything that the cluster knows to a file. No key is in it in clear; keep it like one all the same.
+    /// Save the cluster's state to a file, or verify such a file.
     ///
-    /// Passwords of fencing devices and definitions of instances are sealed in it, and cluster.key opens them.
+    /// BMC passwords and instance definitions in it are encrypted with cluster.key. It has no unencrypted key, but keep
+    /// it private. A restore also needs a saved copy of a controller's data directory.
     Backup(backup::Args),
-    /// Use what a new release brings, once every controller runs it.
+    /// Enable a new release's features, once every controller runs it.
     ///
-    /// Install the release on one controller after the other first. Until this command an older one can take its place again.
+    /// First install the release on one controller at a time. After this command you cannot downgrade.
     Upgrade(upgrade::Args),
-    /// Begin the cluster again from a backup, when every controller is lost.
+    /// Restore the cluster from a backup, after losing all controllers.
     Restore(restore::Args),
-    /// Go on with the one controller that is left, when the others are lost for ever.
+    /// Rebuild the cluster from one surviving controller, after losing the quorum permanently.
     ///
-    /// Its store is read and kept. What the others knew and this one did not is lost.
+    /// The controller must be stopped. Its old store is kept. Changes that only the other controllers had are lost.
     Recover(recover::Args),
 }
 

@@ -9,7 +9,7 @@ use super::super::Cli;
 /// Arguments of `completions`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The shell that is to complete commands.
+    /// The shell to generate the script for.
     #[arg(value_enum)]
     shell: Shell,
 }

@@ -1,4 +1,4 @@
-//! `quorumfence config`: what a node's configuration says.
+//! `quorumfence config`: a node's configuration files.
 
 mod diff;
 mod schema;
@@ -14,14 +14,14 @@ use serde::Serialize;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Check a configuration as the node would at its start, and change nothing.
+    /// Check a configuration without starting the node.
     Validate(validate::Args),
-    /// Show what is in force, defaults included, and where each value comes from.
+    /// Show the effective values, defaults included, and where each comes from.
     Show(show::Args),
-    /// Show in which keys two configurations differ, defaults included.
+    /// Show the differences between two configurations, defaults included.
     Diff(diff::Args),
     /// Print the keys and their types as a JSON Schema, for editors.
     Schema(schema::Args),
@@ -38,7 +38,7 @@ impl Verb {
     }
 }
 
-/// A configuration that is accepted.
+/// A configuration that has been loaded and checked.
 struct Accepted {
     node: &'static str,
     values: toml::Table,
@@ -46,7 +46,7 @@ struct Accepted {
     openstack: Option<OpenStack>,
 }
 
-/// Reads a configuration. Only an agent's names a host, so nobody has to say whose it is.
+/// Loads a configuration. It is an agent's if it has the key `host`.
 fn accepted(path: &Path) -> Result<Accepted, Failure> {
     let refused = |error: Error| Failure::of(Exit::Usage, &error);
     let text = std::fs::read_to_string(path).map_err(|source| refused(Error::Read { path: path.into(), source }))?;

@@ -1,4 +1,4 @@
-//! `quorumfence controller`: the nodes that decide.
+//! `quorumfence controller`: the controller daemon.
 
 mod join;
 mod run;
@@ -11,10 +11,10 @@ use serde::Serialize;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Run this controller until it is told to stop.
+    /// Run this controller in the foreground.
     Run(run::Args),
     /// Join this machine to a cluster as a controller.
     Join(join::Args),
@@ -29,7 +29,7 @@ impl Verb {
     }
 }
 
-/// Refuses a place where a node's configuration could not be written in the end, before a token is used up for it.
+/// Checks that the configuration can be written, before a join token is spent.
 pub(super) fn check_config_place(path: &Path, data_dir: &Path) -> Result<(), Failure> {
     if path.exists() {
         let message = format!(
@@ -51,7 +51,7 @@ pub(super) fn check_config_place(path: &Path, data_dir: &Path) -> Result<(), Fai
     }
 }
 
-/// Writes a node's configuration where no file is.
+/// Writes a node's configuration. Never overwrites a file.
 pub(super) fn write_config<T: Serialize>(path: &Path, config: &T) -> Result<(), Failure> {
     let text = toml::to_string(config).expect("configurations have texts and lists, which TOML has too");
     let written = || -> std::io::Result<()> {

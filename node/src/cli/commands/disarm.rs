@@ -15,10 +15,10 @@ use crate::cli::request_id::Once;
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Why; it stands in the history with your name.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
-    /// Let the cluster arm itself again after so long, such as 2h. It may be later when the leader changes, and is never sooner.
+    /// Re-arm automatically after this time, such as 2h. A change of leader can delay that, but never hastens it.
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse)]
     lasts: Option<Duration>,
     #[command(flatten)]

@@ -1,6 +1,6 @@
-//! `quorumfence doctor`: whether it is safe to let the cluster fence, found out before anything depends on it.
+//! `quorumfence doctor`: checks whether it is safe to let the cluster fence.
 //!
-//! [`look`] asks every controller what it sees; the checks are pure. Nothing here switches anything.
+//! [`collect`] gathers every controller's observations; the checks are pure. Nothing here switches power.
 
 mod capacity;
 mod clocks;
@@ -35,7 +35,7 @@ use self::grouping::{Likeness, grouped};
 use super::super::Globals;
 use super::super::listing::Look;
 
-/// Rows of a table of hosts, unless it is wide. With more hosts than this, those that are well are left out.
+/// Rows of a table of hosts, unless it is wide. With more hosts than this, healthy ones are left out.
 const HOSTS_SHOWN: usize = 20;
 
 /// Arguments of `doctor`.
@@ -48,16 +48,16 @@ pub struct Args {
     look: Look,
 }
 
-/// What else can be examined.
+/// Subcommands of `doctor`.
 #[derive(Debug, clap::Subcommand)]
 enum Subject {
-    /// Tell whether OpenStack would do what controllers ask of it when a host is dead, and which servers would stay there. Changes
-    /// nothing.
+    /// Check that OpenStack permits the calls that a recovery needs, and list the servers that would not be evacuated.
+    /// Changes nothing.
     #[command(name = "openstack")]
     OpenStack(openstack::Args),
 }
 
-/// How an examination learns whether fencing devices work.
+/// How the doctor learns whether fencing devices work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Devices {
     /// It logs in to those that look doubtful. Each that does not answer costs its deadline.
@@ -66,7 +66,7 @@ pub(super) enum Devices {
     LastReadings,
 }
 
-/// Everything that the checks judge.
+/// The input of all checks.
 struct Patient {
     settings: Settings,
     version: Version,
@@ -83,11 +83,11 @@ struct Patient {
     host_problems: BTreeMap<HostId, Vec<HostProblemView>>,
     /// What each controller sees, or why it cannot be asked.
     sights: BTreeMap<ControllerId, Result<Sight, String>>,
-    /// What the fencing devices of doubtful hosts said when they were asked for this.
+    /// Fresh readings from the fencing devices of doubtful hosts.
     tests: BTreeMap<HostId, Readings>,
 }
 
-/// A controller that votes or listens.
+/// A voter or learner.
 struct Member {
     id: ControllerId,
     address: String,
@@ -110,7 +110,7 @@ struct Sight {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Clock {
     ahead: i64,
-    /// It may be so much more or less.
+    /// The error bound, in both directions.
     doubt: u64,
 }
 
@@ -119,11 +119,11 @@ struct Glance {
     heartbeat_age: Option<Millis>,
     readings: Option<Readings>,
     probes: Vec<pb::ProbeReading>,
-    /// Guests that take part and start by themselves when the host boots.
+    /// Protected guests that libvirt starts when the host boots.
     autostarts: u32,
 }
 
-/// What the fencing devices of a host said.
+/// Power readings from a host's fencing devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Readings {
     /// Whether every device of some level answered.
@@ -136,18 +136,18 @@ struct Readings {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
 enum Grade {
-    /// It works, and not as well as one might believe.
+    /// Protection is weaker than the operator may expect.
     Warning,
-    /// It has to go first.
+    /// It must be fixed before arming.
     Stop,
 }
 
-/// Something that is not as it should be.
+/// A problem that a check found.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Finding {
     grade: Grade,
-    /// What is so.
+    /// The observed fact.
     what: String,
     /// What it means.
     meaning: String,
@@ -157,17 +157,17 @@ struct Finding {
     likeness: Option<Likeness>,
 }
 
-/// One subject, looked at.
+/// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Check {
     name: &'static str,
-    /// What was seen.
+    /// A one-line summary.
     seen: String,
     findings: Vec<Finding>,
 }
 
-/// What the doctor says.
+/// The doctor's report.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Diagnosis {
@@ -179,16 +179,17 @@ pub(super) struct Diagnosis {
     guests: Vec<TargetsView>,
 }
 
-/// Whom a controller reaches.
+/// One controller's connectivity to the others.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ControllerRow {
     controller: ControllerId,
-    /// After how many milliseconds each other one answers it; null where it does not. Empty where it could not be asked.
+    /// After how many milliseconds each other one answers it; null where it does not. Empty where it could not be
+    /// asked.
     reaches_ms: BTreeMap<ControllerId, Option<u64>>,
 }
 
-/// Who hears an enrolled host's agent and reaches its fencing devices.
+/// Which controllers receive an enrolled host's heartbeats and reach its fencing devices.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct HostRow {
@@ -200,9 +201,9 @@ struct HostRow {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Seen {
-    /// Null where it hears nothing.
+    /// Null without a heartbeat.
     heartbeat_age_ms: Option<u64>,
-    /// Null where it has not looked yet.
+    /// Null before the first reading.
     can_fence: Option<bool>,
     #[serde(skip)]
     is_heard: bool,
@@ -232,7 +233,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
 }
 
-/// Asks every controller what it sees, and judges it.
+/// Collects every controller's observations and runs the checks.
 pub(super) async fn examine(client: &mut Client, devices: Devices) -> Result<Diagnosis, Failure> {
     Ok(Diagnosis::of(&look::look(client, devices).await?))
 }
@@ -293,7 +294,7 @@ impl Diagnosis {
         }
     }
 
-    /// Returns what has to go before the cluster is armed.
+    /// Returns the findings that block arming.
     pub(super) fn stops(&self) -> Vec<String> {
         grouped(self.findings(Grade::Stop)).into_iter().map(|finding| finding.what).collect()
     }
@@ -341,7 +342,7 @@ impl Diagnosis {
         table(&names, self.controllers.iter().map(row).collect(), "No controller is known.")
     }
 
-    /// Returns which controller hears which host, and reaches its fencing devices.
+    /// Returns the table of each host's heartbeat age and fencing readiness at each controller.
     fn hearing(&self, format: Format) -> String {
         let all = format == Format::Wide || self.hosts.len() <= HOSTS_SHOWN;
         let row = |row: &HostRow| {

@@ -6,10 +6,10 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// List the events, and follow them.
+    /// List past events, or follow new ones.
     List(list::Args),
 }
 

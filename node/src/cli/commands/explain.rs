@@ -1,4 +1,4 @@
-//! `quorumfence explain`: why.
+//! `quorumfence explain`: the state, votes and events behind a decision.
 
 mod host;
 mod instance;
@@ -18,12 +18,12 @@ use serde::Serialize;
 use super::super::Globals;
 use super::super::listing::Look;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Tell why a host is where it is
+    /// Explain a host's state, with its votes, fences and events.
     Host(host::Args),
-    /// Tell why an instance is where it is.
+    /// Explain an instance's state and placement, with its events.
     Instance(instance::Args),
 }
 

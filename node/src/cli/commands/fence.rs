@@ -1,4 +1,4 @@
-//! `quorumfence fence`: power, tested and cut.
+//! `quorumfence fence`: testing devices, and listing or cancelling fences.
 
 mod cancel;
 mod status;
@@ -8,7 +8,7 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Log in to a host's fencing devices and read the power. Switches nothing.

@@ -1,4 +1,4 @@
-//! `quorumfence host`: the machines that are looked after.
+//! `quorumfence host`: hypervisor hosts.
 
 mod confirm_dead;
 mod credentials;
@@ -28,27 +28,27 @@ use tokio::time::{Instant, sleep};
 
 use super::super::Globals;
 
-/// Pause between two looks at a host that is waited for.
+/// Interval between polls while waiting for a host.
 const LOOK_PAUSE: Duration = Duration::from_millis(300);
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Give a host its segment, addresses and fencing devices.
     Enrol(enrol::Args),
     /// Change a host's segment or probes, remove its BMCs, or end its quarantine.
     Set(set::Args),
-    /// Change the account by which a host's BMC is logged in to.
+    /// Change the user or password for a host's BMC.
     Credentials(credentials::Args),
     /// List the hosts.
     List(list::Args),
-    /// Show all that is known of one host.
+    /// Show a host's state, votes and instances.
     Show(show::Args),
     /// Put a host into maintenance, where it is not fenced automatically, or take it out.
     Maintenance(maintenance::Args),
     /// Live-migrate a host's protected guests away, copying local disks, then put it into maintenance.
     Drain(drain::Args),
-    /// Keep a host free for the instances of one that dies, or end that.
+    /// Reserve a host as a spare for recoveries, or end the reservation.
     Reserve(reserve::Args),
     /// Power a host off now, prove it, and recover its instances.
     Fence(fence::Args),
@@ -57,7 +57,7 @@ pub enum Verb {
     Power(power::Verb),
     /// Confirm that a silent host is dead, so that its instances start elsewhere.
     ConfirmDead(confirm_dead::Args),
-    /// Take a host out of its segment: nobody watches it until it is enrolled again.
+    /// Take a host out of its segment. It is not monitored or fenced until it is enrolled again.
     Release(release::Args),
     /// Delete a host from the cluster, and revoke its agent's certificates.
     Remove(remove::Args),

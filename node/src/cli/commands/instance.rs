@@ -1,4 +1,4 @@
-//! `quorumfence instance`: what runs on the hosts.
+//! `quorumfence instance`: libvirt guests and Nova servers.
 
 mod explain;
 mod export;
@@ -17,24 +17,24 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// List the instances.
     List(list::Args),
-    /// Tell what would become of a server of Nova or a libvirt guest if its host died.
+    /// Show what would happen to a Nova server or a libvirt guest if its host died.
     Explain(explain::Args),
     /// Show one instance, and the hosts on which it could be recovered.
     Show(show::Args),
     /// Start a libvirt guest on its host, or on another one if that is fenced.
     Start(start::Args),
-    /// Shut a libvirt guest down. It stays down, also if its host dies.
+    /// Shut a libvirt guest down. It stays down, even if its host dies.
     Stop(stop::Args),
     /// Change the protection of a libvirt guest, in its live and its persistent metadata.
     Set(set::Args),
     /// Print the definition with which a libvirt guest would be recovered, with its passwords.
     Export(export::Args),
-    /// Remove a libvirt guest that no host has from the cluster's registry.
+    /// Remove a libvirt guest from the cluster's registry, once no host has it.
     Forget(forget::Args),
 }
 

@@ -1,4 +1,4 @@
-//! `quorumfence leader`: who leads the controllers.
+//! `quorumfence leader`: Raft leadership.
 
 mod transfer;
 
@@ -6,10 +6,10 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Let another controller lead, such as before this one's machine is serviced.
+    /// Make another controller the leader, for example before servicing the current one.
     Transfer(transfer::Args),
 }
 

@@ -15,7 +15,7 @@ use crate::cli::dry_run::{DryRun, foresee};
 use crate::cli::listing::LookAtList;
 use crate::cli::request_id::Once;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Create a location.
@@ -58,7 +58,7 @@ pub struct ValueArgs {
 /// Arguments of `location list`.
 #[derive(Debug, clap::Args)]
 pub struct ListArgs {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]

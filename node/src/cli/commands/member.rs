@@ -1,4 +1,4 @@
-//! `quorumfence member`: the controllers that decide.
+//! `quorumfence member`: Raft membership.
 
 mod add;
 mod demote;
@@ -13,20 +13,20 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// List the controllers.
     List(list::Args),
-    /// Make a joined controller a learner, which follows the log.
+    /// Add a joined controller as a learner, which replicates the log but does not vote.
     Add(add::Args),
     /// Make a learner a voter.
     Promote(promote::Args),
     /// Make a voter a learner.
     Demote(demote::Args),
-    /// Take a learner out of the cluster, or with --demote a voter. Its id is never given again.
+    /// Remove a learner, or with --demote a voter. Its id is never reused.
     Remove(remove::Args),
-    /// Let a controller that joined take the place of another, dead or alive.
+    /// Replace a controller, running or dead, with one that has joined.
     Replace(replace::Args),
 }
 

@@ -1,4 +1,4 @@
-//! `quorumfence openstack`: what a cloud has to know of controllers.
+//! `quorumfence openstack`: the controllers' access to a cloud.
 
 mod bootstrap_credential;
 
@@ -9,10 +9,10 @@ use quorumfence_node_server::config::{Controller, OpenStack};
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Make a credential for controllers, which Nova takes only on the paths that they call.
+    /// Create an application credential that is limited to the Nova calls that controllers make.
     BootstrapCredential(bootstrap_credential::Args),
 }
 

@@ -1,4 +1,4 @@
-//! `quorumfence operator`: people who have a certificate.
+//! `quorumfence operator`: operators' certificates and context files.
 
 mod issue;
 mod join;
@@ -11,12 +11,12 @@ use serde::Serialize;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Join as a person who operates the cluster, or only looks at it.
+    /// Join as an operator or a read-only user with a join token, and write your context file.
     Join(join::Args),
-    /// Make an operator on a controller's own machine, when nobody else can let you in.
+    /// Issue an operator's context file on a controller's machine, when no join token can be created.
     Issue(issue::Args),
 }
 
@@ -54,7 +54,7 @@ fn welcome(people: &[Person]) -> String {
     people.iter().map(words).collect()
 }
 
-/// Refuses to write over a context, before anything is used up for another one.
+/// Refuses to overwrite a context, before a join token is spent.
 fn refuse_existing(context: &Path) -> Result<(), Failure> {
     if !context.exists() {
         return Ok(());

@@ -1,4 +1,4 @@
-//! What the commands for segments and locations share: the values that can be inherited, and sending a change.
+//! Policy options that segments and locations share, and sending a change of them.
 
 use quorumfence_machine::{Inheritable, PolicyChange};
 use quorumfence_node_client::client::Client;

@@ -15,7 +15,7 @@ pub(super) use values::{fields, wait};
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Create a segment.

@@ -1,4 +1,4 @@
-//! `quorumfence settings`: the cluster's policy.
+//! `quorumfence settings`: cluster-wide timings and limits.
 
 mod apply;
 mod export;
@@ -10,16 +10,16 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Show the settings in force.
+    /// Show the current settings.
     Show(show::Args),
-    /// Change settings.
+    /// Change settings. For those without an option, use export and apply.
     Set(set::Args),
-    /// Print the settings in force as a file to change and to apply.
+    /// Print the current settings as a file to edit and apply.
     Export(export::Args),
-    /// Put a file's settings in force, unless somebody changed them since it was exported.
+    /// Apply a settings file. Refused if the settings have changed since it was exported.
     Apply(apply::Args),
 }
 

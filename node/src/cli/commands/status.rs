@@ -25,11 +25,11 @@ const PROBLEMS_SHOWN: usize = 10;
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
-    /// Exit with code 4 if something needs a person. Planned stops, maintenance, a disarmed cluster and segments that are off do not
-    /// count by themselves.
+    /// Exit with code 4 if something needs a person. Planned stops, maintenance, a disarmed cluster and segments that
+    /// are off do not count by themselves.
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]
@@ -118,7 +118,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Returns what whoever answers says of the cluster.
+/// Returns the status from any controller that answers.
 pub(super) async fn glance(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
     let request = pb::ReadRequest { local };
     client.read(request, |mut client, request| async move { client.status(request).await }).await
@@ -138,7 +138,7 @@ fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
 pub(super) async fn asked(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
     let mut reply = glance(client, local).await?;
     if !local {
-        // Any controller knows the rest, and only the leader how far the others are.
+        // Only the leader knows the replication progress of the others.
         reply.members = listed(client, false).await?;
     }
     let peers: Vec<pb::Peer> = reply.members.iter().filter_map(|member| member.peer.clone()).collect();

@@ -1,4 +1,4 @@
-//! `quorumfence store`: a controller's files, while it does not run.
+//! `quorumfence store`: offline access to a stopped controller's database.
 
 mod compact;
 mod inspect;
@@ -17,14 +17,14 @@ use self::view::StoreView;
 use super::super::Globals;
 use crate::cli::paths;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Read everything that a stopped controller stored, and tell what is damaged.
+    /// Check a stopped controller's database and snapshots for damage.
     Verify(verify::Args),
-    /// Show what a stopped controller stored.
+    /// Show a stopped controller's vote, log, members and snapshots.
     Inspect(inspect::Args),
-    /// Write a stopped controller's database anew, without what was overwritten or deleted.
+    /// Compact a stopped controller's database, to free the space of deleted data.
     Compact(compact::Args),
 }
 
@@ -38,15 +38,15 @@ impl Verb {
     }
 }
 
-/// Which controller's files.
+/// The option that selects a controller's store.
 #[derive(Debug, clap::Args)]
 pub(super) struct Whose {
-    /// Where the controller keeps its identity and database.
+    /// The directory with the controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     pub(super) data_dir: PathBuf,
 }
 
-/// A controller's files, and who it is.
+/// A controller's store and identity.
 pub(super) struct Files {
     pub(super) place: Place,
     pub(super) identity: Identity,
@@ -73,7 +73,7 @@ impl Files {
         StoreView::new(&self.description, survey)
     }
 
-    /// Tells why a controller's files were not read or written, and what to do.
+    /// Explains why a controller's files could not be read or written, and what to do.
     pub(super) fn failure(&self, error: &Error) -> Failure {
         let (me, place) = (self.description.controller, self.place.database.display());
         match error {

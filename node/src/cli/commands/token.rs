@@ -1,4 +1,4 @@
-//! `quorumfence token`: who may join.
+//! `quorumfence token`: join tokens.
 
 mod create;
 mod list;
@@ -8,14 +8,14 @@ use quorumfence_node_client::Failure;
 
 use super::super::Globals;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Create a join token and print it once.
     Create(create::Args),
-    /// List the join tokens that are kept, without their secrets.
+    /// List the join tokens, without their secrets.
     List(list::Args),
-    /// End a join token before its time. Who joined with it stays.
+    /// Revoke a join token. Members that already joined with it are not affected.
     Revoke(revoke::Args),
 }
 

@@ -15,7 +15,7 @@ fn record(sequence: u64, reason: &str) -> EventRecord {
     }
 }
 
-/// What a controller tells of these events.
+/// Chains these events as a controller does.
 fn told(events: impl IntoIterator<Item = EventRecord>) -> Vec<Audited> {
     let mut previous = Link::default();
     let chained = events.into_iter().map(|record| {
@@ -123,7 +123,7 @@ fn the_first_entry_that_was_changed_removed_or_inserted_is_told() {
     check(|lines| drop(lines.drain(..3)), None);
 }
 
-/// Somebody careful makes all links anew: the file fits itself, and only the controllers know better.
+/// With all links recomputed the file is consistent, and only a comparison with the controllers finds the edit.
 #[test]
 fn a_history_that_was_written_anew_is_found_by_comparison() {
     let trusted = chain(history());
@@ -170,7 +170,7 @@ fn most_controllers_are_believed_and_one_alone_is_not() {
     assert_eq!(told_by_most(&[&forged, &honest, &behind]), Some((&honest, 2)));
     assert_eq!(told_by_most(&[&honest]), Some((&honest, 1)));
     assert_eq!(told_by_most(&[&forged, &honest]).map(|(_, tellers)| tellers), Some(1));
-    // So far behind that it has no event in common with the others, it tells nothing about them.
+    // A trail that has no event in common with the others is no evidence about them.
     let mut late = Chain::default();
     for event in told(history()).split_off(5) {
         late.push(event).expect("it follows");

@@ -19,7 +19,7 @@ const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hoo
 /// libvirt's largest message. A definition that is cut here does not parse.
 const INPUT_BYTES_MAX: u64 = 32 << 20;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Write the hook scripts. The package has them for an agent in the default directory.
@@ -31,7 +31,7 @@ pub enum Verb {
         #[arg(long, value_name = "DIRECTORY", default_value = "/etc/libvirt/hooks")]
         hooks_dir: PathBuf,
     },
-    /// Let the next start of a guest on this host through. Needs neither the agent nor a quorum.
+    /// Allow one start of a guest on this host, overriding the guard. Needs neither the agent nor a quorum.
     Allow {
         /// The guest's name or UUID. Make sure that it runs nowhere else: a second copy corrupts its disks.
         guest: String,

@@ -24,7 +24,7 @@ pub struct Args {
     /// This host's name in the cluster. It is fixed in the agent's certificate.
     #[arg(long, value_name = "NAME")]
     host: HostId,
-    /// Where this agent keeps its identity.
+    /// The directory for this agent's certificate, key and state.
     #[arg(long, value_name = "DIR", default_value = paths::AGENT_DIRECTORY)]
     data_dir: PathBuf,
     /// The hypervisor's connection URI.
@@ -33,10 +33,10 @@ pub struct Args {
     /// Where to write the configuration [default: DIR/agent.toml].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Give the agent in DIR another certificate, because its old one ended or was revoked. All else stays as it is.
+    /// Get a new certificate for the agent in DIR, after its old one expired or was revoked. Keeps its state.
     #[arg(long, conflicts_with_all = ["config", "hypervisor"])]
     again: bool,
-    /// With --again: the cluster has another id, because it was restored with --new-cluster.
+    /// With --again: accept a different cluster id, after a restore with --new-cluster.
     #[arg(long, requires = "again")]
     new_cluster: bool,
 }
@@ -85,7 +85,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &[joined], |joined| joined.iter().map(next_steps).collect())
 }
 
-/// Keeps what the agent refused in this boot: one that forgot it could start what runs elsewhere by then.
+/// Keeps the starts that the agent refused in this boot. Without them it could start a guest that now runs elsewhere.
 async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let directory = AgentDirectory::open(&args.data_dir).map_err(|error| failed(&error))?;

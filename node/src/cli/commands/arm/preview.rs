@@ -1,4 +1,4 @@
-//! What `arm` shows before it acts: the doctor's findings, and what arming sets off.
+//! Preview of `arm`: the doctor's findings, and the actions that arming triggers.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use quorumfence_node_client::view::problem::named;
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-/// The actions of [`pb::ArmEffect`], gravest first, with their words.
+/// The actions of [`pb::ArmEffect`], most severe first, with their labels.
 const ACTIONS: [(&str, &str); 5] = [
     ("power_off", "POWER OFF"),
     ("recover", "recover, without a power-off,"),
@@ -19,7 +19,7 @@ const ACTIONS: [(&str, &str); 5] = [
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Preview {
-    /// The doctor's findings that stand against arming.
+    /// The doctor's findings that block arming.
     pub(super) objections: Vec<String>,
     /// The number of its other findings.
     pub(super) warnings: usize,

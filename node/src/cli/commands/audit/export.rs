@@ -19,7 +19,7 @@ use super::next;
 /// Arguments of `audit export`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The file to write or to go on with; standard output without it.
+    /// The file to create or append to [default: standard output].
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 }
@@ -29,7 +29,7 @@ pub struct Args {
 struct ExportView {
     file: PathBuf,
     written: u64,
-    /// The last event in the file; absent while nothing ever happened.
+    /// The last event in the file; absent if there is none.
     last: Option<u64>,
     link: Option<String>,
 }
@@ -63,7 +63,7 @@ async fn print(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Opens the file for this process alone, and reads what stands in it.
+/// Opens and locks the file, and reads its events.
 fn open(path: &Path) -> Result<(File, Exported), Failure> {
     let failed = |what: &str, error: &io::Error| {
         Failure::new(Exit::Failed, format!("cannot {what} {}", path.display())).because(Some(error))
@@ -90,7 +90,7 @@ fn open(path: &Path) -> Result<(File, Exported), Failure> {
     Ok((file, exported))
 }
 
-/// Appends what happened since, durably, once the controllers have told the file's last event as it stands there.
+/// Appends and syncs the new events, once the controllers have confirmed the file's last event.
 async fn go_on(client: &mut Client, path: &Path, file: &mut File, exported: &mut Exported) -> Result<u64, Failure> {
     let failed =
         |error: io::Error| Failure::new(Exit::Failed, format!("cannot write {}", path.display())).because(Some(&error));
@@ -123,7 +123,7 @@ async fn told(client: &mut Client, from: u64) -> Result<Streaming<pb::AuditedEve
     client.read(request, |mut client, request| async move { client.audit_list(request).await }).await
 }
 
-/// Tells why what the controllers say cannot follow the file.
+/// Explains why the controllers' events cannot be appended to the file.
 fn refused(path: &Path, last: u64, flaw: &Flaw) -> Failure {
     let Flaw::Removed { last: gone, .. } = flaw else { return strange(path).because(Some(flaw)) };
     let message = format!(

@@ -21,12 +21,12 @@ pub struct Args {
     /// A file that 'audit export' wrote.
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Ask no controller: only show that the lines of FILE fit each other.
+    /// Check only the hash chain within FILE, without contacting a controller.
     #[arg(long, requires = "file")]
     offline: bool,
 }
 
-/// What somebody tells, or why not.
+/// The name of a file or controller, with its trail or the failure to get it.
 type Told = (String, Result<Chain, Failure>);
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
@@ -46,7 +46,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     verdict(&views)
 }
 
-/// Returns what a file holds, unless it is not as it was exported.
+/// Reads an exported file, and fails if it was modified.
 fn read(path: &Path) -> Result<Chain, Failure> {
     let place = path.display();
     let read = File::open(path).and_then(|file| trail::read(BufReader::new(file)));
@@ -81,7 +81,7 @@ async fn ask(client: &mut Client, id: ControllerId) -> Result<Chain, Failure> {
     Ok(chain)
 }
 
-/// Holds everybody against what most controllers tell; a file alone against nothing.
+/// Compares each trail with the majority's. Without controllers, a file is only checked for consistency.
 fn judge(file: Option<&Told>, controllers: &[Told]) -> Vec<TrailView> {
     let chains: Vec<&Chain> = controllers.iter().filter_map(|(_, told)| told.as_ref().ok()).collect();
     let trusted = trail::told_by_most(&chains);
@@ -98,7 +98,7 @@ fn judge(file: Option<&Told>, controllers: &[Told]) -> Vec<TrailView> {
     file.into_iter().chain(controllers).map(view).collect()
 }
 
-/// Tells why the command does not end well. What is wrong comes before what is only unknown.
+/// Turns the findings into the command's result. A mismatch takes precedence over a missing answer.
 fn verdict(views: &[TrailView]) -> Result<(), Failure> {
     let wrong = |view: &&TrailView| matches!(view.finding, Finding::Differs | Finding::Apart);
     if let Some(view) = views.iter().find(wrong) {

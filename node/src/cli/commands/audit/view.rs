@@ -1,4 +1,4 @@
-//! What became of comparing audit trails.
+//! Output of `audit verify`.
 
 use quorumfence_node_client::output::{Printed, table};
 use quorumfence_node_client::view::{dash, instant};
@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::cli::trail::{Chain, Comparison};
 
-/// What one file or controller tells, and what it is worth.
+/// The trail of one file or controller, and the result of checking it.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(in crate::cli) struct TrailView {
@@ -16,7 +16,7 @@ pub(in crate::cli) struct TrailView {
     last: Option<u64>,
     /// When the last event happened, by its proposer's clock; changes of the voters have none.
     until: Option<String>,
-    /// What vouches for everything up to the last event.
+    /// The hash that covers everything up to the last event.
     link: Option<String>,
     pub(in crate::cli) finding: Finding,
     pub(in crate::cli) message: String,
@@ -26,21 +26,21 @@ pub(in crate::cli) struct TrailView {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(in crate::cli) enum Finding {
-    /// It is what most controllers tell.
+    /// It matches the majority's trail.
     Equal,
-    /// Nobody who answers tells it otherwise, and too few answer.
+    /// No controller contradicts it, but too few answered.
     Unconfirmed,
-    /// It fits itself, and was held against nothing.
+    /// It is consistent, and was not compared with a controller's.
     Whole,
-    /// It tells the past otherwise.
+    /// It differs from the trusted trail.
     Differs,
     /// It has no event in common with the others.
     Apart,
-    /// It told nothing.
+    /// It could not be read.
     Silent,
 }
 
-/// How many controllers tell the trail that the others are held against.
+/// How many controllers have the trusted trail.
 #[derive(Debug, Clone, Copy)]
 pub(in crate::cli) struct Weight {
     pub(in crate::cli) tellers: usize,
@@ -67,7 +67,7 @@ impl TrailView {
     }
 }
 
-/// Returns what a comparison with the trail that most controllers tell means.
+/// Describes the result of a comparison with the trusted trail.
 pub(in crate::cli) fn found(comparison: &Comparison, Weight { tellers, voters }: Weight) -> (Finding, String) {
     let is_majority = tellers * 2 > voters;
     let than = if is_majority { "" } else { ", or the others are wrong: no majority tells one past" };

@@ -16,10 +16,10 @@ use crate::cli::request_id::Once;
 /// Arguments of `authority rotate`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The certificate of an authority of your own, in PEM form, which signs for nothing else; without it the cluster makes one.
+    /// Your own CA certificate (PEM), used for this cluster only. By default the cluster generates one.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
-    /// Its key, in PEM form. Every controller gets it.
+    /// The CA's private key (PEM). Every controller keeps a copy.
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
     #[command(flatten)]

@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// Arguments of `bench commit`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How many clients ask at once; one measurement for each number.
+    /// Number of concurrent clients; one measurement for each number.
     #[arg(long, value_name = "COUNT", value_delimiter = ',', default_value = "1,16,64,256")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=256))]
     clients: Vec<u16>,

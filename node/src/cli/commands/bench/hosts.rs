@@ -14,23 +14,23 @@ use super::{millis, progress};
 /// Arguments of `bench hosts`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// How many hosts there are.
+    /// Number of simulated hosts.
     #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=20_000))]
     hosts: u32,
-    /// How many instances run on all of them together [default: two on each].
+    /// Total number of instances [default: two on each host].
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(0..=200_000))]
     instances: Option<u32>,
-    /// How long the controllers are watched while all hosts speak.
+    /// How long to measure the controllers while all hosts send heartbeats.
     #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "30s")]
     lasts: Duration,
-    /// After that, stop all controllers for this time: from 4s on, all agents hang up and call again.
+    /// Then pause all controllers for this long. At 4s or more, all agents reconnect.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     pause: Option<Duration>,
     /// How many hosts fall silent at once, as a number or a share; one measurement for each.
     #[arg(long, value_name = "COUNT|PERCENT%", value_delimiter = ',', default_value = "1,10%,30%")]
     lose: Vec<Share>,
-    /// Give each host a BMC that does not answer, arm the cluster, and tell how many fences the brakes let through. The
-    /// controllers are then watched once more. Needs OpenIPMI's simulator.
+    /// Give each host a BMC that does not answer, arm the cluster, and report how many fences the safety limits allow.
+    /// Then measure the controllers again. Needs OpenIPMI's simulator.
     #[arg(long)]
     armed: bool,
 }
@@ -56,7 +56,7 @@ impl FromStr for Share {
 }
 
 impl Share {
-    /// Returns how many of so many hosts these are, one at least.
+    /// Returns the share of `hosts`, at least one.
     fn of(self, hosts: u32) -> u32 {
         match self {
             Self::Hosts(count) => count,
@@ -78,9 +78,9 @@ struct Measured {
     silenced: Vec<Silenced>,
     /// Null where the cluster was not armed.
     armed: Option<Armed>,
-    /// Hosts that spoke and were called lost all the same.
+    /// Hosts that were declared lost although they were not silenced.
     wrongly_lost: usize,
-    /// Those of them whose agent this machine had once kept from speaking.
+    /// Those of them whose heartbeats were delayed by load on this machine.
     held_up: usize,
 }
 
@@ -110,7 +110,7 @@ struct Silenced {
 struct Armed {
     fences_decided: u64,
     storm_brake_closed: bool,
-    /// What they bear while the silent hosts are lost.
+    /// The controllers' load while the silent hosts are lost.
     controllers: Vec<Controller>,
 }
 
@@ -162,7 +162,7 @@ impl Armed {
         let bar = progress("fences are decided or held", silent.into());
         fleet.fences(silent, &bar).await?;
         let controllers = fleet.bear(lasts).await?.iter().map(Into::into).collect();
-        // A brake that closed and does not hold shows only afterwards.
+        // Count again, to catch fences that were decided after the storm limit tripped.
         let fences = fleet.fences(silent, &bar).await?;
         Ok(Self { fences_decided: fences.decided, storm_brake_closed: fences.brake_is_closed, controllers })
     }

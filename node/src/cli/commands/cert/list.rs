@@ -18,14 +18,14 @@ use super::{bearer, listed};
 /// Arguments of `cert list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]
     look: LookAtList,
 }
 
-/// A member and the certificate that it showed last to the controller that answers.
+/// A member and the certificate that it last presented to the answering controller.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct CertificateView {

@@ -42,12 +42,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         typed_name(globals, &member.to_string(), &meaning)?;
     }
     let mut client = globals.client()?;
-    // For a hint only: a thief who spends this name's rate of lists must not keep off the revocation.
+    // Only for a hint: a thief who exhausts this name's rate limit for lists must not block the revocation.
     let known =
         listed(&mut client, false).await.and_then(|rows| rows.iter().map(bearer).collect::<Result<Vec<_>, _>>());
     let mutation = once.mutation(&mut client, &change, why.words()).await?;
     let at = end(&mut client, &member, pb::CertificatesEnd::Refused, mutation).await?;
-    // Not every person is in the log, so a name that nobody knows may be right.
+    // Not every operator is in the log, so an unknown name may still be right.
     let doubt = if known.ok().is_none_or(|known| known.contains(&member)) {
         ""
     } else {

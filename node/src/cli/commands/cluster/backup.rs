@@ -25,13 +25,13 @@ const BACKUP_BYTES_MAX: u64 = SNAPSHOT_BYTES_MAX + (1 << 20);
 /// Arguments of `cluster backup`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The backup's file.
+    /// The backup file.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Replace FILE when it exists.
+    /// Overwrite FILE if it exists.
     #[arg(long)]
     force: bool,
-    /// Take no backup, but check the one in FILE and tell what it holds. Asks no controller.
+    /// Check the existing backup in FILE and summarize it. Needs no controller.
     #[arg(long, conflicts_with = "force")]
     verify: bool,
 }
@@ -50,7 +50,7 @@ struct BackupView {
     members: Vec<String>,
     rows: BTreeMap<&'static str, u64>,
     digest: String,
-    /// In which ways the state contradicts itself.
+    /// The invariants that the state violates.
     flaws: Vec<String>,
 }
 
@@ -65,7 +65,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     refuse_place(&args)?;
     let bytes = fetch(&mut globals.client()?).await?;
-    // What arrived is read before it is kept: a backup that cannot be read is none.
+    // Decode it first, so that an unreadable backup is never saved.
     understood(&args.file, &bytes)?;
     let written = if args.force {
         file::replace(&args.file, &bytes, Readers::Owner)

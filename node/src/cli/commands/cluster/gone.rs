@@ -1,4 +1,4 @@
-//! Whether the controllers of before are gone for good, so that one may begin again without them.
+//! The `--dead` option: checks that the old controllers are gone before a restore or recovery.
 
 use std::time::Duration;
 
@@ -8,25 +8,25 @@ use quorumfence_raft::Peer;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// A controller that lives takes a connection in this time, also on a busy network.
+/// A running controller accepts a connection in this time, even on a busy network.
 const ANSWER_LIMIT: Duration = Duration::from_secs(3);
 
 /// Which of the old controllers are gone.
 #[derive(Debug, clap::Args)]
 pub(super) struct Dead {
-    /// An old controller that is gone for good, such as controller-2 or 2; give it once for each.
+    /// An old controller that is permanently gone, such as controller-2 or 2. Repeat it for each.
     ///
-    /// A machine that does not answer may be cut off and live. So every other controller that was a member has to be named
-    /// here, by somebody who has looked.
+    /// A controller that does not answer may only be cut off. Check the machine of every other member, and name each
+    /// one here.
     #[arg(long = "dead", value_name = "CONTROLLER")]
     named: Vec<ControllerId>,
 }
 
 impl Dead {
-    /// Refuses to go on while one of the old controllers may live: it would go on by itself.
+    /// Fails if an old controller may still be running, which would split the cluster.
     ///
-    /// Whoever takes a connection lives. Whoever does not says nothing, and neither does a refusal, which a firewall gives as
-    /// well. Only for `own`, which begins again, this machine can tell by itself: where its address is here and free.
+    /// An accepted connection proves that it runs. A timeout or a refusal proves nothing, since a firewall causes both.
+    /// Only `own` can be ruled out from here: when its address is local and not in use.
     pub(super) async fn require(&self, own: ControllerId, members: &[Peer]) -> Result<(), Failure> {
         if let Some(id) = self.named.iter().find(|id| members.iter().all(|peer| peer.id != **id)) {
             let members = listed(members.iter().map(ToString::to_string), ", ");

@@ -1,4 +1,4 @@
-//! Whom a cluster trusts that begins again: the members of before, or nobody.
+//! Trust after a restore: the cluster keeps its id and CA, or gets new ones.
 
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{
@@ -7,18 +7,18 @@ use quorumfence_machine::{
 use quorumfence_node_pki::authority;
 use quorumfence_node_pki::signer::Signer;
 
-/// Whether a cluster that begins again is the same one to its members.
+/// Whether a restored cluster keeps its identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Heritage {
-    /// They go on with the certificates that they have.
+    /// Members keep their certificates.
     SameCluster,
-    /// It has another id and another authority, and all join again.
+    /// The id and the CA are new, and all members join again.
     NewCluster,
 }
 
-/// Returns the state with the later authority of the backup's and the directory's, which were saved at different times.
+/// Returns the state with the newer CA of the backup's and the directory's, which were saved at different times.
 ///
-/// A rotation that is under way begins again `at` the first entry: nobody knows who has renewed.
+/// A CA rotation in progress restarts `at` the first entry, since it is unknown which members have renewed.
 pub(super) fn same_cluster(
     state: &State,
     signer: &Signer,
@@ -38,7 +38,7 @@ pub(super) fn same_cluster(
     Ok(State::from_records(records))
 }
 
-/// Returns the state of a cluster that no agent and no person has joined. Their names are free for them.
+/// Returns the state of a cluster that no agent or operator has joined yet. They can join under their old names.
 pub(super) fn new_cluster(state: &State, id: ClusterId) -> State {
     let mut records = state.records();
     records.retain(|record| !matches!(record, Record::Authority(_) | Record::Certificates(_)));
@@ -49,7 +49,7 @@ pub(super) fn new_cluster(state: &State, id: ClusterId) -> State {
             *agent_joined = false;
         }
     }
-    // A name that stands in the history is taken, unless its record says otherwise.
+    // A name that appears in the history is taken, unless its record says otherwise.
     let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
     records.extend(people.map(|row| Record::Certificates(Certificates::new(row.of.clone()))));
     State::from_records(records)

@@ -28,37 +28,37 @@ const FIRST: ControllerId = ControllerId(1);
 /// Arguments of `cluster init`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// What operators call the cluster.
+    /// The cluster's name.
     #[arg(long, default_value = "quorumfence")]
     name: HostId,
-    /// Where this controller keeps its identity and database.
+    /// The directory for this controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
-    /// Where this controller listens.
+    /// The address that this controller listens on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
     listen: String,
-    /// Where peers, agents and operators reach this controller.
+    /// The address at which other controllers, agents and operators reach this controller.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: String,
-    /// Timing of consensus and the first settings: "fast" detects a host whose BMC reads Off in about a second.
+    /// Raft timing and initial settings. "fast" detects a host whose BMC reads Off in about a second.
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     profile: Profile,
-    /// The first operator's name, which stands in every change that they make.
+    /// The first operator's name, recorded with every change that they make.
     #[arg(long, value_name = "NAME", default_value = "admin")]
     operator: HostId,
     /// Where to write the controller's configuration [default: DIR/controller.toml].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The certificate of an authority of your own, in PEM form; without it the cluster makes one.
+    /// Your own CA certificate (PEM). By default the cluster generates one.
     ///
-    /// It has to sign for this cluster alone: whoever else gets a certificate of it, with the name of a member, is let in as
-    /// that member. It cannot be replaced later.
+    /// Use this CA for this cluster only: any certificate that it signs with a member's name is accepted as that
+    /// member. It cannot be replaced later.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
-    /// Its private key, unencrypted in PKCS#8 form. Every controller keeps a copy.
+    /// The CA's private key (unencrypted PKCS#8). Every controller keeps a copy.
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
-    /// Let this controller use laboratory drivers, which fence nothing real.
+    /// For tests only: allow simulated drivers, which fence nothing real.
     #[arg(long)]
     laboratory: bool,
 }

@@ -49,7 +49,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     successor.confirm(&args.vouched, "what is on this controller's disk", globals).await?;
 
-    // Written aside: until it is whole, the old store stays where it is.
+    // The old store stays in place until the new one is complete.
     let store = successor.store.clone();
     let unchanged = |error: io::Error| {
         let message = format!("cannot write {}, so nothing was changed", next.display());
@@ -78,7 +78,7 @@ fn remove_rest(next: &Path) -> io::Result<()> {
     }
 }
 
-/// Keeps the old store: it is all that is left of what the cluster was.
+/// Swaps the stores. The old one is kept, as the only copy of the old cluster's data.
 fn exchange(store: &Path, kept: &Path, next: &Path) -> io::Result<()> {
     std::fs::rename(store, kept)?;
     std::fs::rename(next, store)?;

@@ -15,13 +15,13 @@ use crate::cli::paths;
 /// Arguments of `cluster restore`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The backup.
+    /// A file that 'quorumfence cluster backup' wrote.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// A saved copy of one controller's directory, without its store: who it is, and the cluster's keys.
+    /// A saved copy of one controller's data directory, with its identity and keys but without its store.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
-    /// Begin under another cluster id and another authority: no member of the old cluster is let in before it joins again.
+    /// Use a new cluster id and a new CA. Every agent and operator must join again.
     #[arg(long)]
     new_cluster: bool,
     #[command(flatten)]

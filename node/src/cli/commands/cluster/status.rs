@@ -22,7 +22,7 @@ pub struct Args {
     look: LookAtList,
 }
 
-/// What one controller says of itself, and the leader of it.
+/// One controller's status, from its own report and the leader's.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct ControllerView {
@@ -35,7 +35,7 @@ struct ControllerView {
     applied: Option<u64>,
     /// Entries of the leader's log that it lacks.
     behind: Option<u64>,
-    /// For how long it goes on leading if no quorum answers it any more.
+    /// How long it stays leader without another answer from a quorum.
     lease_left_ms: Option<u64>,
     health: &'static str,
     version: Option<String>,
@@ -84,7 +84,7 @@ async fn asked(client: &Client) -> Answers {
     client.each(|mut client| async move { Ok(client.status(request).await?.into_inner()) }).await
 }
 
-/// Returns the answer that knows most of the members: the leader's, or else the newest.
+/// Returns the best-informed reply: the leader's, or else the newest.
 fn best(answers: &Answers) -> Result<&pb::StatusReply, Failure> {
     answers.values().flatten().max_by_key(|reply| (leads(reply), reply.term, reply.applied)).ok_or_else(|| {
         let failures = answers.iter().filter_map(|(id, answer)| Some((id, answer.as_ref().err()?)));
@@ -97,7 +97,7 @@ fn best(answers: &Answers) -> Result<&pb::StatusReply, Failure> {
     })
 }
 
-/// Only a leader with a quorum tells who answers. The leader's name says less: one that is cut off keeps it.
+/// Only a leader with a quorum reports which members answer. An isolated one still names itself as leader.
 fn leads(reply: &pb::StatusReply) -> bool {
     reply.members.iter().any(|member| member.answers.is_some())
 }

@@ -1,4 +1,4 @@
-//! The controller that begins the cluster again, alone: what a restoration and a recovery have in common.
+//! Single-controller restart of a cluster, shared by `cluster restore` and `cluster recover`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -27,20 +27,20 @@ use crate::cli::dry_run::Foreseen;
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";
 
-/// Who answers for it.
+/// Options that `cluster restore` and `cluster recover` share.
 #[derive(Debug, clap::Args)]
 pub(super) struct Vouched {
-    /// Why; it stands in the history with your name.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     pub(super) reason: String,
-    /// Your name, as it stands in the history.
+    /// Your name, for the audit trail.
     #[arg(long, value_name = "NAME", default_value = "admin")]
     operator: HostId,
     #[command(flatten)]
     dead: Dead,
 }
 
-/// A controller that could begin the cluster again.
+/// The controller from which the cluster is rebuilt.
 pub(super) struct Successor {
     data_dir: PathBuf,
     /// Where its store is, or will be.
@@ -51,11 +51,11 @@ pub(super) struct Successor {
     signer: Signer,
     heritage: Heritage,
     own: Peer,
-    /// What it knows.
+    /// The state that it starts from.
     backup: Backup,
 }
 
-/// A cluster that began again.
+/// The result of a restore or recovery.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Begun {
@@ -74,7 +74,7 @@ impl Printed for Begun {
 }
 
 impl Successor {
-    /// Returns the controller of a directory; refuses one that could not start, or open a password.
+    /// Opens a controller's directory. Fails if the controller could not start from it, or decrypt passwords.
     pub(super) fn new(data_dir: &Path, backup: Backup, heritage: Heritage) -> Result<Self, Failure> {
         let unusable = |error| Failure::of(Exit::Failed, &error);
         let directory = ControllerDirectory::open(data_dir).map_err(unusable)?;
@@ -97,7 +97,7 @@ impl Successor {
         })
     }
 
-    /// Makes sure that no other controller lives, as far as anybody can, and that a person wants it. `from` says what it begins with.
+    /// Checks that the old controllers are gone, and asks for confirmation. `from` names the source of the state.
     pub(super) async fn confirm(&self, vouched: &Vouched, from: &str, globals: &Globals) -> Result<(), Failure> {
         vouched.dead.require(self.own.id, &self.backup.members.peers).await?;
         let meaning = format!(
@@ -109,7 +109,7 @@ impl Successor {
         typed_name(globals, &self.description.cluster_name, &meaning)
     }
 
-    /// Returns what beginning again would do, or why it would be refused. Writes nothing.
+    /// Returns what the restore would do, or why it would be refused. Writes nothing.
     pub(super) async fn foresee(&self, vouched: &Vouched) -> Result<Foreseen, Failure> {
         let Backup { at, members, state, .. } = &self.backup;
         let (cluster, own) = (&self.description.cluster_name, self.own.id);
@@ -130,7 +130,7 @@ impl Successor {
         Ok(Foreseen { events, next: Vec::new() })
     }
 
-    /// Writes its store. `words` stand in the history.
+    /// Writes the new store, and records `reason` in the history.
     #[expect(clippy::disallowed_methods, reason = "a cluster is restored once, by hand")]
     pub(super) async fn begin(mut self, place: &Place, vouched: &Vouched, words: String) -> Result<Begun, Failure> {
         let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
@@ -148,7 +148,7 @@ impl Successor {
         let restored = offline::restore(place, &self.backup, &restoration).await;
         let beginning = restored.map_err(|error| failed(&error))?;
         controller::has_opened(&self.data_dir).map_err(|error| failed(&error))?;
-        // Last: until the directory is that of the store's cluster, no controller starts on them.
+        // Last, because no controller starts until the directory and the store have the same cluster id.
         let old_identity = new_id.map(|id| {
             let unfinished = |error: &(dyn std::error::Error + 'static)| {
                 let message = format!("the new cluster has no keys; remove {} and restore again", self.store.display());
@@ -174,7 +174,7 @@ impl Begun {
     }
 }
 
-/// Returns the controller whose directory it is, as the members knew it: there the agents look for it.
+/// Returns the directory's controller with its address in the backup, where the agents expect it.
 fn member(backup: &Backup, description: &ControllerDescription) -> Result<Peer, Failure> {
     let refused = |message: String| Failure::new(Exit::Conflict, message);
     let cluster = backup.state.cluster().map(|cluster| cluster.id);
@@ -195,8 +195,8 @@ fn member(backup: &Backup, description: &ControllerDescription) -> Result<Peer, 
     })
 }
 
-/// Keeps the definition of every instance, below the host that had it last: the cluster forgets them, and of what it started itself
-/// no hypervisor may know one any more. One that the directory's key does not open stays sealed, under another name.
+/// Saves each instance's definition under its last host. The restored cluster drops them, and no hypervisor may have
+/// those of recovered guests. A definition that the key cannot decrypt is saved as `.sealed`.
 fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<PathBuf, file::Error> {
     let place = data_dir.join(INSTANCES);
     for row in backup.state.instances() {

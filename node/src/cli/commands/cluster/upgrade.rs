@@ -23,9 +23,9 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Upgrade {
-    /// What is in force.
+    /// The current cluster version.
     cluster_version: u32,
-    /// The entry that raised it; nothing where it was in force already.
+    /// The entry that raised it; null if it was already current.
     log_index: Option<u64>,
 }
 

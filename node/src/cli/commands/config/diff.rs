@@ -16,7 +16,7 @@ use super::accepted;
 pub struct Args {
     /// The configuration of a controller or an agent.
     from: PathBuf,
-    /// Another one of the same kind of node.
+    /// The configuration to compare it with, for the same kind of node.
     to: PathBuf,
 }
 

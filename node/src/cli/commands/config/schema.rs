@@ -1,6 +1,6 @@
 //! `quorumfence config schema`
 //!
-//! No key at the top is required, because a file may be one of several. What keys mean for each other `config validate` checks.
+//! No top-level key is required, because a file may be a drop-in. `config validate` checks rules that span keys.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use serde::Serialize;
 /// Arguments of `config schema`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Whose configuration.
+    /// The kind of node.
     #[arg(value_enum)]
     node: Node,
 }

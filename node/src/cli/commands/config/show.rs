@@ -16,7 +16,7 @@ pub struct Args {
     /// The configuration of a controller or an agent.
     #[arg(value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     file: PathBuf,
-    /// Show the file, those beside it and the defaults together; the same is shown without it.
+    /// Merge the file, its drop-in files and the defaults. This is also done without the flag.
     #[arg(long)]
     effective: bool,
 }

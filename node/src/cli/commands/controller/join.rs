@@ -25,22 +25,22 @@ use crate::cli::paths;
 pub struct Args {
     #[command(flatten)]
     target: Target,
-    /// Where this controller keeps its identity and database.
+    /// The directory for this controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     data_dir: PathBuf,
-    /// Where this controller listens.
+    /// The address that this controller listens on.
     #[arg(long, value_name = "ADDRESS:PORT", default_value = "0.0.0.0:7420")]
     listen: String,
-    /// Where peers, agents and operators reach this controller.
+    /// The address at which other controllers, agents and operators reach this controller.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: String,
-    /// Timing of consensus; use the same on all controllers.
+    /// Raft timing; use the same on all controllers.
     #[arg(long, value_enum, default_value_t = Profile::Default)]
     profile: Profile,
     /// Where to write the configuration [default: DIR/controller.toml].
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Let this controller use laboratory drivers, which fence nothing real.
+    /// For tests only: allow simulated drivers, which fence nothing real.
     #[arg(long)]
     laboratory: bool,
 }

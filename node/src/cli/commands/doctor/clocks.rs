@@ -1,10 +1,10 @@
-//! Wall clocks. Nothing is decided by them, and people and certificates rely on them.
+//! Clock check. No decision uses wall clocks, but logs and certificates do.
 
 use quorumfence_machine::{ControllerId, Millis};
 
 use super::{Check, Clock, Finding, Patient};
 
-/// Clocks that differ by more mislead whoever reads two logs side by side.
+/// A larger skew makes the logs of two controllers hard to compare.
 const APART_MAX: Millis = Millis(1000);
 
 pub(super) fn check(patient: &Patient) -> Check {
@@ -30,7 +30,7 @@ pub(super) fn check(patient: &Patient) -> Check {
     Check { name: "clocks", seen, findings: findings.into_iter().collect() }
 }
 
-/// Returns how far two clocks are apart for sure.
+/// Returns the lower bound of the skew between two clocks.
 fn apart(one: Clock, other: Clock) -> Millis {
     Millis(one.ahead.abs_diff(other.ahead)) - Millis(one.doubt + other.doubt)
 }

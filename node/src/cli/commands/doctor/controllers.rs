@@ -1,4 +1,4 @@
-//! The controllers: how many decide, and whether each reaches the others.
+//! Controller check: the number of voters, and whether each reaches the others.
 
 use quorumfence_machine::{ControllerId, Version};
 

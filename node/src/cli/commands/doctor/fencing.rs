@@ -1,4 +1,4 @@
-//! Whether every host could be fenced at this moment, and whether its BMC is its own.
+//! Fencing check: whether every host could be fenced now, and whether its BMC is its own.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub(super) fn check(patient: &Patient) -> Check {
     }
 }
 
-/// Returns what a host's devices said: when they were asked for this, else the best that any controller saw.
+/// Returns a host's fresh readings, or else the best that any controller has.
 fn readings<'a>(patient: &'a Patient, host: &Host) -> Option<&'a Readings> {
     let seen = patient.seen().filter_map(|(_, sight)| sight.hosts.get(&host.id)?.readings.as_ref());
     patient.tests.get(&host.id).or_else(|| seen.max_by_key(|seen| seen.fenceable))
@@ -111,7 +111,7 @@ fn causes(devices: &[(String, Outcome<Power>)]) -> String {
     Vec::from_iter(causes.collect::<BTreeSet<_>>()).join("; ")
 }
 
-/// Returns what each device said, once.
+/// Describes each device's reading, without duplicates.
 fn told(devices: &[(String, Outcome<Power>)]) -> String {
     let devices: BTreeMap<&String, &Outcome<Power>> = devices.iter().map(|(address, said)| (address, said)).collect();
     let devices = devices.into_iter().map(|(address, said)| match said {

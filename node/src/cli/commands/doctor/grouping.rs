@@ -1,4 +1,4 @@
-//! Grouping of like findings, so that 200 hosts with one problem take one paragraph. JSON and `-o wide` keep each finding.
+//! Grouping of similar findings, so that 200 hosts with one problem take one paragraph, except in JSON and `-o wide`.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ impl Finding {
     }
 }
 
-/// Replaces like findings with one, in the place of the first. That one's advice is kept, so its commands still work as typed.
+/// Replaces like findings with one, in the place of the first. That one's advice is kept, so its commands still work as
+/// typed.
 pub(super) fn grouped<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
     let mut places: BTreeMap<(Grade, &str), usize> = BTreeMap::new();
     let mut groups: Vec<(&Finding, Vec<String>)> = Vec::new();

@@ -1,4 +1,4 @@
-//! The guests: which take part, and what keeps them from starting elsewhere.
+//! Guest check: which guests are protected, and what keeps them from starting elsewhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -55,7 +55,7 @@ fn self_starting(patient: &Patient) -> Vec<Finding> {
     patient.hosts.iter().filter_map(finding).collect()
 }
 
-/// Returns what ties guests to their hosts, one finding for each kind of tie.
+/// Returns one finding for each kind of host dependency that guests have.
 fn tied(protected: &[&Instance]) -> Vec<Finding> {
     const ELSEWHERE: &str = "Keep such guests where they are, or give them what every host has.";
     let (mut tpm, mut devices, mut folders, mut files) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
@@ -94,7 +94,7 @@ fn tied(protected: &[&Instance]) -> Vec<Finding> {
     findings.into_iter().flatten().collect()
 }
 
-/// Returns the segments that keep their guests where they are.
+/// Finds segments that have protected guests but evacuation off.
 fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
     let hosts: BTreeMap<&HostId, &Host> = patient.hosts.iter().map(|host| (&host.id, host)).collect();
     let off = patient.segments.iter().filter(|segment| !segment.evacuation_enabled);
@@ -160,7 +160,8 @@ fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
     }
 }
 
-/// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a second copy.
+/// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a
+/// second copy.
 fn unguarded(patient: &Patient) -> Vec<Finding> {
     const ADVICE: &str = "Run 'quorumfence agent guard install' there, unless the package is installed, and then 'systemctl reload libvirtd'.";
     let is_libvirt = |host: &&Host| {

@@ -1,14 +1,14 @@
-//! The hosts: which take part, and whether every controller hears them.
+//! Host check: which hosts are enrolled, and whether every controller receives their heartbeats.
 
 use quorumfence_machine::{ControllerId, Host, HostState, Millis};
 use quorumfence_node_client::view::problem::span;
 
 use super::{Check, Finding, Grade, HostProblemView, Patient, Sight, grouped};
 
-/// Heartbeats that may be missing before a host counts as not heard.
+/// Heartbeats that may be missing before a host counts as silent.
 const BEATS_MISSED: u64 = 3;
 
-/// A busy machine may be so much later than that.
+/// Additional delay allowed for a busy machine.
 const SLACK: Millis = Millis(1000);
 
 /// The problems that say why a host sends no heartbeat.

@@ -1,4 +1,4 @@
-//! Asking: the log through the leader, each controller for itself, and the devices of hosts that look doubtful.
+//! Data collection for the doctor: the replicated state, each controller's observations, and fresh BMC readings.
 
 use std::collections::BTreeMap;
 
@@ -21,10 +21,10 @@ use tonic::transport::Channel;
 use super::super::{instance, segment, status};
 use super::{Clock, Devices, Glance, Member, Patient, Readings, Sight};
 
-/// Hosts whose devices are asked at once. Those that do not answer take as long as they may.
+/// Hosts whose devices are tested concurrently. A device that does not answer takes its whole deadline.
 const TESTS_MAX: usize = 8;
 
-/// A question to one controller, with this machine's wall clock before and after.
+/// One controller's reply, with this machine's wall clock before and after the call.
 struct Asked {
     before: WallMillis,
     reply: pb::ExamineReply,
@@ -74,7 +74,7 @@ pub(super) async fn look(client: &mut Client, devices: Devices) -> Result<Patien
     })
 }
 
-/// Controllers that joined and take no part see nothing that counts.
+/// Skips controllers that joined but are neither voters nor learners.
 fn member(member: pb::Member) -> Option<Member> {
     let votes = match member.role() {
         pb::MemberRole::Voter => true,
@@ -120,7 +120,7 @@ fn sight(asked: Asked) -> Result<Sight, Failure> {
     Ok(Sight { clock, knows_boot: asked.reply.knows_boot, members, hosts })
 }
 
-/// As NTP does it: what the controller took to answer does not count as the way.
+/// Estimates the offset as NTP does: the controller's processing time is not part of the round trip.
 fn clock(asked: &Asked) -> Clock {
     let millis = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
     let (before, after) = (millis(asked.before.0), millis(asked.after.0));
@@ -137,10 +137,9 @@ fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
     Ok(Readings { fenceable, devices })
 }
 
-/// Returns whether a host's devices have to be asked at this moment: nobody has looked yet, or what was seen is no good news
-/// and may be old.
+/// Returns whether a host's devices need a fresh test: there is no reading yet, or a bad one that may be stale.
 ///
-/// A refused password is not tried again: BMCs lock accounts. A host that is lost or fenced has its devices to itself.
+/// A refused password is not retried: BMCs lock accounts. The devices of a lost or fenced host are left to the fence.
 fn is_doubtful(host: &Host, sights: &BTreeMap<ControllerId, Result<Sight, String>>) -> bool {
     let is_free = match host.state {
         HostState::New | HostState::Up { .. } => host.maintenance.is_none(),

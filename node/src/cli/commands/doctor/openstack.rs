@@ -18,35 +18,35 @@ use crate::cli::paths;
 /// Arguments of `doctor openstack`.
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The configuration of a controller, on its own machine: it names the cloud.
+    /// The controller's configuration, which names the cloud. Run this on a controller's machine.
     #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
-    /// Every host reaches every disk, as in segments with '--instances nova-shared-disks'.
+    /// Assume that every host reaches every disk, as in segments with '--instances nova-shared-disks'.
     #[arg(long)]
     shared_disks: bool,
     #[command(flatten)]
     selection: Selection,
 }
 
-/// What became clear.
+/// The report of `doctor openstack`.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Diagnosis {
-    /// Null where nobody could log in.
+    /// Null if the login failed.
     user: Option<String>,
     is_admin: bool,
     questions: Vec<Question>,
     hosts: Vec<HostRow>,
 }
 
-/// Something that a controller asks of OpenStack when a host is dead.
+/// An OpenStack call that a recovery makes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Question {
     question: &'static str,
-    /// Null where it would be done.
+    /// Null if it is permitted.
     why_not: Option<String>,
-    /// The rule of a segment without which it is never asked; null for what every recovery asks.
+    /// The segment rule that needs the call; null if every recovery does.
     only_for: Option<&'static str>,
 }
 
@@ -57,11 +57,11 @@ struct HostRow {
     host: String,
     /// Whether Nova may place servers there.
     enabled: bool,
-    /// Whether a host can have this name here.
+    /// Whether Nova's name for it is a valid host name here.
     can_be_named: bool,
     /// Servers that would run elsewhere.
     moves: usize,
-    /// The names of those among them whose owners gave up the disks on this host.
+    /// Those of them whose owners accept the loss of their local disks.
     giving_up_disks: Vec<String>,
     stays: Vec<Staying>,
 }

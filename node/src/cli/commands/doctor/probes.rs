@@ -1,4 +1,4 @@
-//! Probes: whether a host whose agent is silent could be told from a dead one.
+//! Probe check: whether a host with a silent agent can be distinguished from a dead one.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! A cluster that is well: three controllers, hosts `a` and `b` with a guest each.
+//! Test fixture: a healthy cluster of three controllers, and hosts `a` and `b` with a guest each.
 
 use std::collections::BTreeMap;
 

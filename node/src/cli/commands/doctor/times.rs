@@ -1,4 +1,4 @@
-//! Settings that are allowed, and break a chain of times: somebody waits for less than another may still take.
+//! Timing check: finds valid settings in which a wait is shorter than the operation that it waits for.
 
 use quorumfence_machine::{Millis, Segment, Settings};
 use quorumfence_node_core::agent::LEASE;

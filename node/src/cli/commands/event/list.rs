@@ -19,7 +19,7 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(300);
 /// Arguments of `event list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The first event's number; from the oldest that is kept without it.
+    /// Start at this event number; 0 starts at the oldest that is kept.
     #[arg(long, value_name = "NUMBER", default_value_t = 0)]
     from: u64,
     /// Print later events as they happen, until interrupted. With -o json: one document a line.

@@ -20,7 +20,7 @@ use crate::cli::request_id::Once;
 pub struct Args {
     /// The host; it must be lost or being fenced.
     host: HostId,
-    /// Why; it stands in the history with your name.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long, default_value = "no reason given", hide_default_value = true)]
     reason: String,
     #[command(flatten)]

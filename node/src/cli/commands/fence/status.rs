@@ -12,9 +12,9 @@ use super::super::super::listing::LookAtList;
 /// Arguments of `fence status`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The host; all hosts without it.
+    /// Show only this host's fences.
     host: Option<HostId>,
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]

@@ -22,9 +22,9 @@ use crate::cli::request_id::Once;
                         Example:\n  quorumfence host confirm-dead host2 --reason \"both power cords pulled\""
 )]
 pub struct Args {
-    /// The host. It must have been silent for a few seconds, not for its segment's whole wait. Make sure that it cannot run.
+    /// The host. Make sure that it is off. It need only have been silent for a few seconds.
     host: HostId,
-    /// Why you are sure; it stands in the history with your name.
+    /// How you know that it is off; recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
     /// Wait until the host counts as fenced, at most for --timeout.
@@ -36,10 +36,10 @@ pub struct Args {
     dry_run: DryRun,
 }
 
-/// A word is about the host as it is when the person speaks, so it does not wait long for a controller that can tell.
+/// A confirmation is about the host's current boot, so reading that boot must not take long.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Returns the boot that the host reported last. When it comes up in another one before the word arrives, the word is refused.
+/// Returns the host's last reported boot. The confirmation is refused if the host boots again before it arrives.
 async fn look(client: &mut Client, host: &HostId) -> Result<Option<Vec<u8>>, Failure> {
     let limit = client.limit();
     client.set_limit(limit.min(LOOK_LIMIT));
@@ -67,7 +67,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&mut client, globals, change).await;
     }
     typed_name(globals, args.host.as_str(), &meaning)?;
-    // Without the boot: a word that is said again must not pass for one about the boot that has come since.
+    // The request id omits the boot, so that a repeated command cannot confirm a later boot.
     let wish = Change::HostConfirmDead { host: args.host.clone(), reason: args.reason.clone(), boot: None };
     let mutation = Some(args.once.mutation(&mut client, &wish, &args.reason).await?);
     let request = pb::HostConfirmDeadRequest { mutation, host: args.host.to_string(), boot };

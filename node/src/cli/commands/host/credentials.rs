@@ -22,10 +22,10 @@ use crate::cli::request_id::{Once, whatever_password};
 pub struct Args {
     /// The host; it must be enrolled.
     host: HostId,
-    /// Which BMC, where the host has several.
+    /// The BMC to change, if the host has several.
     #[arg(long, value_name = "ADDRESS[:623]")]
     bmc: Option<String>,
-    /// The BMC's account; without it the name stays.
+    /// The new user name [default: unchanged].
     #[arg(long, value_name = "USER")]
     user: Option<String>,
     /// A file with the account's password, or - for standard input.

@@ -1,6 +1,7 @@
 //! `quorumfence host drain`: requests one live migration after another, then maintenance.
 //!
-//! The command keeps no state. It plans again after each migration, so a second run goes on where an interrupted one ended.
+//! The command keeps no state. It plans again after each migration, so a second run goes on where an interrupted one
+//! ended.
 
 mod plan;
 
@@ -34,7 +35,8 @@ pub struct Args {
     /// Move guests only to this host; may be repeated.
     #[arg(long, value_name = "HOST")]
     to: Vec<HostId>,
-    /// How the host's libvirt daemon reaches a target's: qemu+ssh, qemu+tls or qemu+tcp, with {host} for the target's name.
+    /// How the host's libvirt daemon reaches a target's: qemu+ssh, qemu+tls or qemu+tcp, with {host} for the target's
+    /// name.
     #[arg(long, value_name = "TEMPLATE", default_value = "qemu+ssh://{host}/system", value_parser = template)]
     uri: String,
     /// Abort a migration that takes longer; its guest stays where it is.
@@ -46,7 +48,7 @@ pub struct Args {
     /// Migrate even if libvirt does not recognise the shared storage as coherent, as 'virsh migrate --unsafe' does.
     #[arg(long = "unsafe")]
     allow_unsafe: bool,
-    /// Why, for the maintenance and the audit trail.
+    /// The reason for the maintenance, recorded in the audit trail.
     #[arg(long, value_name = "TEXT", default_value = "drained", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: String,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! What `host enrol` and `host set` share: the options for segment and probes, and sending the change.
+//! Enrolment edits, shared by `host enrol` and `host set`: the segment and probe options, and sending the change.
 
 use quorumfence_machine::{Enrolment, HostId, SegmentId};
 use quorumfence_node_client::Failure;
@@ -11,18 +11,21 @@ use super::{record, shown};
 use crate::cli::Globals;
 use crate::cli::confirm::typed_name;
 
-/// Changes of a host's enrolment. They are serialized for `--request-id`, where options that were not given must leave no trace.
+/// Changes of a host's enrolment. They are serialized for `--request-id`, where options that were not given must leave
+/// no trace.
 #[derive(Debug, clap::Args, Serialize)]
 #[group(id = "edit")]
 pub(super) struct EditArgs {
-    /// The segment that it belongs to. Required when it is first enrolled.
+    /// The host's segment. Required when it is first enrolled.
     #[arg(long, value_name = "SEGMENT")]
     segment: Option<SegmentId>,
-    /// An address of the host to ping. Repeat it for each network: while one answers, the host is not fenced automatically.
+    /// An address of the host to ping. Repeat it for each network: while one answers, the host is not fenced
+    /// automatically.
     #[arg(long, value_name = "ADDRESS")]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "joined")]
     ping: Vec<String>,
-    /// A health endpoint on the host, http://host:port/path or tcp://host:port. It counts like --ping, and can be repeated.
+    /// A health endpoint on the host, http://host:port/path or tcp://host:port. It counts like --ping, and can be
+    /// repeated.
     #[arg(long, value_name = "URL")]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "joined")]
     health: Vec<String>,

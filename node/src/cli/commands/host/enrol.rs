@@ -36,10 +36,10 @@ pub struct Args {
     #[command(flatten)]
     #[serde(flatten)]
     edit: EditArgs,
-    /// The host's BMC; give it again for a second fencing level, which is tried when the first cannot prove.
+    /// The host's BMC. Repeat it to add a fencing level, which is tried when the one before fails.
     #[arg(long, value_name = "ADDRESS[:623]", requires_all = ["user", "password_file"])]
     bmc: Vec<String>,
-    /// The BMC's account; one for all, or one for each --bmc.
+    /// The BMC's user name; one for all, or one for each --bmc.
     #[arg(long, value_name = "USER", requires = "bmc")]
     user: Vec<String>,
     /// A file with the account's password, or - for standard input; one for all, or one for each --bmc.

@@ -49,10 +49,10 @@ pub struct OffArgs {
 struct Request {
     /// The host.
     host: HostId,
-    /// Why; it stands in the history with your name.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
-    /// Return once the order is committed. Otherwise the proof is awaited, at most for --timeout.
+    /// Return once the order is committed. By default, wait up to --timeout for proof that the host is off.
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]

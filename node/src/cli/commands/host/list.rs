@@ -11,7 +11,7 @@ use super::super::super::listing::LookAtList;
 /// Arguments of `host list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]

@@ -23,7 +23,7 @@ pub struct Args {
     switch: Switch,
     /// The host.
     host: HostId,
-    /// Why; it stands in the history.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: String,
     #[command(flatten)]
@@ -36,7 +36,7 @@ pub struct Args {
 enum Switch {
     /// Begin: the host is not fenced automatically and gets no instance.
     On,
-    /// End.
+    /// End: the host can be fenced and get instances again.
     Off,
 }
 

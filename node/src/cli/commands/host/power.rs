@@ -16,7 +16,7 @@ use crate::cli::confirm::Why;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::Once;
 
-/// What to do.
+/// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Power a host on. It rejoins by itself.
@@ -87,7 +87,7 @@ async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
     )
 }
 
-/// What one device says.
+/// One device's power reading.
 #[derive(Debug, Serialize)]
 struct Reading {
     host: HostId,

@@ -13,7 +13,7 @@ use crate::cli::request_id::Once;
 /// Arguments of `host release`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The host. One that is lost, or whose instances are on their way, is refused.
+    /// The host. Refused while it is lost or its instances are being recovered.
     host: HostId,
     #[command(flatten)]
     why: Why,

@@ -12,9 +12,9 @@ use crate::cli::request_id::Once;
 /// Arguments of `host reserve`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The host. What runs there stays. A segment with the method auto never uses it.
+    /// The host. Its current instances stay. A segment with the recovery method auto never uses reserved hosts.
     host: HostId,
-    /// Make it an ordinary host.
+    /// End the reservation.
     #[arg(long)]
     end: bool,
     #[command(flatten)]

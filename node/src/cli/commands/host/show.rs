@@ -20,7 +20,7 @@ use super::super::super::listing::Look;
 pub struct Args {
     /// The host.
     host: HostId,
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]

@@ -23,9 +23,9 @@ use crate::cli::paths;
 /// Arguments of `instance explain`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The UUID of a server of Nova, or the name of a libvirt guest.
+    /// The UUID of a Nova server, or the name of a libvirt guest.
     instance: Guest,
-    /// The configuration of a controller, on its own machine: it names the cloud.
+    /// The controller's configuration, which names the cloud. Run this on a controller's machine.
     #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
 }
@@ -40,9 +40,9 @@ struct Fate {
     method: &'static str,
     /// Null where it would be moved.
     stays: Option<String>,
-    /// Whether its owner gave up the disks on its host, should it be moved.
+    /// Whether its owner accepts the loss of its local disks in an evacuation.
     gives_up_disks: bool,
-    /// The tag or rule that says whether it takes part.
+    /// The tag or rule that decides whether it is protected.
     decided_by: String,
     priority: u16,
     priority_by: String,

@@ -12,7 +12,7 @@ use crate::cli::Globals;
 pub struct Args {
     /// The guest's name or UUID.
     instance: Guest,
-    /// Ask the controller that answers for what it has, also without a quorum.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
 }

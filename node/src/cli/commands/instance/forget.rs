@@ -16,7 +16,7 @@ use crate::cli::request_id::Once;
 pub struct Args {
     /// The guest's name or UUID.
     instance: Guest,
-    /// Why, for the audit trail.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! A guest as a command names it: by its name or by its UUID.
+//! Guest argument: a name or a UUID.
 
 use std::str::FromStr;
 

@@ -1,4 +1,4 @@
-//! What `instance start`, `stop` and `set` share: committing a request, and waiting until the guest's host has carried it out.
+//! Guest requests of `instance start`, `stop` and `set`: commits one, and waits until the host has carried it out.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) struct Request {
     /// Return once the request is committed, before the guest's host has carried it out.
     #[arg(long)]
     no_wait: bool,
-    /// Why, for the audit trail.
+    /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]

@@ -16,7 +16,7 @@ pub struct Args {
     /// Whether it is recovered on another host when its host dies: on or off.
     #[arg(long, group = "change", value_name = "SWITCH", value_parser = switch)]
     protection: Option<bool>,
-    /// Its place in a recovery, from 0 to 1000; higher starts first.
+    /// Its recovery priority, from 0 to 1000; higher starts first.
     #[arg(long, group = "change", value_parser = clap::value_parser!(u16).range(0..=i64::from(PRIORITY_MAX)))]
     priority: Option<u16>,
     /// The host-local state that a recovery may leave behind: a list of tpm, nvram, media, device and disk, or none.

@@ -14,7 +14,7 @@ use crate::cli::listing::Look;
 pub struct Args {
     /// The guest's name or UUID.
     instance: Guest,
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]

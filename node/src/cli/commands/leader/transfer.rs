@@ -17,7 +17,7 @@ use crate::cli::request_id::Once;
 /// Arguments of `leader transfer`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Who shall lead, such as controller-2 or 2 [default: the voter that has caught up most].
+    /// The new leader, such as controller-2 or 2 [default: the most up-to-date voter].
     controller: Option<ControllerId>,
     #[command(flatten)]
     dry_run: DryRun,
@@ -63,7 +63,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     })
 }
 
-/// Returns who leads at this moment. It is named in the request: a leader that is asked again stays.
+/// Returns the current leader. The request names it, so that a retry does not move the leadership again.
 async fn leading(client: &mut Client) -> Result<u64, Failure> {
     let members = listed(client, false).await?;
     let leader = members.into_iter().find(|member| member.leader).and_then(|member| member.peer);

@@ -48,7 +48,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     print_change(globals.output, reply.at, format!("{} votes", args.controller))
 }
 
-/// One that is a member already needs the vote only.
+/// An existing member only needs the promotion.
 async fn foresee(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let mut added = foreseen_member(globals, Wish::Add(args.controller.0)).await?;
     if args.promote && added.events.is_empty() {

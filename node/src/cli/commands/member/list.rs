@@ -11,7 +11,7 @@ use super::super::super::listing::LookAtList;
 /// Arguments of `member list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]
@@ -28,7 +28,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     args.look.print(globals, ask).await
 }
 
-/// Returns every controller that joined: what the leader knows of it, or `local`, what whoever answers does.
+/// Returns every controller that joined, as the leader sees it or, with `local`, as the answering controller does.
 pub(in super::super) async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::Member>, Failure> {
     let request = pb::ReadRequest { local };
     let reply = client.read(request, |mut client, request| async move { client.member_list(request).await }).await?;

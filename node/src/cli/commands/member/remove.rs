@@ -16,7 +16,7 @@ use crate::cli::request_id::Once;
 pub struct Args {
     /// The controller, such as controller-2 or 2.
     controller: ControllerId,
-    /// Take its vote first; a leader hands over before that. Without this, one that votes is refused.
+    /// Demote it first; required for a voter. A leader hands over its leadership before that.
     #[arg(long)]
     demote: bool,
     #[command(flatten)]
@@ -41,7 +41,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let wish = format!("member remove {}", args.controller);
     let last = args.once.mutation_to(&mut client, &wish, args.why.words()).await?;
     if args.demote {
-        // Under a name of its own, or the removal would pass for a repetition.
+        // With its own request id, or the removal would be taken for a retry.
         let first = request(args.why.mutation());
         let demoted = client.change(first, |mut client, request| async move { client.member_demote(request).await });
         unless_gone(demoted.await)?;
@@ -62,7 +62,7 @@ async fn foresee(args: &Args, globals: &Globals) -> Result<(), Failure> {
     foresee_member(globals, Wish::Remove(args.controller.0)).await
 }
 
-/// Who is no member has no vote to take, so a removal that was cut off can be given again.
+/// Ignores that a removed member cannot be demoted, so that an interrupted removal can be repeated.
 fn unless_gone<T>(demoted: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match demoted {
         Err(failure) if failure.exit == Exit::NotFound => Ok(None),

@@ -17,9 +17,9 @@ use crate::cli::request_id::Once;
 /// Arguments of `member replace`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The controller that leaves, such as controller-2 or 2. It may be dead, and it may lead.
+    /// The controller to remove, such as controller-2 or 2. It may be dead, or be the leader.
     old: ControllerId,
-    /// The controller that votes in its place, once its log has caught up. It must have joined and run.
+    /// The controller that replaces it, once its log has caught up. It must have joined and be running.
     new: ControllerId,
     #[command(flatten)]
     why: Why,
@@ -52,7 +52,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         row.map(pb::Member::role)
     };
     if role(old).is_none() && !has_joined(&mut client, old).await? {
-        // Who never was there must not pass for somebody who has gone already.
+        // A mistyped id must not be taken for a member that was already removed.
         let message = format!("{old} never joined; 'quorumfence member list' shows who did");
         return Err(Failure::new(Exit::NotFound, message));
     }

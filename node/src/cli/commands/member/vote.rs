@@ -1,4 +1,4 @@
-//! Giving a learner a vote, for which it may have to catch up first.
+//! Learner promotion, with an optional wait for the learner to catch up.
 
 use std::time::Duration;
 
@@ -11,13 +11,13 @@ use tokio::time::{Instant, sleep};
 
 use super::list::listed;
 
-/// Pause between two questions whether the learner has caught up.
+/// Interval between attempts while the learner catches up.
 const PAUSE: Duration = Duration::from_millis(300);
 
 /// Which vote a learner gets.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Vote {
-    /// One more than there are.
+    /// An additional vote.
     Another,
     /// This voter's, which becomes a learner in the same change.
     Of(ControllerId),
@@ -32,7 +32,7 @@ pub(super) enum Patience {
 
 /// Gives a learner a vote. One that is behind, or another change under way, is waited for.
 ///
-/// Every try has one frame, so its reason is told once.
+/// All attempts share one request id, so the reason is recorded once.
 pub(super) async fn give(
     client: &mut Client,
     learner: ControllerId,

@@ -18,16 +18,16 @@ const INSTALLED: &str = "/etc/quorumfence/clouds.yaml";
 /// Arguments of `openstack bootstrap-credential`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The clouds.yaml by which an administrator logs in with a password.
+    /// A clouds.yaml with an administrator's password login.
     #[arg(long, value_name = "FILE")]
     clouds: PathBuf,
-    /// The cloud's name in it.
+    /// The cloud's name in that file.
     #[arg(long, value_name = "NAME")]
     cloud: String,
     /// The clouds.yaml to write for controllers. It holds the secret.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// What the cloud calls the credential.
+    /// The credential's name in Keystone.
     #[arg(long, value_name = "NAME", default_value = "quorumfence")]
     name: String,
 }

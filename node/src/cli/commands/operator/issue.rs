@@ -18,10 +18,10 @@ use crate::cli::paths;
 /// Arguments of `operator issue`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The operator's name, as it stands in the history. One whose certificates were revoked is not let in.
+    /// The operator's name, for the audit trail. A name whose certificates were revoked will not work.
     #[arg(long, value_name = "NAME")]
     name: PersonId,
-    /// The configuration of the controller on this machine. Whoever can read its keys can do anything anyway.
+    /// The configuration of the controller on this machine. You need read access to its keys.
     #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
 }

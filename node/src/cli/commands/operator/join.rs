@@ -15,10 +15,10 @@ use super::{Person, refuse_existing, welcome};
 pub struct Args {
     #[command(flatten)]
     target: Target,
-    /// Your name, as it stands in the history.
+    /// Your name, for the audit trail.
     #[arg(long, value_name = "NAME")]
     name: PersonId,
-    /// Join to look only; the token must be for that.
+    /// Join with read-only access. Needs a token with the role read-only.
     #[arg(long)]
     read_only: bool,
 }

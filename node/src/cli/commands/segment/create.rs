@@ -20,7 +20,7 @@ use crate::cli::request_id::Once;
                         Example:\n  quorumfence segment create rack1 --check-interval 1m --power-on on"
 )]
 pub struct Args {
-    /// Its name.
+    /// The segment's name.
     segment: SegmentId,
     #[command(flatten)]
     values: ValueArgs,

@@ -8,10 +8,11 @@ use quorumfence_machine::Placement;
 #[derive(Debug, clap::Args)]
 #[group(id = "placement")]
 pub(super) struct PlacementArgs {
-    /// How much memory guests may be given, as a multiple of what a host has for them: 0.1 to 10. A new segment has 1.
+    /// Memory overcommit: guests may be given this multiple of a host's available memory, 0.1 to 10. Initially 1.
     #[arg(long, value_name = "RATIO", value_parser = percent)]
     pub(super) overcommit: Option<u32>,
-    /// A path below which all hosts of the segment see the same storage. Repeat it or use commas; the list replaces the earlier one.
+    /// A path below which all hosts of the segment see the same storage. Repeat it or use commas; the list replaces the
+    /// earlier one.
     #[arg(long, value_name = "PATH", value_delimiter = ',')]
     shared_storage: Vec<String>,
     /// Declare no shared paths. Mounts of file servers and network disks count as shared anyway.

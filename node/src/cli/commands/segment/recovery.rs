@@ -17,32 +17,33 @@ use crate::cli::request_id::Once;
 /// Arguments of `segment recovery`.
 #[derive(Debug, clap::Args, Serialize)]
 pub struct Args {
-    /// The segment. Where nothing is to change and no --request-id is given, what is in force is shown.
+    /// The segment. If nothing would change and no --request-id is given, its current rules are shown.
     segment: SegmentId,
-    /// Where instances go: to ordinary hosts, to reserved ones, to ordinary ones first, to reserved ones first.
+    /// Where instances are recovered: on ordinary hosts (auto), on reserved hosts (reserved_host), on ordinary hosts
+    /// first (auto_priority), or on reserved hosts first (rh_priority).
     #[arg(long, value_name = "METHOD", value_parser = methods())]
     method: Option<RecoveryMethod>,
     #[command(flatten)]
     selection: Selection,
-    /// Nova: a reserved host joins the aggregates of the host that it stands in for.
+    /// Nova: add a reserved host to the aggregates of the failed host that it replaces.
     #[arg(long, value_name = "BOOL")]
     add_reserved_host_to_aggregate: Option<bool>,
-    /// Nova: the compute service of a host that is admitted again is taken for up, and enabled.
+    /// Nova: when a host is admitted again, clear forced-down on its compute service and enable it.
     #[arg(long, value_name = "BOOL")]
     return_hosts: Option<bool>,
-    /// Nova: a compute service is disabled while a monitor says that its process has stopped.
+    /// Nova: disable a compute service while a monitor reports that its process has stopped.
     #[arg(long, value_name = "BOOL")]
     disable_stopped_compute: Option<bool>,
-    /// Nova: a server is restarted when a monitor says that it crashed.
+    /// Nova: restart a server when a monitor reports that it crashed.
     #[arg(long, value_name = "BOOL")]
     restart_instances: Option<bool>,
-    /// Nova: servers are restarted also where no tag asks for it.
+    /// Nova: restart crashed servers even if they are not tagged for it.
     #[arg(long, value_name = "BOOL")]
     process_all_instances: Option<bool>,
-    /// Nova: the key of a server's metadata that asks for restarts, in place of HA_Enabled.
+    /// Nova: the metadata key that tags a server for restarts, instead of HA_Enabled.
     #[arg(long, value_name = "KEY")]
     restart_metadata_key: Option<String>,
-    /// Nova: how often in an hour a server is restarted before it is moved too.
+    /// Nova: how many times in an hour a server is restarted in place before it is also moved.
     #[arg(long, value_name = "COUNT")]
     max_restart_attempts: Option<u32>,
     #[command(flatten)]
@@ -56,16 +57,16 @@ pub struct Args {
 /// The rules that say which servers are moved.
 #[derive(Debug, clap::Args, Serialize)]
 pub(in super::super) struct Selection {
-    /// Nova: servers are moved also where no tag asks for it.
+    /// Nova: evacuate servers even if they are not tagged for it.
     #[arg(long, value_name = "BOOL")]
     evacuate_all_instances: Option<bool>,
-    /// Nova: the key of a server's metadata that asks for it, in place of HA_Enabled.
+    /// Nova: the metadata key that tags a server for evacuation, instead of HA_Enabled.
     #[arg(long, value_name = "KEY")]
     metadata_key: Option<String>,
-    /// Nova: where no other tag decides, the property 'evacuable' of a server's image or of an aggregate of its host does.
+    /// Nova: if no other tag decides, use the property 'evacuable' of the server's image or its host's aggregates.
     #[arg(long, value_name = "BOOL")]
     ask_images_and_aggregates: Option<bool>,
-    /// Nova: servers in ERROR stay, also those that ran.
+    /// Nova: do not evacuate servers in ERROR, even those that were running.
     #[arg(long, value_name = "BOOL")]
     ignore_instances_in_error_state: Option<bool>,
 }
@@ -85,7 +86,7 @@ impl Selection {
     }
 }
 
-/// What is in force.
+/// A segment's current recovery method and rules.
 #[derive(Debug, Serialize)]
 struct InForce {
     segment: SegmentId,
@@ -119,7 +120,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let message = format!("segment {segment} recovers by method {}, with {rules}", args.method.unwrap_or(known.method));
     let (method, rules) =
         (args.method.filter(|method| *method != known.method), (rules != known.rules).then_some(rules));
-    // A request that is not in the log would undo, when it is given again, what somebody changed since.
+    // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
     if method.is_none() && rules.is_none() && !args.once.is_wanted() {
         return show(known, globals);
     }

@@ -35,7 +35,7 @@ pub struct Args {
     segment: SegmentId,
     #[command(flatten)]
     values: ValueArgs,
-    /// Leave the location, and keep the values in force.
+    /// Leave the location, and keep the current values.
     #[arg(long, conflicts_with_all = ["location", "inherit"])]
     no_location: bool,
     /// Take a value from the location again. Repeat it or use commas.

@@ -21,7 +21,7 @@ const READ_BACK_LIMIT: Duration = Duration::from_secs(2);
 pub(super) struct ValueArgs {
     #[command(flatten)]
     own: InheritableArgs,
-    /// Time between two checks. Initially 30s.
+    /// Time between checks. A silent host is fenced after --failure-threshold times this. Initially 30s.
     #[arg(long, value_name = "TIME", value_parser = duration::millis)]
     check_interval: Option<Millis>,
     /// A fence that would leave less than this share of the hosts healthy waits for a person. Initially 50.
@@ -36,7 +36,8 @@ pub(super) struct ValueArgs {
     /// The location from which it inherits --ha, --failure-threshold and --evacuation, unless it sets them itself.
     #[arg(long, value_name = "LOCATION")]
     location: Option<LocationId>,
-    /// Who starts and stops its instances. Initially libvirt. Only a segment without hosts changes between libvirt and Nova.
+    /// The platform that manages its instances. Initially libvirt. Only a segment without hosts can change between
+    /// libvirt and Nova.
     #[arg(long, value_name = "PLATFORM")]
     instances: Option<PlatformName>,
 }
@@ -57,12 +58,12 @@ impl ValueArgs {
     }
 }
 
-/// Who owns instances.
+/// The platform that manages instances.
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
 enum PlatformName {
-    /// The hosts' agents, by way of libvirt.
+    /// Plain libvirt, through the hosts' agents.
     Libvirt,
-    /// OpenStack Nova; what was made from an image stays on a dead host.
+    /// OpenStack Nova; servers booted from an image have local disks, so by default they are not evacuated.
     Nova,
     /// OpenStack Nova, where every host reaches the disks of all instances.
     NovaSharedDisks,

@@ -1,4 +1,4 @@
-//! Settings as a file that people change, and what a change of them is.
+//! Settings file: its format, its revision check, and committing a change.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -55,7 +55,7 @@ impl From<Time> for String {
 impl TryFrom<String> for Time {
     type Error = String;
     fn try_from(text: String) -> Result<Self, String> {
-        // No time at all is a good pause, and no good --timeout.
+        // Zero is a valid pause, although the parser for options such as --timeout refuses it.
         if matches!(text.as_str(), "0ms" | "0s" | "0m" | "0h" | "0d") {
             return Ok(Self(Millis::ZERO));
         }
@@ -112,13 +112,13 @@ impl fmt::Display for Policy {
     }
 }
 
-/// Returns what names these settings and no others.
+/// Returns a short hash that identifies these settings.
 pub(super) fn revision(settings: &Settings) -> String {
     let digest = Sha256::digest(pb::Settings::from(settings.clone()).encode_to_vec());
     digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What a file says: some of the settings, and from which they were exported.
+/// A parsed file: some of the settings, and the revision that it was exported from.
 #[derive(Debug)]
 pub(super) struct Wanted {
     settings: Table,
@@ -153,7 +153,7 @@ fn table(settings: &Settings) -> Table {
     Table::try_from(Policy::from(settings)).expect("settings are a table of plain values")
 }
 
-/// Replaces the settings in force, unless they are others than `from` by then.
+/// Commits the new settings, unless the current ones differ from `from` by then.
 pub(super) async fn put_in_force(
     client: &mut Client,
     globals: &Globals,

@@ -28,35 +28,37 @@ pub struct Args {
 #[derive(Debug, clap::Args, serde::Serialize)]
 #[group(required = true, multiple = true)]
 struct Wanted {
-    /// Begin from a profile rather than from the settings in force. "fast" speeds up only hosts whose BMC reads Off; the
-    /// wait for a silent host is set with 'quorumfence segment set'.
+    /// Reset all settings to a profile before applying the other options. "fast" speeds up only hosts whose BMC reads
+    /// Off; the wait for a silent host is set with 'quorumfence segment set'.
     #[arg(long, value_enum)]
     profile: Option<Profile>,
-    /// How often agents send heartbeats.
+    /// How often each agent sends a heartbeat to each controller: 50ms to 1m.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     heartbeat_interval: Option<Duration>,
-    /// A heartbeat this old makes controllers ask the host's BMC whether the power is off.
+    /// How long a host may send no heartbeat before controllers ask its BMC whether it is off. Longer than
+    /// --heartbeat-interval, at most 10m.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     suspect_after: Option<Duration>,
-    /// How long an executor may act on one permit.
+    /// How long a controller may spend on one fence attempt. At least four times --device-deadline, at most 10m.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     permit_life: Option<Duration>,
-    /// Deadline of one answer of a fencing device.
+    /// How long to wait for each answer from a BMC: 100ms to 1m. Raise it for slow BMCs.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     device_deadline: Option<Duration>,
-    /// Attempts at one fencing level before the next is tried.
+    /// How many times a fencing level is tried before the next one: 1 to 20.
     #[arg(long, value_name = "COUNT")]
     attempts_per_level: Option<u32>,
-    /// Fences in flight at once.
+    /// How many hosts may be in the middle of a fence at once. Further ones wait.
     #[arg(long, value_name = "COUNT")]
     fences_in_flight_max: Option<u32>,
-    /// Fences decided within the storm window before the brake closes.
+    /// The storm limit: how many fences are allowed within --storm-window, 1 to 1000. Once it trips, no host is fenced
+    /// automatically until 'quorumfence arm' resets it.
     #[arg(long, value_name = "COUNT")]
     storm_fences_max: Option<u32>,
-    /// The storm window.
+    /// The period over which fences count towards the storm limit: 1m to 24h.
     #[arg(long, value_name = "TIME", value_parser = duration::parse)]
     storm_window: Option<Duration>,
-    /// Start orders in flight at one host.
+    /// How many recovered guests may be starting on one host at once.
     #[arg(long, value_name = "COUNT")]
     starts_per_host_max: Option<u32>,
 }

@@ -14,7 +14,7 @@ use super::view::{EntryView, StoreView};
 pub struct Args {
     #[command(flatten)]
     whose: Whose,
-    /// Show these entries of the log instead, both ends included, such as 40..52, 40.. or 40.
+    /// Show these log entries instead of the summary, such as 40..52 (inclusive), 40.. or 40.
     #[arg(long, value_name = "FROM..TO", value_parser = range)]
     entries: Option<RangeInclusive<u64>>,
 }

@@ -1,4 +1,4 @@
-//! A stopped controller's store as the command line shows it.
+//! Output of the `store` commands.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -30,7 +30,7 @@ pub(in crate::cli) struct StoreView {
     installing: bool,
     voters: Vec<MemberView>,
     learners: Vec<MemberView>,
-    /// The rows of the state by kind; absent when a part of it does not read.
+    /// The rows of the state by kind; absent if a part of it is unreadable.
     rows: Option<BTreeMap<&'static str, u64>>,
     digest: Option<String>,
     snapshots: Vec<SnapshotView>,
@@ -135,7 +135,7 @@ impl StoreView {
         self.damages.len()
     }
 
-    /// Returns what was read and whether it is whole.
+    /// Returns what was read and whether it is intact.
     pub(in crate::cli) fn verdict(&self) -> String {
         let state = match &self.digest {
             Some(digest) => format!("applied up to {}, digest {digest}", place(self.applied)),

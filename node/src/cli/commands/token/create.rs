@@ -19,13 +19,13 @@ use crate::cli::request_id::Once;
 /// Arguments of `token create`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// What the token admits.
+    /// Who can join with the token.
     #[arg(long, value_enum)]
     role: Role,
     /// How long it can be used.
     #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "1h")]
     ttl: Duration,
-    /// How often it can be used.
+    /// How many times it can be used: 1 to 1000.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
     uses: u32,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub struct Args {
     once: Once,
 }
 
-/// Stands for the id that a controller draws, which has hexadecimal digits only.
+/// Placeholder id for a dry run. It cannot collide with a real one, which is hexadecimal.
 const UNDRAWN: &str = "xxxxxxxx";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -45,7 +45,7 @@ enum Role {
     Agent,
     /// A person who may change everything.
     Operator,
-    /// A person who may look at everything and change nothing.
+    /// A person with read-only access.
     ReadOnly,
 }
 
@@ -80,7 +80,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let role = pb::Role::from(role).into();
     let wish = format!("token create {role_name} {life_ms} {}", args.uses);
     let chosen = args.once.mutation_to(&mut client, &wish, "").await?.request;
-    // The secret is not drawn from a chosen name, or a token that was revoked would come back when the cluster has forgotten that.
+    // The secret is not derived from `--request-id`, or a retry could recreate a revoked token after its record
+    // expired.
     let remembered_as = args.once.is_wanted().then_some(chosen);
     let request =
         pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms, uses: args.uses, remembered_as };

@@ -14,14 +14,14 @@ use super::super::super::listing::LookAtList;
 /// Arguments of `token list`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Ask one controller for what it has, without a quorum; it may be old.
+    /// Read from one controller, without a quorum. The result may be out of date.
     #[arg(long)]
     local: bool,
     #[command(flatten)]
     look: LookAtList,
 }
 
-/// A join token as people see it. Its secret was shown once, and nothing has it any more.
+/// A join token in a listing. Its secret is not stored.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Kept {

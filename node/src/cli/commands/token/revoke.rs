@@ -13,7 +13,7 @@ use crate::cli::request_id::Once;
 /// Arguments of `token revoke`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The token's public half, as 'token list' shows it.
+    /// The token's id, as 'token list' shows it.
     id: JoinTokenId,
     #[command(flatten)]
     why: Why,
