@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 pub use self::openstack::OpenStack;
 
 /// No configuration is larger; more is a wrong file.
-const FILE_BYTES_MAX: u64 = 64 * 1024;
+pub const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Why a configuration was not accepted.
 #[derive(Debug, thiserror::Error)]
