@@ -1,4 +1,4 @@
-//! The cluster's certificate authority: it alone says which name a certificate carries.
+//! Certificate authority (CA): signs member certificates and chooses the name that each carries.
 
 mod rotation;
 
@@ -22,17 +22,17 @@ use super::{NoEntropy, hex, unguessable};
 /// How long the authority's own certificate is valid: changing it touches every member, so it is rare.
 pub const AUTHORITY_LIFE: Duration = days(3650);
 
-/// How long a node's certificate is valid. It is renewed after two thirds, so that a month is left for what stands in the way.
+/// Lifetime of a node's certificate. It is renewed after two thirds, which leaves a month to fix failures.
 pub const NODE_LIFE: Duration = days(90);
 
-/// How long a person's certificate is valid: it is renewed only when it is used, and it is used when something burns.
+/// Lifetime of a person's certificate: it is renewed only when used, which may be only in an emergency.
 pub const PERSON_LIFE: Duration = days(365);
 
-/// A certificate is valid from a while before it was signed. Members' clocks differ, and one that is hours ahead of the others
-/// must not shut itself out when it renews its own.
+/// Certificates are backdated by this much, so that a member whose clock is hours ahead does not lock itself out
+/// when it renews its own.
 pub const CLOCK_SKEW_MAX: Duration = days(1);
 
-/// A serial number that says as of which entry of the log it was drawn is this long; others say nothing.
+/// Length of a serial number that embeds a log index. Other lengths carry none.
 const SERIAL_BYTES: usize = 19;
 
 /// A signing request is one public key and one signature; more is a mistake or an attack.
@@ -50,7 +50,7 @@ pub enum Error {
         #[source]
         source: rcgen::Error,
     },
-    /// A PEM text holds no certificate.
+    /// The PEM text contains no certificate.
     #[error("{what} is not a certificate in PEM form")]
     Pem {
         /// Which text.
@@ -68,26 +68,26 @@ pub enum Error {
     /// The signing request's key is of another kind than ours.
     #[error("the signing request's key is not ECDSA P-256; make the request with this program")]
     RequestKey,
-    /// The member's name cannot stand in a certificate.
+    /// The member's name is not a valid DNS name.
     #[error("'{name}' cannot stand in a certificate because it is no DNS name; choose another name")]
     Name {
         /// The DNS name that the certificate would carry.
         name: String,
     },
-    /// The clock stands before 1970.
+    /// The clock is set before 1970.
     #[error("this machine's clock stands before 1970, so no certificate would be valid; set the clock")]
     Clock,
-    /// The key was not sealed, or not opened.
+    /// The key could not be sealed or unsealed.
     #[error(
         "the authority's key in the log does not fit this controller's cluster key; copy that from another controller"
     )]
     Sealed(#[from] quorumfence_drivers::secret::Error),
-    /// The next authority is none.
+    /// The new CA has the current CA's key.
     #[error(
         "this authority has the key of the one that signs already, so nothing would be replaced; bring another one"
     )]
     SameKey,
-    /// Members would refuse what the next authority signs.
+    /// Cross-signing failed, so members would reject the new CA's certificates.
     #[error(
         "the present authority cannot vouch for this one, so members would be shut out; bring one with a plain name"
     )]
@@ -137,11 +137,11 @@ impl FromStr for Fingerprint {
 /// The authority with its private key. Its Debug shows no key.
 #[derive(Debug)]
 pub struct Authority {
-    /// Its own first; during a rotation the bridge and the old authority's follow.
+    /// Trust bundle: its own certificate, followed during a rotation by the bridge and the old CA's.
     certificate: String,
     fingerprint: Fingerprint,
     issuer: Issuer<'static, KeyPair>,
-    /// How long every certificate is valid that it signs, where that was said.
+    /// Configured lifetime of the certificates that it signs.
     life: Option<Duration>,
 }
 
@@ -188,7 +188,7 @@ impl Authority {
         &self.certificate
     }
 
-    /// Returns the private key; whoever has it can make members.
+    /// Returns the private key, which is enough to issue any member's certificate.
     pub fn key_pem(&self) -> Secret {
         Secret::new(self.issuer.key().serialize_pem())
     }
@@ -212,8 +212,8 @@ impl Authority {
 
     /// Returns a certificate in PEM form for the request's key; during a rotation the bridge follows it.
     ///
-    /// Name, usage and dates are the authority's; whatever else the request asks for is dropped. `as_of` is an entry of the
-    /// log that the signer knew: what the log says later about the member's certificates is about this one too.
+    /// The CA sets name, usage and dates; everything else in the request is ignored. `as_of` is a log index that the
+    /// signer has applied: later revocations and renewal requests for the member cover this certificate.
     pub fn sign(&self, request_pem: &str, peer: &Peer, now: SystemTime, as_of: LogIndex) -> Result<String, Error> {
         if request_pem.len() > REQUEST_BYTES_MAX {
             return Err(Error::RequestSize { bytes: request_pem.len() });
@@ -266,7 +266,7 @@ fn params(common_name: &str, now: SystemTime, life: Duration, serial: Vec<u8>) -
     Ok(params)
 }
 
-/// Draws a serial number: one byte that makes it a positive integer of full length, the entry, and chance.
+/// Generates a serial number: a byte that makes it positive and of full length, the log index, and random bytes.
 fn serial(as_of: LogIndex) -> Result<Vec<u8>, NoEntropy> {
     let mut serial: [u8; SERIAL_BYTES] = unguessable()?;
     serial[0] = serial[0] & 0x7f | 0x40;
@@ -274,7 +274,7 @@ fn serial(as_of: LogIndex) -> Result<Vec<u8>, NoEntropy> {
     Ok(serial.to_vec())
 }
 
-/// Returns the entry of the log that the signer of a certificate knew; 0 where the serial number says none.
+/// Returns the log index embedded in a serial number, or 0 if it has none.
 pub fn signed_as_of(serial: &[u8]) -> LogIndex {
     match serial {
         [_, rest @ ..] if serial.len() == SERIAL_BYTES => {

@@ -1,4 +1,4 @@
-//! What a certificate says: whose it is, how long it is good for, and as of which entry of the log it was signed.
+//! Certificate claims: the member, the validity period and the log index at signing.
 
 use quorumfence_machine::LogIndex;
 
@@ -6,19 +6,19 @@ use super::authority::signed_as_of;
 use super::identity::{Error, Peer};
 use super::validity::Validity;
 
-/// The bearer of one certificate.
+/// The claims of one certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bearer {
-    /// Who it is.
+    /// The subject.
     pub peer: Peer,
-    /// The entry of the log that the signer knew.
+    /// The log index that the signer had applied.
     pub as_of: LogIndex,
-    /// How long the certificate is good for.
+    /// The validity period.
     pub validity: Validity,
 }
 
 impl Bearer {
-    /// Reads a certificate in DER form. Says nothing about who signed it.
+    /// Parses a DER certificate without verifying its signature.
     pub fn of_der(certificate: &[u8]) -> Result<Self, Error> {
         let parsed = x509_parser::parse_x509_certificate(certificate);
         let (_, parsed) = parsed.map_err(|_| Error::NotACertificate { what: "what the peer sent" })?;

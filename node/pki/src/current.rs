@@ -1,4 +1,4 @@
-//! The identity that a node shows at this moment. Certificates end, and nodes go on.
+//! Current identity of a node, replaced at each renewal without a restart.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::identity::Identity;
 
-/// A node's present identity. Clones are handles of the same one.
+/// Shared handle to a node's current identity.
 #[derive(Debug, Clone)]
 pub struct CurrentIdentity(Arc<watch::Sender<Arc<Identity>>>);
 
@@ -21,12 +21,12 @@ impl CurrentIdentity {
         Arc::clone(&self.0.borrow())
     }
 
-    /// Shows another one from here on. Connections that are open stay as they are.
+    /// Uses another identity for new connections. Open connections are unaffected.
     pub fn replace(&self, identity: Identity) {
         self.0.send_replace(Arc::new(identity));
     }
 
-    /// Watches which one it is.
+    /// Subscribes to renewals.
     pub fn watch(&self) -> watch::Receiver<Arc<Identity>> {
         self.0.subscribe()
     }

@@ -1,4 +1,4 @@
-//! The files of one member.
+//! Data directories of controllers and agents.
 //!
 //! ```text
 //! controller                              agent
@@ -12,11 +12,10 @@
 //!   store/        RocksDB                  refusals       of this boot, made at the first start
 //! ```
 //!
-//! While a certificate is renewed, its key waits beside the old one (`node.key.next`, `agent.key.next`), and so does
-//! the authority's (`ca.key.next`).
+//! During a renewal the new key is staged beside the old one (`node.key.next`, `agent.key.next`, `ca.key.next`).
 //!
-//! Every file is written aside, synced and renamed, but the refusals, which are written in place. Nothing here replaces an identity by accident: a directory that
-//! holds anything of a member is refused, because a member that starts with another's log lies about what it promised.
+//! Files are replaced atomically, except the refusal journal, which is written in place. A directory that holds any
+//! file of a member is never reused: a member that starts with another's log would break its Raft promises.
 
 pub mod refusals;
 mod rotation;
@@ -51,7 +50,7 @@ const STORE: &str = "store";
 /// Why a member's directory was not made or read.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is something already.
+    /// The directory contains a member's files.
     #[error("{} holds {found} already, so nothing was written; choose another directory, or move this one away if that member is gone for good", path.display())]
     Occupied {
         /// The directory.
@@ -59,7 +58,7 @@ pub enum Error {
         /// What is there.
         found: &'static str,
     },
-    /// No member's directory.
+    /// The directory has no `identity.toml`.
     #[error("{} holds no {IDENTITY}, so no member lives there; run 'quorumfence cluster init' or join one", path.display())]
     NoMember {
         /// The directory.
@@ -91,30 +90,30 @@ pub enum Error {
     OtherMember {
         /// The directory.
         path: PathBuf,
-        /// Whom the description names.
+        /// The member in `identity.toml`.
         expected: Peer,
-        /// Whom the certificate names.
+        /// The member in the certificate.
         found: Peer,
     },
-    /// A TOML file with a mistake.
+    /// A TOML file is malformed.
     #[error("{} cannot be understood; restore it from a copy", path.display())]
     Toml {
         /// The file.
         path: PathBuf,
-        /// The mistake.
+        /// The parse error.
         #[source]
         source: toml::de::Error,
     },
-    /// What an agent refused cannot be read.
+    /// The refusal journal cannot be read.
     #[error(transparent)]
     Refusals(#[from] refusals::Error),
-    /// Another process lives in the directory.
+    /// Another process holds the directory's lock.
     #[error("another agent runs in {}; stop it first, or join another host in a directory of its own", path.display())]
     InUse {
         /// The directory.
         path: PathBuf,
     },
-    /// Nobody can tell whether another process lives in the directory.
+    /// The lock could not be tested.
     #[error("cannot lock {}, so two agents could run in it", path.display())]
     Lock {
         /// The directory.
@@ -123,18 +122,18 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// The cluster key is nowhere.
+    /// The cluster key is missing.
     #[error("there is no {}, and no {CLUSTER_KEY} in $CREDENTIALS_DIRECTORY; run this with systemd's credential (LoadCredentialEncrypted), or copy the file from another controller", path.display())]
     NoClusterKey {
         /// Where the file would be.
         path: PathBuf,
     },
-    /// Nobody can tell which of two keys is the cluster's.
+    /// The file and the systemd credential differ.
     #[error("{} and the credential {} hold different keys, and only one can open the passwords; keep the one that the other controllers have", path.display(), credential.display())]
     TwoClusterKeys {
         /// The file in the directory.
         path: PathBuf,
-        /// What systemd handed over.
+        /// The systemd credential.
         credential: PathBuf,
     },
     /// The cluster key is damaged.
@@ -145,7 +144,7 @@ pub enum Error {
     },
 }
 
-/// Who a controller is.
+/// A controller's `identity.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ControllerDescription {
@@ -157,17 +156,17 @@ pub struct ControllerDescription {
     pub controller: ControllerId,
 }
 
-/// Who an agent is, and whom it can ask.
+/// An agent's `identity.toml`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct AgentDescription {
     /// The cluster.
     pub cluster: ClusterId,
-    /// The host that the agent cares for.
+    /// The agent's host.
     pub host: HostId,
     /// The controllers, as they were known last; sorted by id.
     pub controllers: Vec<ControllerAddress>,
-    /// The entry of the log that named them; 0 where none did.
+    /// The log index of that list, or 0 if it did not come from the log.
     #[serde(default)]
     pub controllers_at: LogIndex,
 }
@@ -191,22 +190,22 @@ pub enum Entry {
     Joins,
 }
 
-/// What a controller's directory begins with.
+/// Initial contents of a controller's directory.
 #[derive(Debug)]
 pub struct ControllerFiles<'a> {
-    /// Who it is.
+    /// Its `identity.toml`.
     pub description: &'a ControllerDescription,
     /// The cluster's authority: every controller can sign.
     pub authority: &'a Authority,
     /// Its own key and certificate.
     pub identity: &'a Identity,
-    /// What opens the sealed passwords in the log.
+    /// The key that unseals the passwords in the log.
     pub cluster_key: &'a ClusterKey,
-    /// How it came to the cluster.
+    /// Whether it bootstraps the cluster or joins it.
     pub entry: Entry,
 }
 
-/// Draws a cluster key.
+/// Generates a cluster key.
 pub fn draw_cluster_key() -> Result<ClusterKey, NoEntropy> {
     let bytes: [u8; quorumfence_drivers::secret::KEY_BYTES] = unguessable()?;
     Ok(ClusterKey::from_bytes(&bytes).expect("it has the length of a key"))
@@ -219,7 +218,7 @@ pub struct ControllerDirectory {
 }
 
 impl ControllerDirectory {
-    /// Makes a controller's directory; refuses a place where anything of a member is.
+    /// Creates a controller's directory. Fails if any file of a member exists there.
     pub fn create(root: &Path, files: &ControllerFiles<'_>) -> Result<Self, Error> {
         refuse_occupied(root)?;
         let expected = Peer::Controller(files.description.controller);
@@ -244,7 +243,7 @@ impl ControllerDirectory {
         Ok(Self { root: root.into() })
     }
 
-    /// Returns who this controller is.
+    /// Reads `identity.toml`.
     pub fn description(&self) -> Result<ControllerDescription, Error> {
         read_toml(&self.root.join(IDENTITY))
     }
@@ -272,7 +271,7 @@ impl ControllerDirectory {
         Ok(given)
     }
 
-    /// Returns where RocksDB lives.
+    /// Returns the path of the store.
     pub fn store(&self) -> PathBuf {
         self.root.join(STORE)
     }
@@ -282,7 +281,7 @@ impl ControllerDirectory {
         self.root.join(BOOTSTRAP).exists()
     }
 
-    /// Records that the log is initialised; a later start with an empty store is then an error, not a beginning.
+    /// Records that the log is initialised, so that a later start with an empty store fails instead of bootstrapping.
     pub fn bootstrap_is_done(&self) -> Result<(), Error> {
         Ok(file::remove(&self.root.join(BOOTSTRAP))?)
     }
@@ -303,7 +302,7 @@ pub struct AgentDirectory {
 }
 
 impl AgentDirectory {
-    /// Makes an agent's directory; refuses a place where anything of a member is.
+    /// Creates an agent's directory. Fails if any file of a member exists there.
     pub fn create(root: &Path, description: &AgentDescription, identity: &Identity) -> Result<Self, Error> {
         refuse_occupied(root)?;
         refuse_other_member(root, identity.peer(), Peer::Agent(description.host.clone()))?;
@@ -320,12 +319,12 @@ impl AgentDirectory {
         Ok(Self { root: root.into() })
     }
 
-    /// Returns who this agent is.
+    /// Reads `identity.toml`.
     pub fn description(&self) -> Result<AgentDescription, Error> {
         read_toml(&self.root.join(IDENTITY))
     }
 
-    /// Remembers where the controllers are, for the next start.
+    /// Saves the controllers' addresses for the next start.
     pub fn remember(&self, at: LogIndex, controllers: &[ControllerAddress]) -> Result<(), Error> {
         let mut description = self.description()?;
         description.controllers = controllers.to_vec();
@@ -334,7 +333,7 @@ impl AgentDirectory {
         Ok(file::replace(&self.root.join(IDENTITY), to_toml(&description).as_bytes(), Readers::Everyone)?)
     }
 
-    /// Takes the directory for this process: two agents of one host would each keep its own refusals and lose the other's.
+    /// Locks the directory: two agents of one host would overwrite each other's refusals.
     ///
     /// It is the directory itself that is locked, so this works on a disk that is full.
     pub fn lock(&self) -> Result<Lock, Error> {
@@ -347,7 +346,7 @@ impl AgentDirectory {
         }
     }
 
-    /// Opens the place for what this agent refuses in a boot, and returns what an earlier process refused in it.
+    /// Opens the refusal journal, and returns the refusals already recorded in this boot.
     pub fn refusals(&self, boot: BootId) -> Result<(Refusals, Vec<Refused>), Error> {
         Ok(Refusals::open(self.root.join(REFUSALS), boot)?)
     }
@@ -358,7 +357,7 @@ impl AgentDirectory {
         load_identity(&self.root, &self.identity_files(), expected)
     }
 
-    /// Puts the next key and certificate in the place of the old ones.
+    /// Replaces the key and the certificate.
     pub fn renew(&self, identity: &Identity) -> Result<(), Error> {
         let expected = Peer::Agent(self.description()?.host);
         replace_identity(&self.root, &self.identity_files(), identity, expected)
@@ -419,7 +418,7 @@ fn refuse_other_member(root: &Path, found: &Peer, expected: Peer) -> Result<(), 
     Err(Error::OtherMember { path: root.into(), expected, found: found.clone() })
 }
 
-/// Returns the identity whose certificate is there. Where a renewal was interrupted, the key beside it is the one that fits.
+/// Loads the identity. Completes an interrupted renewal if the staged key matches the certificate.
 fn load_identity(root: &Path, paths: &Paths, expected: Peer) -> Result<Identity, Error> {
     let identity = match Identity::load(paths.borrow()) {
         Err(identity::Error::KeyMismatch) if paths.next_key().is_file() => {
@@ -436,7 +435,7 @@ fn load_identity(root: &Path, paths: &Paths, expected: Peer) -> Result<Identity,
     Ok(identity)
 }
 
-/// Two files cannot be replaced in one step: the next key waits beside the old one until its certificate is there.
+/// Two files cannot be replaced atomically, so the new key is staged until its certificate is written.
 fn replace_identity(root: &Path, paths: &Paths, identity: &Identity, expected: Peer) -> Result<(), Error> {
     refuse_other_member(root, identity.peer(), expected)?;
     file::replace(&paths.authority, identity.authority_pem().as_bytes(), Readers::Everyone)?;
@@ -446,7 +445,7 @@ fn replace_identity(root: &Path, paths: &Paths, identity: &Identity, expected: P
 }
 
 fn identity_error(root: &Path, source: identity::Error) -> Error {
-    // A file's error names its place itself.
+    // A file error already names its path.
     if let identity::Error::File(source) = source {
         return Error::File(source);
     }

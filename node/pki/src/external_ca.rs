@@ -1,4 +1,4 @@
-//! An authority that an operator brings along. It is looked at before any member depends on it.
+//! External CA: reads and validates a CA that an operator supplies.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -18,13 +18,13 @@ use super::validity::Validity;
 const BEGINS: &str = "-----BEGIN CERTIFICATE-----";
 const ENDS: &str = "-----END CERTIFICATE-----";
 
-/// Why an authority cannot be a cluster's.
+/// Why an external CA was rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file was not read.
     #[error(transparent)]
     File(#[from] file::Error),
-    /// The file holds none, or others beside it.
+    /// The file does not contain exactly one certificate.
     #[error("{} holds {count} certificates in PEM form; give the authority's alone, because every member trusts what is there", path.display())]
     Count {
         /// The file.
@@ -38,18 +38,18 @@ pub enum Error {
         /// The file.
         path: PathBuf,
     },
-    /// The certificate is that of somebody who may not sign others.
+    /// The certificate is not a CA certificate.
     #[error("{} is no authority's certificate: its 'basicConstraints' or 'keyUsage' does not let it sign others", path.display())]
     NotAnAuthority {
         /// The file.
         path: PathBuf,
     },
-    /// The authority's time is nearly over.
+    /// The CA expires too soon.
     #[error("the authority in {} ends on {ends}, which is before some of the first certificates that it signs; bring one that lasts longer", path.display())]
     EndsSoon {
         /// The file.
         path: PathBuf,
-        /// When it ends.
+        /// Its expiry date.
         ends: String,
     },
     /// The key's file holds no key that this program reads.
@@ -64,7 +64,7 @@ pub enum Error {
     /// Key and certificate do not make an authority.
     #[error(transparent)]
     Authority(#[from] authority::Error),
-    /// What the authority signs for a member is not valid.
+    /// A trial certificate signed by the CA is invalid.
     #[error("the authority in {} cannot vouch for members, whose names are such as 'controller-1'; bring one that may sign any name", path.display())]
     CannotVouch {
         /// The file.
@@ -77,7 +77,7 @@ pub enum Error {
 
 /// Reads an authority from the files of its certificate and its key.
 ///
-/// Nothing else that stands in the files is kept: the certificate goes to everybody.
+/// All other content of the files is dropped, because the certificate is distributed to every member.
 pub fn read(certificate: &Path, key: &Path, now: SystemTime) -> Result<Authority, Error> {
     let pem = checked_certificate(certificate, &file::read(certificate)?, now)?;
     let pair = KeyPair::from_pem(&file::read_private(key)?);
@@ -117,7 +117,7 @@ fn look_at(path: &Path, pem: &str, now: SystemTime) -> Result<(), Error> {
     Ok(())
 }
 
-/// Returns whether a certificate says that its key signs others. One whose extensions cannot be read says nothing.
+/// Returns whether a certificate may sign others. Unreadable extensions count as no.
 fn may_sign(certificate: &X509Certificate<'_>) -> bool {
     let constraints = certificate.basic_constraints().ok().flatten();
     let usage = certificate.key_usage();

@@ -1,4 +1,4 @@
-//! Small files that are written whole or not at all.
+//! File access: atomic writes, bounded reads and permission checks for small files.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Read, Write};
@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-/// No file of a cluster directory is larger; more is a wrong file.
+/// Size limit of a certificate, key, context or identity file.
 pub(super) const FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Why a file was not read or written.
@@ -106,12 +106,12 @@ pub(super) fn credential(name: &str) -> Option<PathBuf> {
 
 /// Returns the text of a credential; refuses one that others can read.
 ///
-/// systemd leaves it root's and lets the service's user in by an ACL, whose mask shows as the group's right to read.
+/// It is owned by root, with an ACL for the service's user whose mask appears as group read permission.
 pub(super) fn read_credential(path: &Path) -> Result<String, Error> {
     read_secret(path, |metadata| if (metadata.uid(), metadata.gid()) == (0, 0) { 0o037 } else { 0o077 })
 }
 
-/// Returns whether nothing has this name. What cannot be looked at may be there.
+/// Returns whether the path is known not to exist. Any other error counts as present.
 pub(super) fn is_absent(path: &Path) -> bool {
     path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
@@ -164,7 +164,7 @@ fn write_aside(path: &Path, contents: &[u8], readers: Readers) -> Result<PathBuf
         file.sync_all()
     };
     if let Err(source) = write() {
-        // Half a file would take the room that a full disk lacks. That it cannot be removed either changes nothing.
+        // A partial file would waste space on a full disk. Removing it is best effort.
         drop(std::fs::remove_file(&aside));
         return Err(Error::Io { action: "write", path: aside, source });
     }

@@ -1,4 +1,4 @@
-//! Who a member is: the name in its certificate, and the key that proves it.
+//! Member identities: the name in a certificate, its private key, and TLS configurations built from them.
 
 use std::fmt;
 use std::path::Path;
@@ -30,14 +30,14 @@ use crate::claims::Bearer;
 /// The name of the agent protocol in the handshake of TLS (ALPN, RFC 7301).
 pub const AGENT_PROTOCOL: &[u8] = b"quorumfence-line/1";
 
-/// A peer that does not finish its TLS handshake in this time is cut off: it holds a connection for nothing.
+/// Limits how long an unfinished TLS handshake can hold a connection.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 const AGENT_SUFFIX: &str = ".agent";
 const OPERATOR_SUFFIX: &str = ".operator";
 const READER_SUFFIX: &str = ".reader";
 
-/// Why an identity was not made, loaded or believed.
+/// Why an identity could not be created, loaded or verified.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A file was not read or written.
@@ -61,7 +61,7 @@ pub enum Error {
     /// The authority did not sign.
     #[error(transparent)]
     Authority(#[from] authority::Error),
-    /// A certificate that speaks for nobody, or for several.
+    /// The certificate does not have exactly one name.
     #[error(
         "the certificate carries {count} names, but a member's carries exactly one; it was not signed for this cluster"
     )]
@@ -69,18 +69,18 @@ pub enum Error {
         /// How many names it carries.
         count: usize,
     },
-    /// A name that is no member's.
+    /// The name is not a member name.
     #[error("'{name}' names no member; members are controller-<id>, <host>.agent, <name>.operator and <name>.reader")]
     Name {
         /// The name.
         name: String,
     },
-    /// A certificate for somebody else.
+    /// The certificate is for another member.
     #[error("the certificate is for {found}, not for {expected}; nothing was kept")]
     OtherPeer {
-        /// Whom it should name.
+        /// The expected member.
         expected: Peer,
-        /// Whom it names.
+        /// The member in the certificate.
         found: Peer,
     },
     /// A CA that is not the one that was pinned.
@@ -90,19 +90,19 @@ pub enum Error {
     OtherAuthority {
         /// The pinned one.
         expected: Fingerprint,
-        /// The one that came.
+        /// The received one.
         found: Fingerprint,
     },
-    /// The authority did not sign it, or its time is over.
+    /// The signature or the dates are invalid.
     #[error("the certificate of {peer} is not valid under its authority; renew it, and check this machine's clock")]
     NotValid {
-        /// Whom it names.
+        /// The member in the certificate.
         peer: Peer,
         /// Why.
         #[source]
         source: rustls::Error,
     },
-    /// The clock stands before 1970.
+    /// The clock is set before 1970.
     #[error("this machine's clock stands before 1970, so no certificate is valid; set the clock")]
     Clock,
     /// The certificate had expired when the connection was opened.
@@ -119,7 +119,7 @@ pub enum Peer {
     Agent(HostId),
     /// A person with a command line; the name follows the rules of host names.
     Operator(String),
-    /// A person who may look at everything and change nothing.
+    /// A person with read-only access.
     Reader(String),
 }
 
@@ -134,7 +134,7 @@ impl Peer {
         }
     }
 
-    /// Returns the member that a certificate in DER form names. Says nothing about who signed it.
+    /// Returns the member named in a DER certificate, without verifying its signature.
     pub fn from_certificate(der: &[u8]) -> Result<Self, Error> {
         let parsed = x509_parser::parse_x509_certificate(der);
         let (_, certificate) = parsed.map_err(|_| Error::NotACertificate { what: "what the peer sent" })?;
@@ -167,7 +167,7 @@ impl FromStr for Peer {
         } else {
             Self::Controller(text.parse().map_err(|_| unknown())?)
         };
-        // "controller-07" and "7" are numbers too, but no names: one member has one name.
+        // "controller-07" and "7" parse too, but only the canonical name is accepted.
         if peer.dns_name() == text { Ok(peer) } else { Err(unknown()) }
     }
 }
@@ -222,8 +222,7 @@ impl PendingIdentity {
         &self.request
     }
 
-    /// Takes the certificate that the cluster sent, and refuses one for somebody else, of another authority than
-    /// the pinned one, for another key, or out of date.
+    /// Accepts the issued certificate if it matches the member, the pinned CA and the key, and is valid at `now`.
     pub fn complete(self, reply: &SignedCertificate<'_>, expected: &Peer, now: SystemTime) -> Result<Identity, Error> {
         let not_ours = |_| Error::NotACertificate { what: "the authority" };
         let found = Fingerprint::of_pem(reply.authority_pem).map_err(not_ours)?;
@@ -245,7 +244,7 @@ impl PendingIdentity {
 pub struct SignedCertificate<'a> {
     /// The member's certificate.
     pub certificate_pem: &'a str,
-    /// The authority that signed it, and what is trusted beside that one.
+    /// The trust bundle, starting with the CA that signed it.
     pub authority_pem: &'a str,
     /// The authority that the join token named.
     pub pinned: Fingerprint,
@@ -289,7 +288,7 @@ impl Identity {
         Self::from_pem(&file::read(files.certificate)?, key, &file::read(files.authority)?)
     }
 
-    /// Writes an identity where none is.
+    /// Writes the identity. Fails if any of its files exists.
     pub fn save(&self, files: IdentityFiles<'_>) -> Result<(), Error> {
         file::create(files.authority, self.authority.as_bytes(), Readers::Everyone)?;
         file::create(files.key, self.key.expose(), Readers::Owner)?;
@@ -302,17 +301,17 @@ impl Identity {
         &self.bearer.peer
     }
 
-    /// Returns what the certificate says.
+    /// Returns the certificate's claims.
     pub fn bearer(&self) -> &Bearer {
         &self.bearer
     }
 
-    /// Returns the entry of the log that the signer of the certificate knew.
+    /// Returns the log index at which the certificate was signed.
     pub fn as_of(&self) -> LogIndex {
         self.bearer.as_of
     }
 
-    /// Returns how long the certificate is good for.
+    /// Returns the certificate's validity period.
     pub fn validity(&self) -> Validity {
         self.bearer.validity
     }
@@ -347,8 +346,8 @@ impl Identity {
 
     /// Returns the server side of mutual TLS.
     ///
-    /// A peer without a certificate gets through the handshake, because somebody who joins has none yet. So does an agent
-    /// whose certificate has expired within the renewal grace. Handlers MUST ask [`super::presented`] who calls.
+    /// The handshake accepts a peer without a certificate, which may be joining, and an agent whose certificate
+    /// has expired within the renewal grace. Handlers MUST authenticate the caller with [`super::presented`].
     /// The authority is sent with the certificate, for [`super::pin`].
     pub fn server_tls(&self) -> Result<Arc<ServerConfig>, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -363,13 +362,12 @@ impl Identity {
             .with_single_cert(chain, key)
             .map_err(|source| self.not_valid(source))?;
         config.alpn_protocols = vec![b"h2".to_vec(), AGENT_PROTOCOL.to_vec()];
-        // A session that is resumed shows no certificate again, also when that one has ended.
+        // A resumed session would skip the certificate check, even after expiry.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(Arc::new(config))
     }
 
-    /// Returns the client side of mutual TLS, for a connection to one member only: whoever else answers at its
-    /// address is refused in the handshake.
+    /// Returns the client side of mutual TLS. The handshake fails unless the server is `addressed`.
     pub fn client_tls(&self, addressed: &Peer) -> ClientTlsConfig {
         install_crypto();
         ClientTlsConfig::new()
@@ -379,7 +377,7 @@ impl Identity {
             .timeout(HANDSHAKE_TIMEOUT)
     }
 
-    /// Returns the client side of mutual TLS for an agent's line. Who dials names the controller that must answer.
+    /// Returns the client side of mutual TLS for the agent protocol. The caller supplies the controller's name.
     pub fn line_tls(&self) -> Result<Arc<ClientConfig>, Error> {
         let chain = all_der(&self.certificate, "the member's certificate")?;
         let key = PrivateKeyDer::from_pem_slice(self.key.expose()).map_err(|_| Error::NotAKey)?;
@@ -399,7 +397,7 @@ impl Identity {
     }
 }
 
-/// Returns whether one of the trusted authorities signed what a peer showed, whether or not its time is over.
+/// Returns whether a trusted CA signed the chain, ignoring expiry.
 pub fn is_vouched_for(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
     let Some((leaf, bridge)) = chain.split_first() else { return false };
     let (Ok(bearer), Ok(verifier)) = (Bearer::of_der(leaf), verifier(trusted)) else { return false };
@@ -407,7 +405,7 @@ pub fn is_vouched_for(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
     last.is_ok_and(|last| verifier.verify_client_cert(leaf, bridge, UnixTime::since_unix_epoch(last)).is_ok())
 }
 
-/// Believes the members of these authorities, and lets through who shows nothing.
+/// Accepts certificates of these CAs, and clients without a certificate.
 fn verifier(trusted: &str) -> Result<Arc<dyn ClientCertVerifier>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots(trusted)?), provider);

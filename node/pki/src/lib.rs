@@ -1,4 +1,4 @@
-//! Who belongs to the cluster, and how each member proves it.
+//! Public key infrastructure: the cluster's CA, member identities, join tokens and revocation.
 //!
 //! ```text
 //! token::JoinToken ──▶ pin::fetch_authority ──▶ trusting client ──▶ join ──▶ identity::Identity ──▶ mTLS everywhere
@@ -44,9 +44,9 @@ pub fn install_crypto() {
     });
 }
 
-/// Returns bytes that nobody can guess, from the operating system.
+/// Returns cryptographically secure random bytes from the operating system.
 ///
-/// Keys and secrets are the one kind of chance that does not come from the environment's seed.
+/// Keys and secrets are the only randomness that does not come from the environment's seed.
 fn unguessable<const N: usize>() -> Result<[u8; N], NoEntropy> {
     let mut bytes = [0; N];
     rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes).map_err(|_| NoEntropy)?;

@@ -1,4 +1,4 @@
-//! What an operator's command line needs to reach a cluster: one secret file with everything in it.
+//! Operator context: the private file with the CLI's credentials and the controllers' addresses.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -20,7 +20,7 @@ const DEFAULT_PLACE: &str = ".config/quorumfence/operator.toml";
 /// Why a context was not found, read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// There is no place to look.
+    /// The environment gives no path.
     #[error(
         "neither {CONTEXT_VARIABLE} nor HOME is set, so there is no operator context; set {CONTEXT_VARIABLE} to its file"
     )]
@@ -30,12 +30,12 @@ pub enum Error {
         "the operator context cannot be used; get one with 'quorumfence cluster init', or name it in {CONTEXT_VARIABLE}"
     )]
     File(#[from] file::Error),
-    /// The file has a mistake.
+    /// The file is malformed.
     #[error("{} is no operator context", path.display())]
     Toml {
         /// The file.
         path: PathBuf,
-        /// The mistake.
+        /// The parse error.
         #[source]
         source: toml::de::Error,
     },
@@ -80,7 +80,7 @@ impl Context {
         let text = Secret::new(file::read_private(path)?);
         let text = std::str::from_utf8(text.expose()).expect("it was read as text");
         let stored: Stored = toml::from_str(text).map_err(|mut source| {
-            // The mistake's surroundings could be the key.
+            // The quoted source lines could contain the key.
             source.set_input(None);
             Error::Toml { path: path.into(), source }
         })?;
@@ -91,7 +91,7 @@ impl Context {
         Ok(Self { cluster_name: stored.cluster_name, cluster: stored.cluster, identity, controllers })
     }
 
-    /// Writes a context where none is.
+    /// Writes the context. Fails if the file exists.
     pub fn create(&self, path: &Path) -> Result<(), Error> {
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
             file::create_directory(parent)?;

@@ -1,7 +1,7 @@
-//! The first contact: finds out whether an address belongs to the cluster that a join token names.
+//! CA pinning: checks that an address belongs to the cluster that a join token names.
 //!
-//! The first connection trusts nobody, sends nothing but a handshake, and only looks at what the server shows. When the
-//! authority in the server's chain has the token's hash, a second connection trusts that authority alone.
+//! The first connection is unverified and only fetches the server's chain. If a CA in it has the token's hash, a
+//! second connection trusts that CA alone.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -22,7 +22,7 @@ use super::install_crypto;
 /// Why an address was not accepted as the token's cluster. The token's secret was not sent in any of these cases.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Nobody answers there.
+    /// The TCP connection failed.
     #[error("{address} cannot be reached; check the address, and that a controller runs there")]
     Unreachable {
         /// The address.
@@ -31,15 +31,15 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// Somebody answers too slowly.
+    /// The handshake timed out.
     #[error("{address} did not finish a TLS handshake within {} s; check the address, and that a controller runs there", limit.as_secs_f64())]
     TimedOut {
         /// The address.
         address: String,
-        /// How long it had.
+        /// The timeout.
         limit: Duration,
     },
-    /// Somebody answers who does not speak TLS as a controller does.
+    /// The TLS handshake failed.
     #[error("{address} answered, but not as a controller does; check the port")]
     Handshake {
         /// The address.
@@ -59,10 +59,10 @@ pub enum Error {
         address: String,
         /// What the token names.
         expected: Fingerprint,
-        /// What the server showed last in its chain.
+        /// The last certificate of the server's chain.
         found: Fingerprint,
     },
-    /// The server named itself in a way that no controller does.
+    /// The server's certificate does not name a controller.
     #[error("{address} shows a certificate that is no controller's; check the address")]
     NotAController {
         /// The address.
@@ -118,7 +118,7 @@ async fn look(address: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let unreachable = |source| Error::Unreachable { address: address.into(), source };
     let handshake = |source| Error::Handshake { address: address.into(), source };
     let socket = TcpStream::connect(address).await.map_err(unreachable)?;
-    // The name is not looked at: the chain decides.
+    // The name is not verified; only the chain matters.
     let nobody = ServerName::try_from("controller").expect("it is a DNS name");
     TlsConnector::from(Arc::new(config)).connect(nobody, socket).await.map_err(handshake)?;
     let seen = onlooker.seen.lock().unwrap_or_else(PoisonError::into_inner);
@@ -142,7 +142,7 @@ fn compare(address: &str, chain: &[CertificateDer<'static>], expected: Fingerpri
     Ok(Pinned { authority: expected, controller, anchor })
 }
 
-/// Lets every chain through and remembers it. MUST NOT be used for a connection that sends anything.
+/// Accepts and records every chain. MUST NOT be used for a connection that sends data.
 #[derive(Debug)]
 struct Onlooker {
     seen: Mutex<Vec<CertificateDer<'static>>>,

@@ -1,4 +1,4 @@
-//! What the other end of a connection showed in the handshake, read once for all its requests.
+//! Peer credentials: the certificate presented in the TLS handshake, parsed once per connection.
 
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -9,10 +9,10 @@ use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 use super::identity::Error;
 use crate::claims::Bearer;
 
-/// One connection's other end. Every request that comes over it has this among its extensions.
+/// The peer's credentials, attached as an extension to every request of a connection.
 ///
-/// TLS has checked the certificate's signature and dates, but lets an agent through within its renewal grace. Whether it was revoked
-/// changes, and is the register's to say.
+/// TLS has checked the signature and dates, but accepts an agent within its renewal grace. Revocation can happen
+/// later, so it is checked separately in the revocation cache.
 #[derive(Debug, Clone)]
 pub struct Presented(Arc<Read>);
 
@@ -35,18 +35,18 @@ impl Presented {
         Self(Arc::new(Read { tls, bearer, expired: None }))
     }
 
-    /// Returns the bearer of a certificate that had expired when the connection was opened. It is good for renewal only, so
-    /// [`Self::bearer`] fails.
+    /// Returns the claims of a certificate that had expired when the connection was opened. It permits only renewal,
+    /// so [`Self::bearer`] fails.
     pub fn expired(&self) -> Option<&Bearer> {
         self.0.expired.as_ref()
     }
 
-    /// Returns whose certificate it is; nothing when none was shown, as by somebody who joins.
+    /// Returns the certificate's claims, or `None` if the peer presented none, as when joining.
     pub fn bearer(&self) -> Result<Option<&Bearer>, &Error> {
         self.0.bearer.as_ref().map(Option::as_ref)
     }
 
-    /// Returns the certificate with those that came with it.
+    /// Returns the certificate chain.
     pub fn chain(&self) -> Option<Arc<Vec<CertificateDer<'static>>>> {
         self.0.tls.peer_certs()
     }

@@ -1,7 +1,7 @@
-//! Whose certificates are good, as far as a controller has applied the log, and who showed one here.
+//! Revocation cache: the revocations that a controller has applied, and the certificates presented to it.
 //!
-//! Whoever is refused is told so at every request, and the connections that it has open are cut. A controller that is cut off
-//! from the others hears of no refusal, and can change nothing either.
+//! A revoked member's requests are refused and its open connections are closed. A partitioned controller misses
+//! revocations, but cannot commit changes either.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,19 +14,19 @@ use tokio::sync::watch;
 use super::identity::Peer;
 use crate::claims::Bearer;
 
-/// What the log says, by member.
+/// Replicated certificate records by member.
 pub type Said = BTreeMap<Actor, Certificates>;
 
-/// The certificate that a member showed last.
+/// The certificate that a member presented last.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Shown {
-    /// What it says.
+    /// Its claims.
     pub bearer: Bearer,
     /// When the connection was made, by this machine's clock.
     pub at: SystemTime,
 }
 
-/// A certificate that is good for nothing any more.
+/// The certificate was revoked.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the certificate of {peer} was revoked (log {at}), so nothing was done; join again with a token that an operator makes for you"
@@ -46,7 +46,7 @@ pub struct Register {
 }
 
 impl Register {
-    /// Takes what the log says at this moment.
+    /// Refreshes the cache from the replicated state.
     pub fn read(&self, state: &State) {
         let is_known = self.said.borrow().values().eq(state.certificates());
         let changed = state.authority().map_or(0, |row| row.changed.0);
@@ -56,24 +56,24 @@ impl Register {
         }
     }
 
-    /// Returns the entry that last changed which authorities are trusted. Whoever watches [`Self::said`] is woken by it.
+    /// Returns the log index of the last change of trusted CAs. A change also wakes [`Self::said`].
     pub fn authority_changed(&self) -> Option<LogIndex> {
         Some(self.authority_changed.load(Ordering::SeqCst)).filter(|at| *at > 0).map(LogIndex)
     }
 
-    /// Watches what the log says.
+    /// Subscribes to the certificate records.
     pub fn said(&self) -> watch::Receiver<Arc<Said>> {
         self.said.subscribe()
     }
 
-    /// Refuses a bearer whose certificate was revoked.
+    /// Fails if the certificate was revoked.
     pub fn admit(&self, bearer: &Bearer) -> Result<(), Revoked> {
         let refused = refusal(&self.said.borrow(), bearer);
         refused.map_or(Ok(()), |at| Err(Revoked { peer: bearer.peer.clone(), at }))
     }
 
-    /// Notes who came, and returns a future that ends when the connection is to be cut; nothing for whoever is refused at
-    /// once, who learns why from the answers.
+    /// Records the certificate, and returns a future that completes when it is revoked. Returns `None` if it is
+    /// revoked already: that connection stays open so that responses can give the reason.
     pub fn came(&self, certificate: &[u8]) -> Option<impl Future<Output = ()> + Send + use<>> {
         let bearer = Bearer::of_der(certificate).ok()?;
         let mut said = self.said.subscribe();
@@ -87,18 +87,18 @@ impl Register {
             if cut {
                 tracing::warn!(member = %bearer.peer, "its certificate was revoked, so its connection is cut");
             } else {
-                // The node ends, and the connection with it.
+                // The node is shutting down, which closes the connection.
                 std::future::pending::<()>().await;
             }
         })
     }
 
-    /// Returns whether the member has shown a later certificate than this one here.
+    /// Returns whether the member has presented a newer certificate to this controller.
     pub fn is_superseded(&self, bearer: &Bearer) -> bool {
         self.visitors().get(&bearer.peer).is_some_and(|last| last.bearer.validity.signed > bearer.validity.signed)
     }
 
-    /// Returns the certificate that each member showed last.
+    /// Returns the certificate that each member presented last.
     pub fn shown(&self) -> BTreeMap<Peer, Shown> {
         self.visitors().clone()
     }

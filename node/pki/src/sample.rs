@@ -37,7 +37,7 @@ pub fn member(authority: &Authority, peer: &Peer) -> Identity {
     authority.issue(peer, SystemTime::now(), LogIndex(0)).expect("an identity")
 }
 
-/// An identity of a node whose certificate ended yesterday.
+/// Returns a node identity that expired yesterday.
 pub fn expired(authority: &Authority, peer: &Peer) -> Identity {
     authority.issue(peer, SystemTime::now() - NODE_LIFE - DAY, LogIndex(0)).expect("it was valid then")
 }

@@ -1,7 +1,7 @@
-//! Which authority a controller signs with: the later one of its directory's and its log's.
+//! Signer: selects the newer of the CA in a controller's directory and the one in the replicated state.
 //!
-//! A certificate that is signed as of an entry MUST be of the authority that this entry knows, or of a later one. That is how
-//! everybody tells from a serial number who has renewed.
+//! A certificate signed as of a log index MUST come from the CA in force at that index, or a later one, so that its
+//! serial number shows whether the member has renewed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,15 +11,15 @@ use quorumfence_machine::{LogIndex, State};
 
 use super::authority::{Authority, Error};
 
-/// What a controller found in its directory at its start.
+/// The signing state loaded from a controller's directory at startup.
 #[derive(Debug)]
 pub struct Signer {
     /// The authority.
     pub found: Arc<Authority>,
-    /// The entry as of which its own certificate was signed. One that joined reads the log from its beginning, and must not go
-    /// back to the authorities of old.
+    /// The log index of its own certificate. A controller that joined replays the log from the start, and must not
+    /// go back to retired CAs.
     pub as_of: LogIndex,
-    /// How long every certificate is valid that it signs, where that was said.
+    /// Configured lifetime of the certificates that it signs.
     pub life: Option<Duration>,
 }
 

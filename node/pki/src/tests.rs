@@ -1,4 +1,4 @@
-//! The cluster's trust from end to end: certificates, directories, and real handshakes on loopback.
+//! Tests of signing, data directories and external CAs.
 
 mod directories;
 mod external_ca;

@@ -1,4 +1,4 @@
-//! Join tokens: one line that lets one machine in, and tells it which cluster it is talking to.
+//! Join tokens: authenticate a new member to the cluster, and the cluster to it.
 //!
 //! ```text
 //! QF1<SHA-256 of the authority's certificate>::<id>.<secret>
@@ -21,10 +21,10 @@ const VERSION: &str = "QF1";
 const SECRET_BYTES: usize = 20;
 const ID_BYTES: usize = 4;
 
-/// Why a text is not a join token. No text of a token stands in it.
+/// Why a join token is malformed. Never contains the secret.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// Another beginning.
+    /// The prefix is wrong.
     #[error("a join token begins with {VERSION}; copy the whole line that 'quorumfence token create' printed")]
     Version,
     /// A separator is missing.
@@ -32,13 +32,13 @@ pub enum Error {
         "a join token has the form {VERSION}<hash>::<id>.<secret>; copy the whole line that 'quorumfence token create' printed"
     )]
     Form,
-    /// The hash is none.
+    /// The CA hash is malformed.
     #[error("the join token's first part is no hash of an authority; copy the whole line again")]
     Authority(#[source] FingerprintError),
-    /// The id is none.
+    /// The id is malformed.
     #[error("the join token's id is no name; copy the whole line again")]
     Id(#[source] ParseError),
-    /// The secret is cut or misspelt.
+    /// The secret is malformed.
     #[error("the join token's secret does not have {} hexadecimal digits; copy the whole line again", 2 * SECRET_BYTES)]
     Secret,
 }
@@ -54,7 +54,7 @@ pub struct JoinToken {
 }
 
 impl JoinToken {
-    /// Draws a token with a secret of 160 bits.
+    /// Generates a token with a 160-bit secret.
     pub fn generate(authority: Fingerprint) -> Result<Self, NoEntropy> {
         let id = hex::encode(&unguessable::<ID_BYTES>()?);
         let id = id.parse().expect("hexadecimal digits are a name");
@@ -98,12 +98,12 @@ impl FromStr for JoinToken {
 pub struct SecretHash(pub [u8; 32]);
 
 impl SecretHash {
-    /// Returns the hash of a secret as it stands in the token.
+    /// Hashes a secret in its text form.
     pub fn of(secret: &str) -> Self {
         Self(Sha256::digest(secret.as_bytes()).into())
     }
 
-    /// Returns whether the secret is the right one, in a time that does not tell how much of it is right.
+    /// Compares a secret with the hash in constant time.
     pub fn matches(&self, secret: &str) -> bool {
         self.0.ct_eq(&Self::of(secret).0).into()
     }

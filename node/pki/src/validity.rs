@@ -1,4 +1,4 @@
-//! How long a certificate is good for, and when the next one is to be had.
+//! Certificate validity: expiry, renewal schedule and renewal grace.
 
 use std::time::{Duration, SystemTime};
 
@@ -8,28 +8,28 @@ use x509_parser::time::ASN1Time;
 use super::authority::CLOCK_SKEW_MAX;
 use super::identity::{Error, Peer};
 
-/// Pauses between two looks at a certificate: a clock may be set at any time.
+/// Bounds of the interval between renewal checks: the clock may be set at any time.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// The longest pause between two tries to renew a certificate that is still good.
+/// The longest interval between attempts to renew a certificate that is still valid.
 const PAUSE_TRIED_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// The second that a certificate names as its end still belongs to it (RFC 5280, 4.1.2.5).
 const LAST_SECOND: Duration = Duration::from_secs(1);
 
-/// A renewal that failed is tried again this often in the time that is left.
+/// A failed renewal is retried this many times in the remaining lifetime.
 const TRIES: u32 = 20;
 
 /// For this long after its end an agent's certificate can still be renewed: a site may be off for a season.
 pub const RENEWAL_GRACE: Duration = Duration::from_secs(180 * 24 * 60 * 60);
 
-/// The days between which a certificate is good.
+/// A certificate's validity period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Validity {
     /// When it was signed.
     pub signed: SystemTime,
-    /// When it ends.
+    /// When it expires.
     pub ends: SystemTime,
 }
 
@@ -45,19 +45,19 @@ impl Validity {
         Ok(Self { signed, ends: moment(certificate.validity().not_after)? })
     }
 
-    /// Returns when two thirds of its life are over: from there on it is to be renewed.
+    /// Returns when renewal is due: after two thirds of the lifetime.
     pub fn renewal(&self) -> SystemTime {
         self.signed + self.ends.duration_since(self.signed).unwrap_or_default() * 2 / 3
     }
 
     /// Returns whether it is to be renewed now.
     ///
-    /// A controller whose clock is years ahead signs what nobody takes for years once the clock is right again.
+    /// Also true if it is not valid yet, as when it was signed while the clock was years ahead.
     pub fn is_due(&self, now: SystemTime) -> bool {
         now >= self.renewal() || now + CLOCK_SKEW_MAX < self.signed
     }
 
-    /// Returns how long to wait before the next look at whether it is to be renewed.
+    /// Returns the delay until the next renewal check.
     pub fn pause(&self, now: SystemTime) -> Duration {
         let until = |then: SystemTime| then.duration_since(now).unwrap_or_default();
         if now >= self.ends || now + CLOCK_SKEW_MAX < self.signed {
@@ -69,12 +69,12 @@ impl Validity {
         until(self.renewal()).clamp(PAUSE_MIN, PAUSE_MAX)
     }
 
-    /// Returns when it ends, as certificates show it.
+    /// Formats the expiry date.
     pub fn until(&self) -> String {
         date(self.ends)
     }
 
-    /// Says what to do about a certificate whose time is over.
+    /// Returns an error with the remedy if the certificate has expired.
     pub fn ended(&self, peer: &Peer, now: SystemTime) -> Option<Ended> {
         let is_in_grace = self.is_in_grace(peer, now);
         (now >= self.ends + LAST_SECOND).then(|| Ended { peer: peer.clone(), ends: self.ends, is_in_grace })
@@ -86,7 +86,7 @@ impl Validity {
     }
 }
 
-/// A certificate's time is over.
+/// A certificate has expired.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate of {peer} ended on {}, so no controller lets it in; {}", date(*ends), remedy(peer, *is_in_grace))]
 pub struct Ended {
@@ -165,7 +165,7 @@ mod tests {
         assert_eq!(["controller-1", "ada.operator", "ada.reader"].map(graces), [[false; 4]; 3]);
     }
 
-    /// Found by ten minutes of processes, seed 1798030976: the controller was cut off for good.
+    /// Otherwise the controller stays locked out after its clock is corrected.
     #[test]
     fn what_a_clock_that_was_ahead_signed_is_renewed_once_it_is_right() {
         let right = SystemTime::UNIX_EPOCH + 20_000 * DAY;

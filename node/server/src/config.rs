@@ -1,7 +1,6 @@
-//! The files that tell a node where it lives. Policy is not here: it stands in the log, the same for all.
+//! Node configuration: paths and addresses. Policy is in the replicated settings instead.
 //!
-//! A key that is not known is an error, because a misspelt key is a setting that silently does not hold. [`layers`] reads
-//! the files.
+//! Unknown keys are errors, because a misspelt setting would otherwise be ignored silently. [`layers`] reads the files.
 
 pub mod layers;
 mod masakari;
@@ -23,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 pub use self::openstack::OpenStack;
 
-/// No configuration is larger; more is a wrong file.
+/// Size limit of one configuration file.
 pub const FILE_BYTES_MAX: u64 = 64 * 1024;
 
 /// Why a configuration was not accepted.
@@ -38,16 +37,16 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// The file is far too large for what it should be.
+    /// The file exceeds the size limit.
     #[error("{} is larger than {FILE_BYTES_MAX} bytes, so it is no configuration; name another with --config", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
     },
-    /// A key that nothing reads.
+    /// A key is unknown.
     #[error("{place}: unknown key '{key}'{}; the known keys are {}", suggestion(*near), known.join(", "))]
     UnknownKey {
-        /// Where it stands.
+        /// Its location.
         place: Place,
         /// The key.
         key: String,
@@ -59,7 +58,7 @@ pub enum Error {
     /// The text is not TOML, or a value does not fit its key.
     #[error("{place}: {message}; correct it and start again")]
     Value {
-        /// Where it stands.
+        /// Its location.
         place: Place,
         /// What is wrong.
         message: String,
@@ -93,19 +92,19 @@ fn suggestion(near: Option<&'static str>) -> String {
     near.map_or_else(String::new, |near| format!(", did you mean '{near}'?"))
 }
 
-/// How patient consensus is.
+/// Preset of Raft timeouts and of a new cluster's initial settings.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Profile {
-    /// For networks and disks that are sometimes slow.
+    /// Longer timeouts, for networks and disks that are sometimes slow.
     #[default]
     Default,
-    /// For quick detection in a quiet network with quick disks.
+    /// Shorter timeouts for quick detection; needs a quiet network and fast disks.
     Fast,
 }
 
 impl Profile {
-    /// Returns the timing of consensus.
+    /// Returns the Raft options.
     pub fn raft(self) -> Options {
         match self {
             Self::Default => Options::default(),
@@ -113,7 +112,7 @@ impl Profile {
         }
     }
 
-    /// Returns the cluster's settings.
+    /// Returns a new cluster's settings.
     pub fn settings(self) -> quorumfence_machine::Settings {
         match self {
             Self::Default => quorumfence_machine::Settings::default(),
@@ -122,96 +121,96 @@ impl Profile {
     }
 }
 
-/// Where a controller lives.
+/// A controller's configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Controller {
-    /// Its identity, keys and database.
+    /// Directory for the controller's identity, keys and database.
     pub data_dir: PathBuf,
-    /// Where it listens, `address:port`.
+    /// The `address:port` to listen on for controllers, agents and the CLI.
     pub listen: String,
-    /// Where its peers, agents and operators reach it, `host:port`.
+    /// The `host:port` at which controllers, agents and the CLI reach this controller.
     pub advertise: String,
-    /// Where monitoring reads health and metrics over plain HTTP, `address:port`; nowhere without it.
+    /// The `address:port` that serves health checks and metrics over plain HTTP. Off by default.
     #[serde(default)]
     pub metrics_listen: Option<String>,
-    /// The collector that traces of fences go to, such as `http://127.0.0.1:4318`; nowhere without it.
+    /// OTLP/HTTP collector that receives traces of fences, such as `http://127.0.0.1:4318`. Off by default.
     #[serde(default)]
     pub otlp_endpoint: Option<String>,
-    /// Where it speaks Masakari's API, `address:port`; nowhere without it. Masakari's own port is 15868.
+    /// The `address:port` that serves the Masakari API, usually port 15868. Off by default.
     #[serde(default)]
     pub masakari_listen: Option<String>,
-    /// The file with the tokens of Masakari's clients; without it everybody may ask, on a loopback address.
+    /// File of API tokens for Masakari clients. Without any authentication the API must listen on loopback.
     #[serde(default)]
     pub masakari_tokens: Option<PathBuf>,
-    /// The certificate that it shows them, and those that signed it (PEM); without it they are answered over plain HTTP.
+    /// Certificate chain (PEM) for serving the Masakari API over HTTPS. The default is plain HTTP.
     #[serde(default)]
     pub masakari_certificate: Option<PathBuf>,
-    /// The certificate's key (PEM). Both files are read again when they change.
+    /// Private key (PEM) of `masakari_certificate`. Both files are reloaded when they change.
     #[serde(default)]
     pub masakari_key: Option<PathBuf>,
-    /// The authorities (PEM) whose certificates let clients in, without a token; nobody is without it.
+    /// CA certificates (PEM). A Masakari client with a certificate from one of them needs no token. Off by default.
     #[serde(default)]
     pub masakari_client_ca: Option<PathBuf>,
-    /// Whether the administrators of the cloud in `[openstack]` may use Masakari's API, by a token of its Keystone.
+    /// Accepts Keystone tokens of administrators of the `[openstack]` cloud on the Masakari API.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub masakari_keystone: bool,
-    /// How patient consensus is.
+    /// Preset of Raft timeouts: `default` or `fast`. On the first controller it also picks the initial settings.
     #[serde(default)]
     pub raft_profile: Profile,
-    /// Entries between two snapshots; fewer keep the log small and write the state more often.
+    /// Log entries between snapshots. A lower value keeps the log smaller but writes the state more often.
     #[serde(default = "default_snapshot_after")]
     pub snapshot_after: u64,
-    /// Entries that stay behind a snapshot, so that a controller that was away briefly needs none.
+    /// Log entries retained before a snapshot, so that a briefly absent controller can catch up without one.
     #[serde(default = "default_log_kept")]
     pub log_kept: u64,
-    /// Snapshots that stay on the disk.
+    /// Number of snapshots kept on disk.
     #[serde(default = "default_snapshots_kept")]
     pub snapshots_kept: usize,
-    /// For how long the certificates are good that it signs; without it 90 days for nodes and a year for people.
+    /// Lifetime of the certificates that this controller signs. Default: 90 days for nodes, a year for people.
     #[serde(default)]
     pub certificate_life_seconds: Option<u64>,
-    /// Whether it may be held at any step, and agents of simulated hosts are let in. Never in production.
+    /// Enables failpoints and accepts agents of simulated hosts. For tests only.
     #[serde(default)]
     pub laboratory: bool,
-    /// Where a laboratory's witness hears everything that this controller applies; it cannot start without it.
+    /// Unix socket to which every applied entry is reported, for tests. If set, it must be listening at startup.
     #[serde(default)]
     pub laboratory_socket: Option<PathBuf>,
-    /// The cloud whose instances it has moved; without it nothing of Nova's is.
+    /// The OpenStack cloud whose instances are evacuated. Without it Nova is never called.
     #[serde(default)]
     pub openstack: Option<OpenStack>,
 }
 
-/// Where an agent lives and what it looks after.
+/// An agent's configuration file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Agent {
-    /// Its identity.
+    /// Directory for the agent's identity, key and refusal journal.
     pub data_dir: PathBuf,
-    /// The host; it must be the one in the agent's certificate.
+    /// Name of this host. It must match the agent's certificate.
     pub host: HostId,
-    /// The hypervisor's connection URI; `laboratory:` and a socket's path is a simulated one.
+    /// The libvirt connection URI, or `laboratory:<socket path>` for a simulated hypervisor.
     #[serde(default = "default_hypervisor")]
     pub hypervisor: String,
-    /// Whether it may be held at any step, and the hypervisor may be simulated. Never in production.
+    /// Enables failpoints and allows a simulated hypervisor. For tests only.
     #[serde(default)]
     pub laboratory: bool,
-    /// Where the boot's identity is read.
+    /// File with the boot id, by which controllers recognise a reboot.
     #[serde(default = "default_boot_id_file")]
     pub boot_id_file: PathBuf,
-    /// Where the machine's SMBIOS UUID is read; a file that is missing means that it is not known.
+    /// File with the machine's SMBIOS UUID. If it is missing, the UUID is reported as unknown.
     #[serde(default = "default_system_uuid_file")]
     pub system_uuid_file: PathBuf,
-    /// The memory that this host is taken to have when instances are placed, in MiB; the machine's without it.
+    /// Total memory in MiB to assume when placing instances. Default: the machine's memory.
     #[serde(default)]
     pub memory_mib: Option<u64>,
-    /// The memory that the host keeps for itself, in MiB. Without it a sixteenth and at least 512, or none if `memory_mib` is set.
+    /// Memory in MiB withheld from instances. Default: a sixteenth and at least 512, or 0 if `memory_mib` is set.
     #[serde(default)]
     pub reserved_memory_mib: Option<u64>,
-    /// Where monitoring reads health and metrics over plain HTTP, `address:port`; nowhere without it.
+    /// The `address:port` that serves health checks and metrics over plain HTTP. Off by default.
     #[serde(default)]
     pub metrics_listen: Option<String>,
-    /// The controllers to ask first; empty takes those that the agent remembers.
+    /// Controllers to contact at startup. Default: the list saved in `data_dir`.
     #[serde(default)]
     pub controllers: Vec<ControllerAddress>,
 }
@@ -219,7 +218,7 @@ pub struct Agent {
 /// A renewal is tried once a second at most, and may have to wait for an election.
 pub const CERTIFICATE_LIFE_SECONDS_MIN: u64 = 10;
 
-/// What the URI of a simulated hypervisor begins with.
+/// URI prefix of a simulated hypervisor.
 const LABORATORY_SCHEME: &str = "laboratory:";
 
 fn default_snapshot_after() -> u64 {
@@ -238,7 +237,7 @@ fn default_hypervisor() -> String {
     "qemu:///system".into()
 }
 
-/// Where the kernel says which boot this is.
+/// The kernel's boot id file.
 pub const BOOT_ID_FILE: &str = "/proc/sys/kernel/random/boot_id";
 
 fn default_boot_id_file() -> PathBuf {
@@ -250,7 +249,7 @@ fn default_system_uuid_file() -> PathBuf {
 }
 
 impl Controller {
-    /// Returns the configuration of a controller that keeps to what is usual.
+    /// Returns a configuration with default values.
     pub fn new(data_dir: PathBuf, listen: String, advertise: String) -> Self {
         Self {
             data_dir,
@@ -275,7 +274,7 @@ impl Controller {
         }
     }
 
-    /// Returns the timing and the retention of consensus.
+    /// Returns the Raft timing and retention options.
     pub fn raft(&self) -> Options {
         Options {
             snapshot_after: self.snapshot_after,
@@ -285,7 +284,7 @@ impl Controller {
         }
     }
 
-    /// Returns for how long certificates are good, where it is said.
+    /// Returns the configured certificate lifetime.
     pub fn certificate_life(&self) -> Option<Duration> {
         self.certificate_life_seconds.map(Duration::from_secs)
     }
@@ -337,7 +336,7 @@ impl Controller {
 }
 
 impl Agent {
-    /// Returns the configuration of an agent that keeps to the usual places.
+    /// Returns a configuration with default values.
     pub fn new(data_dir: PathBuf, host: HostId) -> Self {
         Self {
             data_dir,
@@ -372,7 +371,7 @@ impl Agent {
         Ok(config)
     }
 
-    /// Returns the socket of the simulated hypervisor, where the hypervisor is one.
+    /// Returns the hypervisor's socket if it is simulated.
     pub fn laboratory_hypervisor(&self) -> Option<&Path> {
         self.hypervisor.strip_prefix(LABORATORY_SCHEME).map(Path::new)
     }
@@ -388,7 +387,7 @@ pub fn check_address(key: &str, address: &str) -> Result<(), String> {
     Err(format!("{key} is '{address}'; write host:port with a port from 1 to 65535, such as 192.0.2.1:7420"))
 }
 
-/// Checks that `endpoint` is a URL which is asked over plain HTTP.
+/// Checks that `endpoint` is a plain HTTP URL.
 fn check_collector(endpoint: &str) -> Result<(), String> {
     if endpoint.contains('@') {
         return Err(
@@ -405,12 +404,12 @@ fn check_collector(endpoint: &str) -> Result<(), String> {
     ))
 }
 
-/// Returns whether an address means "every address of this machine", which is no place to be reached at.
+/// Returns whether this is a wildcard address, to which peers cannot connect.
 pub fn is_unspecified(address: &str) -> bool {
     address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
 }
 
-/// What a configuration file may say.
+/// The schema of a configuration file.
 pub trait File: DeserializeOwned {
     /// Its keys.
     const KEYS: &'static [&'static str];

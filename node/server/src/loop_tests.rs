@@ -1,4 +1,4 @@
-//! The whole way, on a real database: from a silent host to its instance running elsewhere.
+//! Tests of the controller and agent loops on a real database, from host failure to recovery.
 
 mod fixture;
 mod panics;

@@ -1,4 +1,4 @@
-//! What production runs on: the only place that names the system's clock, network, database and devices together.
+//! Production environment: the real clock, network, database and devices.
 
 mod devices;
 pub(crate) mod failpoints;
@@ -14,7 +14,7 @@ pub use self::hypervisor::HostHypervisor;
 pub use self::probes::NetworkProbes;
 use crate::agent_protocol::client::TlsLink;
 
-/// The real world.
+/// The environment of the daemons.
 #[derive(Debug)]
 pub struct Production;
 

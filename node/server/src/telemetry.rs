@@ -1,4 +1,4 @@
-//! Logs: one line per state change on standard error, in operators' words.
+//! Telemetry: logging, trace export and the apply observer.
 
 pub mod apply_observer;
 pub(crate) mod exporter;
@@ -11,11 +11,11 @@ use tracing_subscriber::EnvFilter;
 /// The environment variable that asks for more or fewer lines, such as `quorumfence_drivers=debug`.
 const FILTER_VARIABLE: &str = "QUORUMFENCE_LOG";
 
-/// The libraries below tell their own inner life; an operator needs only what goes wrong there. Consensus warns at every
-/// heartbeat that a stopped peer misses, which the loops here tell once.
+/// Libraries log only their problems. openraft warns at every heartbeat that a stopped peer misses, which the
+/// controller already logs once.
 const FILTER_DEFAULT: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,rustls=warn,tower=warn";
 
-/// How log lines look.
+/// Log format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
     /// For people.

@@ -1,11 +1,11 @@
-//! One authority takes the place of another, and nobody has to hear of it first.
+//! CA rotation: the old CA cross-signs the next, so members can switch in any order.
 //!
 //! ```text
-//!   old ──signs──▶ bridge (name and key of the next) ──signs──▶ member      for whoever trusts the old one
-//!                  next                              ──signs──▶ member      for whoever has renewed
+//!   old ──signs──▶ bridge (name and key of the next) ──signs──▶ member      for peers that trust the old CA
+//!                  next                              ──signs──▶ member      for peers that have renewed
 //! ```
 //!
-//! During a rotation an authority's text is three certificates: next, bridge, old. Members show the bridge behind their own.
+//! During a rotation the trust bundle is next, bridge, old. Members present the bridge after their own certificate.
 
 use std::time::SystemTime;
 
@@ -21,14 +21,14 @@ use super::super::unguessable;
 use super::{Authority, Error, Fingerprint, certificates, serial};
 
 impl Authority {
-    /// Returns the authority that the log names.
+    /// Unseals the CA stored in the replicated state.
     pub fn open(row: &AuthorityRecord, key: &ClusterKey) -> Result<Self, Error> {
         let bridge = row.rotation.as_ref().map_or("", |rotation| &rotation.bridge);
         let trusted = format!("{}{bridge}", row.signer.certificate);
         Self::from_pem(&trusted, &key.open_authority(&row.signer.sealed_key)?)
     }
 
-    /// Returns it as the log holds it.
+    /// Seals the CA for the replicated state.
     pub fn seal(&self, key: &ClusterKey) -> Result<SealedAuthority, Error> {
         Ok(SealedAuthority {
             fingerprint: self.fingerprint.to_string(),
@@ -47,14 +47,14 @@ impl Authority {
         certificates(&self.certificate).nth(2).and_then(|old| Fingerprint::of_pem(old).ok())
     }
 
-    /// Returns the bridge to the next authority, with this one's certificate behind it.
+    /// Cross-signs the next CA. Returns the bridge certificate followed by this CA's.
     ///
-    /// It is tried out first: what the next one signs must be good to whoever trusts only one of the two.
+    /// Verified with a trial certificate, which must be valid for a peer that trusts only one of the two CAs.
     pub fn vouch_for(&self, next: &Self, now: SystemTime) -> Result<String, Error> {
         if self.issuer.key().public_key_raw() == next.issuer.key().public_key_raw() {
             return Err(Error::SameKey);
         }
-        // Its dates are left wide open, as nobody looks at an authority's: one wrong clock would shut everybody out.
+        // Dates are left wide open, as a root's are not checked either: one wrong clock would lock all members out.
         let mut params = CertificateParams::default();
         params.distinguished_name = subject(next.own()).ok_or(Error::NoBridge)?;
         params.serial_number = Some(serial(LogIndex(0))?.into());

@@ -1,15 +1,14 @@
-//! What an agent refused in one boot, in a file whose room is taken in advance.
+//! Refusal journal: the orders that an agent refused in this boot, in a preallocated file.
 //!
 //! ```text
 //!   slot 0                                              slot 1
 //!   SHA-256 of all that follows | length | JSON | ...   the same
 //! ```
 //!
-//! An agent has to be able to say no at all times, also when its disk is full: the file is as large at first as it ever
-//! gets, and it is written in place. The two slots take turns, so that a write that is cut leaves the list before it, all
-//! of which was answered; nothing of the list that was cut was.
+//! An agent must be able to refuse even on a full disk, so the file has a fixed size and is written in place. The two
+//! slots alternate: a torn write leaves the previous list, which has every refusal that was sent to a controller.
 //!
-//! A file system that never writes in place may still lack room; then keeping fails, and the agent says so.
+//! A copy-on-write file system may still run out of space; then the write fails, and the agent reports it.
 
 use std::fs::File;
 use std::io;
@@ -31,10 +30,10 @@ const DIGEST_BYTES: usize = 32;
 const LENGTH_BYTES: usize = 8;
 const TEXT_BYTES_MAX: usize = SLOT_BYTES - DIGEST_BYTES - LENGTH_BYTES;
 
-/// Why refusals were not read or kept.
+/// Why the journal could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// Its room could not be taken.
+    /// The file could not be preallocated.
     #[error(transparent)]
     Room(#[from] file::Error),
     /// The operating system refused.
@@ -48,7 +47,7 @@ pub enum Error {
         #[source]
         source: io::Error,
     },
-    /// Nothing in the file is whole.
+    /// No slot is intact.
     #[error(
         "{} cannot be understood, so nobody knows which orders this host refused; reboot the host, move the file away, \
          and start the agent again",
@@ -57,11 +56,11 @@ pub enum Error {
     Damaged {
         /// The file.
         path: PathBuf,
-        /// The mistake, where there is text.
+        /// The parse error, if a slot passed its checksum.
         #[source]
         source: Option<serde_json::Error>,
     },
-    /// There are more than the file has room for.
+    /// The list does not fit in a slot.
     #[error("{count} refusals do not fit into {}, so the last are not kept; reboot the host when its instances left it", path.display())]
     TooMany {
         /// How many there are.
@@ -75,24 +74,24 @@ pub enum Error {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Stored {
-    /// Of two lists the one with the larger number counts; it also says which slot it is in.
+    /// The list with the higher number is current. It also selects the slot.
     sequence: u64,
     boot: BootId,
     refusals: Vec<Refused>,
 }
 
-/// Where an agent keeps what it refuses in its boot. One process at a time may hold it.
+/// An agent's refusal journal. Only one process may use it at a time.
 #[derive(Debug)]
 pub struct Refusals {
     path: PathBuf,
     boot: BootId,
-    /// The newest list's.
+    /// Sequence number of the newest list.
     sequence: u64,
 }
 
 impl Refusals {
-    /// Opens the place and returns what an earlier process refused in this boot. What was refused in another boot is of no
-    /// use any more. Writes nothing: an agent on a full disk must still start, and say that it is full.
+    /// Opens the journal and returns the refusals of this boot; those of other boots are obsolete. Writes nothing: an
+    /// agent on a full disk must still start and report the problem.
     pub(crate) fn open(path: PathBuf, boot: BootId) -> Result<(Self, Vec<Refused>), Error> {
         let newest = newest(&path)?;
         let sequence = newest.as_ref().map_or(0, |newest| newest.sequence);
@@ -100,7 +99,7 @@ impl Refusals {
         Ok((Self { path, boot, sequence }, refusals))
     }
 
-    /// Keeps the whole list. It is on the disk when this returns.
+    /// Stores the whole list durably.
     pub fn keep(&mut self, refusals: &[Refused]) -> Result<(), Error> {
         let stored = Stored { sequence: self.sequence + 1, boot: self.boot, refusals: refusals.to_vec() };
         let text = serde_json::to_vec(&stored).map_err(|source| self.io("encode what belongs into", source.into()))?;
@@ -115,7 +114,7 @@ impl Refusals {
         Ok(())
     }
 
-    /// Opens the file, and makes it as large as it ever gets where there is none.
+    /// Opens the file, creating it at full size if it is missing.
     fn room(&self) -> Result<File, Error> {
         let open = || File::options().write(true).open(&self.path);
         match open() {
@@ -132,19 +131,19 @@ impl Refusals {
     }
 }
 
-/// Returns a slot's bytes as far as they mean anything.
+/// Encodes a slot, without padding.
 fn slot(text: &[u8]) -> Vec<u8> {
     let length = (text.len() as u64).to_le_bytes();
     let digest = Sha256::new().chain_update(length).chain_update(text).finalize();
     [&digest[..], &length[..], text].concat()
 }
 
-/// Returns the newest list that is whole; `None` while none was ever kept.
+/// Returns the newest intact list, or `None` if none was ever stored.
 fn newest(path: &Path) -> Result<Option<Stored>, Error> {
     let io = |action| move |source| Error::Io { action, path: path.into(), source };
     let file = match File::open(path) {
         Ok(file) => file,
-        // Only this means that nothing was kept: a disk that does not answer may hold anything.
+        // Only a missing file means no refusals: an unreadable one may hold anything.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(io("open")(source)),
     };
@@ -167,14 +166,14 @@ fn newest(path: &Path) -> Result<Option<Stored>, Error> {
             newest = Some(stored);
         }
     }
-    // The very first list may have been cut; then nothing was answered yet. Later one of the two is always whole.
+    // The very first write may be torn, but then no refusal was sent yet. Later one slot is always intact.
     if newest.is_none() && !has_room_left {
         return Err(Error::Damaged { path: path.into(), source: None });
     }
     Ok(newest)
 }
 
-/// Returns the text of a slot that was written to its end.
+/// Returns a slot's payload if its checksum matches.
 fn whole(bytes: &[u8]) -> Option<&[u8]> {
     let (_, rest) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
     let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;

@@ -1,4 +1,4 @@
-//! A member's files when the next certificate, authority or cluster takes the place of the present one.
+//! Replacement of the certificate, CA or cluster id in a data directory.
 
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -15,7 +15,7 @@ use super::{
 };
 
 impl ControllerDirectory {
-    /// Signs this controller's next certificate, and puts it and its authority in the place of the old ones.
+    /// Issues this controller's next certificate, and stores it with its CA.
     pub fn renew(&self, authority: &Authority, now: SystemTime, as_of: LogIndex) -> Result<Identity, Error> {
         let me = Peer::Controller(self.description()?.controller);
         let next = authority.issue(&me, now, as_of).map_err(|source| identity_error(&self.root, source))?;
@@ -29,7 +29,7 @@ impl ControllerDirectory {
         Ok(next)
     }
 
-    /// Returns the cluster's authority. Where its replacement was interrupted, the key beside the old one is the one that fits.
+    /// Loads the CA. Completes an interrupted replacement if the staged key matches the certificate.
     pub fn authority(&self) -> Result<Authority, Error> {
         let certificate = file::read(&self.root.join(AUTHORITY_CERTIFICATE))?;
         let (key, next_key) = (self.root.join(AUTHORITY_KEY), self.root.join(NEXT_AUTHORITY_KEY));
@@ -45,7 +45,7 @@ impl ControllerDirectory {
         }
     }
 
-    /// Makes it the directory of another cluster, and returns where its files of the old one are kept: they may be the last copy.
+    /// Moves the directory to a new cluster. Returns where the old identity is archived, as it may be the last copy.
     ///
     /// The description comes last, so that what was interrupted can be done again.
     pub fn refound(&self, cluster: ClusterId, authority: &Authority, now: SystemTime) -> Result<PathBuf, Error> {
@@ -66,7 +66,7 @@ impl ControllerDirectory {
 }
 
 impl AgentDirectory {
-    /// Takes what a cluster said when this agent joined it again. Its refusals stay.
+    /// Stores the result of joining again. The refusal journal is kept.
     pub fn rejoin(&self, description: &AgentDescription, identity: &Identity) -> Result<(), Error> {
         file::replace(&self.root.join(IDENTITY), to_toml(description).as_bytes(), Readers::Everyone)?;
         self.renew(identity)

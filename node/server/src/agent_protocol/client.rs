@@ -1,4 +1,4 @@
-//! An agent's way to controllers: a line to each.
+//! Agent protocol client: an agent's connection to each controller.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -26,34 +26,34 @@ use tonic::transport::Channel;
 use super::codec::Frames;
 use super::message::{agent_to_wire, controller_from_wire};
 
-/// A controller that does not take a connection in this time is tried again later.
+/// A controller that does not accept a connection in this time is retried later.
 const CONNECT_LIMIT: Duration = Duration::from_secs(2);
 
-/// Time for the handshake of a call that is answered.
+/// Time allowed for the TLS handshake in the reconnect budget.
 const HANDSHAKE: Duration = Duration::from_secs(1);
 
-// Whoever judges silence after an outage waits until agents had the time to call.
+// After an outage, the failure detector must wait until agents have had time to reconnect.
 const _: () = assert!(
     CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_LIMIT.as_millis() + HANDSHAKE.as_millis(),
     "an agent may need longer to call again than the judges wait"
 );
 
-/// Questions that wait to be sent on one line; an agent has no more at once.
+/// Queued ownership queries per connection; an agent makes no more at once.
 const QUESTIONS_MAX: usize = 16;
 
-/// About which instance, and who waits for the answer.
+/// An ownership query: the instance and the reply channel.
 type Question = (InstanceId, oneshot::Sender<pb::HolderAnswer>);
 
 /// Reaches controllers with the agent's certificate.
 #[derive(Debug, Clone)]
 pub struct TlsLink {
     identity: CurrentIdentity,
-    /// The way into each line that is open, so that a question need not dial.
+    /// The query queue of each open connection, so that a query need not dial.
     open: Arc<Mutex<BTreeMap<ControllerId, mpsc::Sender<Question>>>>,
 }
 
 impl TlsLink {
-    /// Shows the agent's present certificate with every connection.
+    /// Each connection presents the agent's current certificate.
     pub fn new(identity: CurrentIdentity) -> Self {
         Self { identity, open: Arc::default() }
     }
@@ -114,7 +114,7 @@ impl Link for TlsLink {
             open.retain(|_, line| !line.is_closed());
             open.insert(controller.id, way_in);
         }
-        // Both at once: a controller does not read while it sends. What was received says best why a line ended.
+        // Concurrent, because a controller does not read while it sends. The receiver's error is the more useful.
         tokio::select! {
             biased;
             ended = listen(Frames::new(reading), inbound, &waiting) => ended,
@@ -144,7 +144,7 @@ impl Link for TlsLink {
     }
 }
 
-/// Who waits for the answer to which question of one line.
+/// Reply channels of a connection's pending queries, by query number.
 #[derive(Debug, Default)]
 struct Waiting(Mutex<BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>>);
 
@@ -160,7 +160,7 @@ async fn speak(
     mut questions: mpsc::Receiver<Question>,
     waiting: &Waiting,
 ) -> Result<(), LinkError> {
-    // Never the same twice: the answer to a question that was given up may be from before a later one was asked.
+    // Never reused: the answer to an abandoned query may predate a later query.
     let mut number = 0;
     loop {
         let kind = tokio::select! {

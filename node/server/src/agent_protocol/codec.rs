@@ -1,6 +1,6 @@
-//! Messages on an agent's line: a length in four bytes, big-endian, and protobuf of that length (`agent.proto`).
+//! Agent protocol codec: a four-byte big-endian length, then protobuf of that length (`agent.proto`).
 //!
-//! A controller holds one line for each host, so a line that waits holds next to nothing.
+//! A controller has one connection per host, so an idle connection keeps only a tiny buffer.
 
 use std::io;
 
@@ -10,26 +10,26 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 const LENGTH_BYTES: usize = 4;
 
-/// Room that a line keeps: a heartbeat and its answer fit.
+/// Buffer capacity of an idle connection: enough for a heartbeat or its acknowledgement.
 const KEPT_BYTES: usize = 128;
 
-/// One end of a line, or a half of it.
+/// A framed stream, or one half of it.
 #[derive(Debug)]
 pub struct Frames<S> {
     stream: S,
-    /// What has arrived and is not returned yet.
+    /// Bytes received but not decoded yet.
     arrived: Vec<u8>,
 }
 
 impl<S> Frames<S> {
-    /// Returns the frames of a stream on which nothing was said yet.
+    /// Wraps an unused stream.
     pub fn new(stream: S) -> Self {
         Self { stream, arrived: Vec::new() }
     }
 }
 
 impl<S: AsyncRead + Unpin> Frames<S> {
-    /// Returns the next message. Nothing is lost when the future is dropped; after an error the line is of no use.
+    /// Returns the next message. Cancel safe. The connection is unusable after an error.
     pub async fn receive<M: Message + Default>(&mut self) -> io::Result<M> {
         loop {
             let length = self.arrived.first_chunk().map(|length| allowed(u32::from_be_bytes(*length) as usize));
@@ -40,11 +40,11 @@ impl<S: AsyncRead + Unpin> Frames<S> {
                 self.arrived.shrink_to(KEPT_BYTES);
                 return Ok(message);
             }
-            // Room grows with what has come, never with what was announced.
+            // The buffer grows with the bytes received, never with the announced length.
             if self.arrived.len() == self.arrived.capacity() {
                 self.arrived.reserve(KEPT_BYTES);
             }
-            // Little is read ahead: a stream that is cut, as at a revocation, leaves no long queue to be worked off.
+            // Read-ahead is small, so few messages remain to be handled once a revocation closes the stream.
             let wanted = end.max(KEPT_BYTES) - self.arrived.len();
             if (&mut self.stream).take(wanted as u64).read_buf(&mut self.arrived).await? == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the other end closed the line"));
@@ -54,7 +54,7 @@ impl<S: AsyncRead + Unpin> Frames<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Frames<S> {
-    /// Sends a message. The line is of no use after an error, or when the future was dropped.
+    /// Sends a message. The connection is unusable after an error or a cancellation.
     pub async fn send<M: Message>(&mut self, message: M) -> io::Result<()> {
         let length = allowed(message.encoded_len())?;
         let mut frame = Vec::with_capacity(LENGTH_BYTES + length);
@@ -66,7 +66,7 @@ impl<S: AsyncWrite + Unpin> Frames<S> {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Frames<S> {
-    /// Says that nothing more comes, and waits until the other end has hung up: a reset could overtake the last message.
+    /// Shuts down writing and waits for the peer to close: a reset could overtake the last message.
     pub async fn close(&mut self) -> io::Result<()> {
         self.stream.shutdown().await?;
         tokio::io::copy(&mut self.stream, &mut tokio::io::sink()).await.map(drop)

@@ -1,4 +1,4 @@
-//! What agents and controllers say to each other, on the wire and inside. Both ends are here, so that they agree.
+//! Agent protocol messages: conversions to and from protobuf, for both directions.
 
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use quorumfence_raft::Peer;
 
 use crate::api::grpc::refusal::peer;
 
-/// Returns what an agent sends for a message.
+/// Encodes an agent's message.
 pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
     let kind = match message {
         AgentMessage::Beat(beat) => FromAgent::Heartbeat(pb::Heartbeat {
@@ -32,7 +32,7 @@ pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {
     pb::AgentMessage { kind: Some(kind) }
 }
 
-/// Returns what an agent said; `None` for a kind that a later version knows.
+/// Decodes an agent's message; `None` for a kind from a newer version.
 pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>, Error> {
     Ok(match message.kind {
         Some(FromAgent::Heartbeat(beat)) => Some(AgentMessage::Beat(Beat {
@@ -52,7 +52,7 @@ pub fn agent_from_wire(message: pb::AgentMessage) -> Result<Option<AgentMessage>
     })
 }
 
-/// Returns what a controller sends for a message.
+/// Encodes a controller's message.
 pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
     let kind = match message {
         ControllerMessage::Ack(ack) => FromController::Ack(pb::HeartbeatAck {
@@ -73,7 +73,7 @@ pub fn controller_to_wire(message: ControllerMessage) -> pb::ControllerMessage {
     pb::ControllerMessage { kind: Some(kind) }
 }
 
-/// Returns what a controller said; `None` for a kind that a later version knows.
+/// Decodes a controller's message; `None` for a kind from a newer version.
 pub fn controller_from_wire(message: pb::ControllerMessage) -> Result<Option<ControllerMessage>, Error> {
     Ok(match message.kind {
         Some(FromController::Ack(ack)) => {

@@ -1,6 +1,6 @@
-//! The face to agents: each holds one line, with heartbeats, lists and questions in, and answers and orders out.
+//! Agent protocol server: receives heartbeats, reports and queries, and sends replies and orders.
 //!
-//! One task serves one line and does one thing at a time, so whoever does not read is not read either.
+//! One task serves each connection sequentially, so an agent that stops reading gets backpressure.
 
 mod rate_limit;
 mod seal;
@@ -35,20 +35,20 @@ use super::codec::Frames;
 use super::message;
 use crate::api::Node;
 
-/// A line is cut when nothing came for so long after a heartbeat was due, or nothing could be sent for so long. An agent that
-/// lives calls again much sooner; this is for those that vanished.
+/// A connection is closed when a heartbeat is this late or a send takes this long. A live agent reconnects much
+/// sooner; this cleans up after those that vanished.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Time for a refusal to be read.
+/// Time for a rejected peer to read the reason.
 const FAREWELL: Duration = Duration::from_secs(1);
 
-/// Questions that wait for a quorum on the line that attends: an agent has sixteen, and as many that it gave up.
+/// Pending ownership queries per session: an agent has sixteen active ones, and as many that it abandoned.
 const QUESTIONS_MAX: usize = 32;
 
-/// Why a line ends.
+/// Why a connection closed.
 #[derive(Debug, thiserror::Error)]
 enum Ended {
-    /// Whoever called is told so.
+    /// The reason is sent to the peer.
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
@@ -64,20 +64,20 @@ enum Ended {
 }
 
 impl Ended {
-    /// Returns whether the other end closed the line, and not this one for its silence.
+    /// Returns whether the agent closed the connection, as opposed to a timeout here.
     fn is_by_the_agent(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
         matches!(self, Self::Broken(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe))
     }
 }
 
-/// Serves a line until it ends. `unread` looks at what `stream` has not taken from the kernel yet.
+/// Serves a connection until it closes. `unread` checks for bytes of `stream` still in the kernel's buffer.
 pub(crate) async fn serve<E: Environment, S>(node: Arc<Node<E>>, presented: Presented, stream: Box<S>, unread: Backlog)
 where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     let mut frames = Frames::new(stream);
-    // What happens once is boxed: a task keeps the room of its largest step for as long as it lives.
+    // One-off steps are boxed: a task's future is as large as its largest step for its whole life.
     let ended = match admit(&node, presented).boxed().await {
         Ok(host) => {
             let mut line = Line::new(node, host, unread);
@@ -101,7 +101,7 @@ where
     }
 }
 
-/// Returns the host whose agent calls; refuses everybody else.
+/// Authenticates the peer as an agent and returns its host.
 async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<HostId, Ended> {
     let bearer = presented.bearer().map_err(|error| Ended::Refused(error.to_string()))?;
     let bearer =
@@ -112,7 +112,7 @@ async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<H
     };
     let replica = node.controller.replica();
     if replica.read(|state| state.host(host).is_none()) {
-        // A controller that follows may lack the entry that let the host in.
+        // A follower may not have applied the host's join yet.
         replica.linearizable().boxed().await?;
     }
     if replica.read(|state| state.host(host).is_none()) {
@@ -124,16 +124,16 @@ async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<H
 struct Line<E: Environment> {
     node: Arc<Node<E>>,
     host: HostId,
-    /// From its first message on. Who only asks does not take the place of the host's other line.
+    /// Opened by the first message. A query-only connection does not replace the host's session.
     attendance: Option<Attendance<E>>,
-    /// Until it attends.
+    /// Moved into the session when that opens.
     backlog: Backlog,
-    /// Whether it may hold a message that is not heard yet: always but while it waits for more to arrive.
+    /// Whether it may hold an unprocessed message: true except while it waits for input.
     is_busy: Arc<AtomicBool>,
     questions: FuturesUnordered<BoxFuture<'static, pb::HolderAnswer>>,
     pace: Pace,
     seal: Seal,
-    /// Between two heartbeats, as the last one said.
+    /// The heartbeat interval announced in the last heartbeat.
     interval: Duration,
 }
 
@@ -141,7 +141,7 @@ impl<E: Environment> Line<E> {
     fn new(node: Arc<Node<E>>, host: HostId, unread: Backlog) -> Self {
         let is_busy = Arc::new(AtomicBool::new(true));
         let busy = Arc::clone(&is_busy);
-        // In this order, which is the way that a heartbeat takes.
+        // Checked in the order in which a heartbeat passes through them.
         let backlog = Backlog::new(move || unread.waits() || busy.load(Ordering::SeqCst));
         let (questions, pace, seal) = Default::default();
         Self { node, host, attendance: None, backlog, is_busy, questions, pace, seal, interval: Duration::ZERO }
@@ -169,7 +169,7 @@ impl<E: Environment> Line<E> {
         }
     }
 
-    /// Returns what is answered at once. A kind that a later version knows is passed over.
+    /// Handles a frame and returns the immediate reply, if any. Kinds from newer versions are ignored.
     async fn hear(&mut self, frame: pb::AgentFrame) -> Result<Option<controller_frame::Kind>, Ended> {
         let message = match frame.kind {
             Some(agent_frame::Kind::Question(question)) => return self.ask(question),
@@ -200,10 +200,10 @@ impl<E: Environment> Line<E> {
         Ok(answer.and_then(|answer| self.for_the_wire(answer)))
     }
 
-    /// Begins to ask a quorum; returns an answer only when it does not.
+    /// Starts a linearizable read. Replies at once only if too many are pending.
     fn ask(&mut self, question: pb::HolderQuestion) -> Result<Option<controller_frame::Kind>, Ended> {
         let (instance, number) = (InstanceId(convert::uuid(question.instance, "instance")?), question.number);
-        // A host may have many lines that only ask, and one that attends.
+        // A host may have many query-only connections, but one session.
         let most = if self.attendance.is_some() { QUESTIONS_MAX } else { 1 };
         if self.questions.len() >= most {
             let kind = holder_answer::Kind::Doubt("as many questions are under way as may be".into());
@@ -244,7 +244,7 @@ impl<E: Environment> Line<E> {
     }
 }
 
-/// Returns the next frame. The line is busy from before its bytes leave the kernel.
+/// Returns the next frame. Sets `is_busy` before any of its bytes leave the kernel.
 async fn receive<S: AsyncRead + Unpin>(frames: &mut Frames<S>, is_busy: &AtomicBool) -> io::Result<pb::AgentFrame> {
     let mut next = pin!(frames.receive());
     poll_fn(|cx| {

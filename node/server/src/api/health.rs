@@ -1,7 +1,6 @@
-//! What monitoring reads over plain HTTP: `/livez` and `/readyz` in the manner of Kubernetes, and `/metrics`.
+//! Monitoring endpoints over plain HTTP: Kubernetes-style `/livez` and `/readyz`, and `/metrics`.
 //!
-//! Whoever reaches the port learns which hosts there are and how they do. Nothing here tells a secret, and nothing changes
-//! anything.
+//! They are unauthenticated and read-only. They reveal host names and health, but no secrets.
 
 mod agent;
 mod controller;
@@ -21,34 +20,33 @@ use tokio::time::Instant;
 
 use super::metrics;
 
-/// Whoever asks again so soon gets the same answer: a question costs a round through the quorum, or a look at every host, and
-/// whoever reaches the port may ask as often as it likes.
+/// Responses are cached this long: each costs a quorum read or a scan of all hosts, and requests are not rate limited.
 const FRESH: Duration = Duration::from_millis(100);
 
-/// One thing that was looked at.
+/// The result of one health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Check {
-    /// What is wanted, in few words.
+    /// The expected condition.
     pub name: &'static str,
-    /// What stands in its way; `None` when all is well.
+    /// Why it failed; `None` if it passed.
     pub trouble: Option<String>,
 }
 
-/// A process that can be watched.
+/// A process with health checks and metrics.
 ///
 /// Both checks MUST return within a few seconds, whatever hangs.
 pub trait Watched: Send + Sync + 'static {
-    /// Looks whether this process does its work, however others do. Whoever starts it may start it anew when it does not.
+    /// Checks that this process makes progress, regardless of its peers. A supervisor may restart it otherwise.
     fn live(&self) -> impl Future<Output = Vec<Check>> + Send;
 
-    /// Looks whether this process can do now what it is there for.
+    /// Checks that this process can serve now.
     fn ready(&self) -> impl Future<Output = Vec<Check>> + Send;
 
     /// Returns its metrics as OpenMetrics text.
     fn metrics(&self) -> String;
 }
 
-/// Returns everything that monitoring may ask of a process.
+/// Returns the monitoring routes.
 pub fn routes<W: Watched>(watched: Arc<W>) -> Router {
     let desk = Desk { watched, live: Latest::default(), ready: Latest::default(), metrics: Latest::default() };
     Router::new()
@@ -58,7 +56,7 @@ pub fn routes<W: Watched>(watched: Arc<W>) -> Router {
         .with_state(Arc::new(desk))
 }
 
-/// A process, with the latest answer to each question.
+/// A process with the cached response of each endpoint.
 struct Desk<W> {
     watched: Arc<W>,
     live: Latest<Vec<Check>>,
@@ -66,7 +64,7 @@ struct Desk<W> {
     metrics: Latest<String>,
 }
 
-/// An answer, and when it was given. Those who ask while somebody looks wait for the same answer.
+/// A cached value and its time. Concurrent requests share one refresh.
 struct Latest<T>(Mutex<Option<(Instant, T)>>);
 
 impl<T> Default for Latest<T> {
@@ -76,7 +74,7 @@ impl<T> Default for Latest<T> {
 }
 
 impl<T: Clone> Latest<T> {
-    /// Returns the latest answer if it is fresh, else looks.
+    /// Returns the cached value if it is fresh, or else refreshes it.
     async fn or(&self, fresh: Duration, look: impl Future<Output = T>) -> T {
         let mut latest = self.0.lock().await;
         if let Some((at, answer)) = &*latest
@@ -115,7 +113,7 @@ fn answer(checks: &[Check], query: Option<&str>) -> Answer {
     }
 }
 
-/// Looks whether others let this node in.
+/// Checks that this node's certificate has not expired.
 fn certificate(identity: &CurrentIdentity) -> Check {
     let identity = identity.get();
     let ended = identity.validity().ended(identity.peer(), SystemTime::now());

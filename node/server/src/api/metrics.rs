@@ -1,8 +1,7 @@
 //! Metrics as OpenMetrics text.
 //!
-//! Each table below is the whole truth about what a process tells: a metric's name, what it means, and how it is read out of
-//! what the process knows anyway. Nothing is counted on the side, so there is no registry. Names are a contract: alerts and
-//! dashboards rest on them.
+//! Each process has one table with every metric's name, help text and reader. Values come from state that the process
+//! keeps anyway, so there is no registry. Names are a contract: alerts and dashboards depend on them.
 
 pub(crate) mod agent;
 pub(crate) mod controller;
@@ -14,12 +13,12 @@ use std::time::SystemTime;
 use quorumfence_machine::Millis;
 use quorumfence_node_pki::validity::Validity;
 
-/// What the text is, to whoever asks for it.
+/// The media type of a scrape.
 pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
-/// One metric of what is read as `R`.
+/// A metric computed from a snapshot of type `R`.
 struct Metric<R> {
-    /// As it is asked for, with its unit, and `_total` or `_info` where its kind wants it.
+    /// The name as queried, with its unit and any `_total` or `_info` suffix.
     name: &'static str,
     kind: Kind,
     help: &'static str,
@@ -67,7 +66,7 @@ impl Samples<'_> {
         self.part("", labels, value);
     }
 
-    /// Adds a value of a metric that has several, which its suffix tells apart.
+    /// Adds a sample with a name suffix, such as `_bucket`.
     fn part<const N: usize>(&mut self, suffix: &str, labels: [(&str, &str); N], value: impl Display) {
         put(self.text, format_args!("{}{suffix}", self.name));
         for (at, (label, value)) in labels.into_iter().enumerate() {

@@ -1,7 +1,7 @@
-//! A configuration as it is in force: its file, and the files of the directory beside it, which change single keys.
+//! Configuration layering: merges a file with its drop-in directory.
 //!
-//! `controller.toml` is read first, then `controller.d/*.toml` by name. The last file that sets a key wins, and what it
-//! says replaces the whole value.
+//! `controller.toml` is read first, then `controller.d/*.toml` by name. The last file that sets a key replaces its
+//! whole value.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -10,13 +10,13 @@ use toml::de::DeTable;
 
 use super::{Error, FILE_BYTES_MAX, File, Place};
 
-/// A key this many edits away from a known one is taken for a slip of the finger.
+/// A key within this edit distance of a known one is treated as a typo.
 const SLIP_EDITS_MAX: usize = 2;
 
-/// Where each key that a file sets stands. The others have their defaults.
+/// The location of each key that is set. The others have their defaults.
 pub type Places = BTreeMap<String, Place>;
 
-/// Returns what the files say together.
+/// Reads and merges a file and its drop-ins.
 pub fn read<T: File>(path: &Path) -> Result<(T, Places), Error> {
     let mut texts = vec![(path.to_path_buf(), text(path)?)];
     for path in drop_ins(&path.with_extension("d"))? {
@@ -35,7 +35,7 @@ fn text(path: &Path) -> Result<String, Error> {
     std::fs::read_to_string(path).map_err(unreadable)
 }
 
-/// Returns the TOML files of a directory by name; none where there is no directory.
+/// Returns a directory's TOML files sorted by name, or none if it does not exist.
 fn drop_ins(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     let unreadable = |source| Error::Read { path: directory.into(), source };
     let entries = match std::fs::read_dir(directory) {
@@ -50,7 +50,7 @@ fn drop_ins(directory: &Path) -> Result<Vec<PathBuf>, Error> {
     Ok(paths)
 }
 
-/// Returns what texts say together, each with the file that it stands in; later ones win.
+/// Merges the texts of several files; later ones win.
 pub(super) fn parse<T: File>(texts: &[(PathBuf, String)]) -> Result<(T, Places), Error> {
     let (mut values, mut places) = (toml::Table::new(), Places::new());
     for (path, text) in texts {

@@ -1,11 +1,10 @@
-//! What a controller's configuration says of Masakari's API, held against itself.
+//! Validation of the `masakari_*` configuration keys.
 
 use std::net::SocketAddr;
 
 use super::{Controller, check_address};
 
-/// Whoever reaches Masakari's API can take hosts out of the cluster's care, so it is for those with a token, a cloud's or one of its own,
-/// or for this machine alone.
+/// A client of the Masakari API can turn HA off for hosts, so the API must authenticate or listen on loopback only.
 pub(super) fn check(config: &Controller) -> Result<(), String> {
     let others = [
         ("masakari_tokens", &config.masakari_tokens),

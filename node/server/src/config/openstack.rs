@@ -1,4 +1,4 @@
-//! The cloud whose instances are moved when their host is fenced, as its operators describe it to every other client.
+//! OpenStack configuration: selects a cloud from a standard `clouds.yaml`.
 
 use std::path::PathBuf;
 
@@ -8,15 +8,15 @@ use quorumfence_machine::Platform;
 use quorumfence_node_pki::file;
 use serde::{Deserialize, Serialize};
 
-/// Where a cloud is described.
+/// The `[openstack]` table.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenStack {
-    /// The `clouds.yaml`.
+    /// Path of the `clouds.yaml` with the credentials. Only its owner may have access.
     pub clouds: PathBuf,
-    /// The cloud's name in it.
+    /// Name of the entry to use in that file.
     pub cloud: String,
-    /// Whether every host reaches every disk, in the segments that clients of the Masakari API make.
+    /// Declares that instance disks are on shared storage in segments created through the Masakari API.
     #[serde(default)]
     pub shared_disks: bool,
 }
@@ -36,7 +36,7 @@ pub enum Error {
         #[source]
         source: clouds::Error,
     },
-    /// Nobody could be trusted.
+    /// The cloud's CA certificates cannot be read.
     #[error("the authorities of cloud '{cloud}' (cacert) cannot be read")]
     Authorities {
         /// The cloud.
@@ -48,7 +48,7 @@ pub enum Error {
 }
 
 impl OpenStack {
-    /// Returns whose the instances are in the segments that clients of the Masakari API make.
+    /// Returns the platform of segments created through the Masakari API.
     pub fn platform(&self) -> Platform {
         if self.shared_disks { Platform::NovaSharedDisks } else { Platform::Nova }
     }

@@ -1,4 +1,4 @@
-//! What a node that runs takes of a configuration that was read again. The rest waits for its next start.
+//! Configuration reload: which keys take effect without a restart.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ impl Reload for Controller {
             masakari_keystone: read.masakari_keystone,
             ..self.clone()
         };
-        // Keystone may be the port's only guard: without a cloud everybody would be let in, and with another its administrators.
+        // Keystone may be the only authentication: no cloud would admit anyone, and a stale one the wrong admins.
         if next.masakari_keystone && !self.masakari_keystone && next.openstack != read.openstack {
             let why = "masakari_keystone rests on an [openstack] that is not in force; start this controller again";
             return Err(why.into());
@@ -36,7 +36,7 @@ impl Reload for Controller {
 }
 
 impl Reload for Agent {
-    /// `controllers` only says whom to call first: an agent that runs goes by what the log says.
+    /// `controllers` matters only at startup: a running agent follows the replicated membership.
     fn reloaded(&self, read: &Self) -> Result<Self, String> {
         Ok(Self { metrics_listen: read.metrics_listen.clone(), ..self.clone() })
     }

@@ -1,4 +1,4 @@
-//! A running agent: its files, its hypervisor and its loops put together.
+//! Agent daemon: connects the data directory and the hypervisor to the agent's loops.
 
 mod guard;
 mod shutdown;
@@ -52,23 +52,23 @@ pub enum Error {
         /// What the certificate says.
         joined: HostId,
     },
-    /// A fact about this machine cannot be read.
+    /// A system information file cannot be read.
     #[error("cannot read {}, so this agent cannot tell {what}", path.display())]
     Fact {
         /// The file.
         path: PathBuf,
-        /// What it tells.
+        /// The value that was wanted.
         what: &'static str,
         /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// A fact about this machine makes no sense.
+    /// A system information file is malformed.
     #[error("{} does not tell {what}", path.display())]
     Senseless {
         /// The file.
         path: PathBuf,
-        /// What it should tell.
+        /// The value that was wanted.
         what: &'static str,
         /// Why.
         #[source]
@@ -83,7 +83,7 @@ pub enum Error {
         #[source]
         source: std::io::Error,
     },
-    /// The port for monitoring cannot be taken.
+    /// The monitoring port cannot be bound.
     #[error(transparent)]
     Listen(#[from] NotTaken),
     /// No controller is known.
@@ -97,13 +97,13 @@ pub enum Error {
     Signals(#[source] std::io::Error),
 }
 
-/// An agent that runs until it is told to stop.
+/// A running agent.
 #[derive(Debug)]
 pub struct Running {
     node: Arc<AgentNode<Production>>,
-    /// Keep this agent's certificate good, and answer the start guard.
+    /// Certificate renewal and the start guard's socket.
     _tasks: JoinSet<()>,
-    /// What is in force.
+    /// The effective configuration.
     config: config::Agent,
     monitoring: Option<Port>,
     _lock: Lock,
@@ -118,7 +118,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     if description.host != config.host {
         return Err(Error::OtherHost { configured: config.host.clone(), joined: description.host });
     }
-    // Whoever is named in the configuration is only called first: a list older than the remembered one stays unbelieved.
+    // Configured controllers are only the first contacts: a list older than the saved one is still ignored.
     let at = description.controllers_at;
     let known_controllers =
         if config.controllers.is_empty() { description.controllers } else { config.controllers.clone() };
@@ -174,8 +174,7 @@ fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Opt
 }
 
 impl Running {
-    /// Waits until the process is told to stop, and stops in order; or until the agent fails. `read` reads the configuration
-    /// again, whenever the process is told to.
+    /// Runs until a stop signal or a fatal error, then shuts down. Calls `read` to reload the configuration on SIGHUP.
     pub async fn until_stopped(mut self, read: impl Fn() -> Result<config::Agent, config::Error>) -> Result<(), Error> {
         let mut service = Line::begin().map_err(Error::Signals)?;
         let ended = loop {
@@ -275,14 +274,14 @@ fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
     kept.is_ok()
 }
 
-/// Reads which boot of this machine runs.
+/// Reads the boot id.
 pub fn boot(path: &Path) -> Result<BootId, Error> {
     let what = "which boot of this host runs";
     let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
     text.trim().parse().map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })
 }
 
-/// Firmware without a UUID, and a machine without firmware tables, have none: that is a fact, and no error.
+/// Returns `None` if the firmware has no UUID or no SMBIOS tables.
 fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
     let what = "which machine this is";
     let text = match std::fs::read_to_string(path) {

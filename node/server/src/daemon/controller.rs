@@ -1,4 +1,4 @@
-//! A running controller: its files, database, loops and gRPC port put together.
+//! Controller daemon: connects the data directory, the store and the ports to the controller's loops.
 
 mod ports;
 
@@ -42,7 +42,7 @@ use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
 use crate::service::read_batcher::Rounds;
 use crate::telemetry::apply_observer::Testimony;
 
-/// Marks that this node's database was made: from then on an empty one is an error, not a beginning.
+/// Marker file: the database was created, so an empty one means data loss.
 const OPENED: &str = "opened";
 
 /// The database and the snapshots, below the directory's store.
@@ -55,7 +55,7 @@ const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 /// Handing leadership over before a stop may take this long; without it the others need an election.
 const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
 
-/// How often founding the cluster is proposed before the start fails; each try waits for the leader by itself.
+/// Attempts to propose the cluster's creation before startup fails; each waits for a leader.
 const FOUNDING_TRIES: u32 = 5;
 
 /// Why a controller did not start, or ended.
@@ -67,13 +67,13 @@ pub enum Error {
     /// Its own key or certificate is unusable.
     #[error("this controller's certificate cannot be used")]
     Credentials(#[from] CredentialsError),
-    /// Its port cannot be protected.
+    /// Its TLS server configuration cannot be built.
     #[error("this controller's certificate cannot be shown")]
     Identity(#[from] identity::Error),
     /// A file of its store cannot be made or read.
     #[error("cannot use {}", path.display())]
     Store {
-        /// The place.
+        /// The path.
         path: PathBuf,
         /// Why.
         #[source]
@@ -85,33 +85,33 @@ pub enum Error {
     /// The replica cannot be opened.
     #[error("this controller's replica cannot be opened; another process may use it, or it needs a repair")]
     Replica(#[source] OpenError),
-    /// The laboratory's witness is not there.
+    /// The apply observer cannot connect.
     #[error(
         "no laboratory listens at {}, and this controller may not run unseen; start the laboratory first", socket.display()
     )]
     NoLaboratory {
-        /// The witness's socket.
+        /// Its socket.
         socket: PathBuf,
         /// Why.
         #[source]
         source: std::io::Error,
     },
-    /// Nobody could be told from anybody at Masakari's API.
+    /// The Masakari API's token file is unusable.
     #[error(transparent)]
     Masakari(#[from] tokens::Error),
-    /// The port cannot be taken.
+    /// A port cannot be bound.
     #[error(transparent)]
     Listen(#[from] NotTaken),
-    /// The files for HTTPS are no use.
+    /// The HTTPS files are unusable.
     #[error("{0}")]
     Https(String),
-    /// The thread for the agents' lines cannot run.
+    /// The thread for agent connections cannot start.
     #[error("the thread that listens to agents cannot be started; raise TasksMax and LimitNOFILE of this controller")]
     Thread(#[source] std::io::Error),
     /// The gRPC server cannot run.
     #[error("the gRPC server failed")]
     Server(#[source] tonic::transport::Error),
-    /// The first start could not found the cluster.
+    /// The first start could not bootstrap the cluster.
     #[error("the cluster could not be founded; start this controller again, it goes on from here")]
     Found(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The replica or a loop stopped by itself.
@@ -122,7 +122,7 @@ pub enum Error {
     Signals(#[source] std::io::Error),
 }
 
-/// What a controller of this program runs on, whatever makes its drivers.
+/// The production environment, with any factory of fencing drivers.
 pub trait Wired:
     Environment<Probes = NetworkProbes, Evacuator = Nova>
     + quorumfence_raft::Environment<
@@ -154,13 +154,13 @@ pub struct Running<E: Wired = Production> {
     replica: Replica<E>,
     server: JoinSet<Result<(), tonic::transport::Error>>,
     closing: watch::Sender<bool>,
-    /// Keeps this controller's certificate good, and those out whose certificate is not.
+    /// Certificate renewal and refresh of the revocation cache.
     certificates: JoinSet<()>,
-    /// What is in force.
+    /// The effective configuration.
     config: config::Controller,
-    /// Answers monitoring and Masakari's clients until the very end.
+    /// Serves monitoring and the Masakari API until shutdown completes.
     http: Serving<E>,
-    /// Tells a laboratory of off orders.
+    /// Reports power-off orders to the test harness.
     _tales: JoinSet<()>,
 }
 
@@ -169,14 +169,14 @@ pub async fn start(config: &config::Controller) -> Result<Running, Error> {
     start_release(config, Version::NEWEST).await
 }
 
-/// The same, as a release does that speaks cluster versions up to `speaks`.
+/// Like [`start`], but acts as a release that supports cluster versions up to `speaks`.
 ///
-/// Boxed, or whoever calls it from another crate compiles the whole controller again.
+/// Boxed, or every calling crate would compile the whole controller again.
 pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFuture<'_, Result<Running, Error>> {
     Box::pin(start_with(config, speaks, SealedDevices::new))
 }
 
-/// Starts a controller whose drivers are made by what `devices` makes of the cluster key.
+/// Starts a controller with the driver factory that `devices` builds from the cluster key.
 pub async fn start_with<E: Wired>(
     config: &config::Controller,
     speaks: Version,
@@ -246,7 +246,7 @@ pub async fn start_with<E: Wired>(
     Ok(running)
 }
 
-/// Tells of what this controller does, where a laboratory wants to hear it.
+/// Starts reporting to the test harness, if one is configured.
 fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>) -> JoinSet<()> {
     let mut tales = JoinSet::new();
     if let Some(testimony) = testimony {
@@ -256,14 +256,14 @@ fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>) -> JoinSet<
     tales
 }
 
-/// Renews this controller's certificate in time, and keeps the register of everybody's up to date with the log.
+/// Spawns the tasks that renew this controller's certificate and refresh the revocation cache.
 fn keep_certificates<E: Wired>(node: &Arc<Node<E>>, directory: &ControllerDirectory, transport: Grpc) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     tasks.spawn(renewal::of_controller(Arc::clone(node), directory.clone(), transport));
     let mut events = node.controller.replica().events();
     let node = Arc::clone(node);
     let read = move || node.controller.replica().read(|state| node.register.read(state));
-    // Before anybody is let in.
+    // Before the first connection is accepted.
     read();
     tasks.spawn(async move {
         while events.changed().await.is_ok() {
@@ -273,7 +273,7 @@ fn keep_certificates<E: Wired>(node: &Arc<Node<E>>, directory: &ControllerDirect
     tasks
 }
 
-/// Returns how to ask Nova. A cloud that cannot be read is no reason to have one vote less.
+/// Returns the Nova client. A bad cloud file is only logged: it must not cost the cluster a voter.
 fn nova(openstack: &OpenStack) -> Arc<Nova> {
     if let Err(error) = openstack.check() {
         let why = with_causes(&error);
@@ -282,7 +282,7 @@ fn nova(openstack: &OpenStack) -> Arc<Nova> {
     Arc::new(openstack.nova())
 }
 
-/// Returns which boot of this machine runs. It may be a host's, and a controller does not condemn what it stands on.
+/// Returns this machine's boot id, so that a controller on a compute host does not vote that host dead.
 fn this_boot() -> Option<BootId> {
     agent::boot(Path::new(config::BOOT_ID_FILE))
         .inspect_err(|error| {
@@ -305,7 +305,7 @@ pub fn place_in(store: &Path) -> Place {
     Place { database: store.join(DATABASE), snapshots: store.join(SNAPSHOTS) }
 }
 
-/// Returns whose database a controller's is.
+/// Returns the identity recorded in a controller's database.
 pub fn replica_identity(description: &ControllerDescription) -> quorumfence_raft::Identity {
     quorumfence_raft::Identity { cluster: description.cluster.to_string(), node: description.controller.0 }
 }
@@ -366,8 +366,7 @@ impl<E: Wired> Running<E> {
         &self.node.controller
     }
 
-    /// Waits until the process is told to stop, and stops in order; or until the controller fails. `read` reads the
-    /// configuration again, whenever the process is told to.
+    /// Runs until a stop signal or a fatal error, then shuts down. Calls `read` to reload the configuration on SIGHUP.
     pub async fn until_stopped(
         mut self,
         read: impl Fn() -> Result<config::Controller, config::Error>,
@@ -395,7 +394,7 @@ impl<E: Wired> Running<E> {
         ended
     }
 
-    /// Stops in order: leadership goes first, so that the others need no election.
+    /// Shuts down gracefully. Leadership is transferred first, which spares the others an election.
     pub async fn shutdown(mut self) {
         tracing::info!(controller = %self.replica.id(), "controller stops");
         let status = self.replica.status();
@@ -415,7 +414,7 @@ impl<E: Wired> Running<E> {
         self.replica.shutdown().await;
     }
 
-    /// Initialises the log of a cluster that this controller founds. May be cut and repeated.
+    /// Initialises the log of a new cluster. Safe to interrupt and repeat.
     async fn found(&self, config: &config::Controller) -> Result<(), Error> {
         match self.replica.initialize_first(config.advertise.clone()).await {
             Ok(()) | Err(InitializeError::Initialized) => {}
@@ -430,7 +429,7 @@ impl<E: Wired> Running<E> {
             version: self.replica.speaks(),
         };
         let by = Actor::Controller(self.replica.id());
-        // A log is founded once, so the cluster's own name serves for the request's.
+        // A cluster is created once, so its id serves as the request id.
         let request = Some(RequestId(description.cluster.0));
         let mut tries = 1;
         loop {

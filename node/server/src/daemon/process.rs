@@ -1,16 +1,16 @@
-//! What the program wants of the kernel for its own process.
+//! Process settings: core dumps and the open file limit.
 
 use rustix::process::{DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit};
 
 /// Keeps keys and passwords out of core dumps. Nearly every command holds one.
 pub fn forbid_core_dumps() {
-    // A limit of the size would not do: the kernel does not ask it when another program takes the dump.
+    // RLIMIT_CORE is not enough: the kernel ignores it when it pipes dumps to a program.
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         tracing::warn!(%error, "if this process crashes, its core dump holds keys and passwords; turn core dumps off");
     }
 }
 
-/// Lets a node open as many files as it may: every agent, operator and stranger has one.
+/// Raises the open file limit to its maximum: every connection needs a descriptor.
 pub fn raise_file_limit() {
     let files = getrlimit(Resource::Nofile);
     if files.current != files.maximum

@@ -1,6 +1,6 @@
-//! Nodes get their next certificate long before the present one ends, and go on meanwhile.
+//! Certificate renewal: replaces a node's certificate well before expiry, without a restart.
 //!
-//! Every controller can sign, so it needs nobody. An agent asks any controller, under the certificate that it has.
+//! A controller signs its own. An agent asks any controller, authenticated by its current certificate.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -25,23 +25,23 @@ use crate::agent_protocol::client::TlsLink;
 use crate::api::{AgentNode, Node};
 use crate::production::Production;
 
-/// What the log wants renewed and could not be is tried again soon, as an election is short, and then half as often each time.
+/// Exponential backoff of a renewal that the log requests. It starts low, because an election is short.
 const WANTED_AGAIN_MIN: Duration = Duration::from_secs(2);
 const WANTED_AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// Time between two tries to renew an expired certificate: until one succeeds the host is not heard, and its guests do not start.
+/// Retry interval for an expired certificate: until it is renewed, heartbeats are refused and guests do not start.
 const EXPIRED_AGAIN: Duration = Duration::from_secs(5);
 
-/// Time between two entries of one controller about who has renewed under the next authority.
+/// Interval at which a controller records which members have renewed during a CA rotation.
 const ROTATION_PAUSE: Duration = Duration::from_secs(1);
 
-/// Time for a controller to take a connection that says nothing.
+/// Timeout of a connection that only presents the certificate.
 const INTRODUCTION_LIMIT: Duration = Duration::from_secs(5);
 
-/// Time between two looks at who has not seen a node's certificate.
+/// Interval between checks for controllers that have not seen the certificate.
 const INTRODUCTION_PAUSE: Duration = Duration::from_secs(2);
 
-/// Returns a controller's identity with a certificate that is good for a while, also after a year without a start.
+/// Loads a controller's identity, renewing it first if it is due or has expired.
 pub(crate) fn good_identity(
     directory: &ControllerDirectory,
     authority: &Authority,
@@ -82,7 +82,7 @@ pub(crate) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory:
     );
 }
 
-/// Trusts whom the log names before anything is written: a full disk must not keep a retired authority good.
+/// Switches to the log's trust bundle before writing it: a full disk must not keep a retired CA trusted.
 fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc) -> Result<(), Trouble> {
     let present = current.get();
     if present.authority_pem() != authority.certificate_pem() {
@@ -94,7 +94,7 @@ fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc)
     Ok(())
 }
 
-/// Tells the log who has renewed, whenever an authority is being replaced. Never returns.
+/// Records in the log which members have renewed during a CA rotation. Never returns.
 async fn follow_rotations<E: Environment>(node: &Node<E>) {
     loop {
         sleep(ROTATION_PAUSE).await;
@@ -104,7 +104,7 @@ async fn follow_rotations<E: Environment>(node: &Node<E>) {
     }
 }
 
-/// Returns what a controller shows to others.
+/// Returns the credentials for the Raft transport.
 pub(crate) fn credentials(identity: &Identity) -> Credentials {
     Credentials {
         ca_pem: identity.authority_pem().into(),
@@ -132,7 +132,7 @@ pub(crate) async fn of_agent(node: Arc<AgentNode<Production>>, link: TlsLink, di
     );
 }
 
-/// Asks one controller after the other.
+/// Requests a certificate from each controller in turn until one signs.
 async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity, Trouble> {
     let present = node.identity.get();
     let mut last = None;
@@ -149,11 +149,10 @@ async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity
     Err(last.unwrap_or_else(|| "no controller is known".into()))
 }
 
-/// Shows a node's certificate to each controller that did not see it yet: at its start, after each renewal, and to those that
-/// join later. Never returns.
+/// Presents a node's certificate to each controller that has not seen it: at startup, after each renewal, and when a
+/// controller joins. Never returns.
 ///
-/// The connections that are open showed the old one, for months: without this 'cert list' would say of a healthy node that
-/// its certificate ended.
+/// Connections outlive certificates by months, so 'cert list' would otherwise show a healthy node as expired.
 async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Peer>) {
     let mut present = identity.watch();
     loop {
@@ -180,7 +179,7 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
     }
 }
 
-/// Where the log says which entry the signer of a certificate must have known, or it is to be renewed.
+/// Watches the log index before which certificates must be renewed.
 struct Wanted<T, R: Fn(&T) -> Option<LogIndex>> {
     news: watch::Receiver<T>,
     read: R,
@@ -193,16 +192,16 @@ impl<T, R: Fn(&T) -> Option<LogIndex>> Wanted<T, R> {
 
     async fn changed(&mut self) {
         if self.news.changed().await.is_err() {
-            // The node ends, and this task with it.
+            // The node is shutting down, which cancels this task.
             std::future::pending::<()>().await;
         }
     }
 }
 
-/// Renews an identity whenever two thirds of its life are over, or the log wants it. Never returns.
+/// Renews an identity after two thirds of its lifetime, or when the log requests it. Never returns.
 ///
-/// `renew` MUST have kept the next identity when it returns it. What fails is tried again until the certificate ends, and
-/// after that too: a clock may be set right.
+/// `renew` MUST store the identity before returning it. Failures are retried even after expiry, because the clock
+/// may be corrected.
 async fn keep<T, R, F>(current: &CurrentIdentity, mut wanted: Wanted<T, R>, renew: impl Fn() -> F)
 where
     R: Fn(&T) -> Option<LogIndex>,
@@ -221,7 +220,7 @@ where
                 Err(error) => complain(&identity, &*error),
             }
         }
-        // Also after a renewal: to a clock that is ahead the next certificate is old at once.
+        // Wait even after a renewal: if the clock is ahead, the new certificate is due at once.
         let pause = current.get().validity().pause(SystemTime::now());
         let is_in_grace = current.get().validity().is_in_grace(identity.peer(), SystemTime::now() + EXPIRED_AGAIN);
         let pause = if is_in_grace { pause.min(EXPIRED_AGAIN) } else { pause };

@@ -1,6 +1,6 @@
-//! What a service manager hears of a node, and the signals by which the node is told what to do.
+//! systemd integration: readiness and watchdog notifications, signals and configuration reload.
 //!
-//! systemd names a socket in `NOTIFY_SOCKET`; without it nobody listens and nothing is said. See sd_notify(3).
+//! Notifications go to `NOTIFY_SOCKET`, and are skipped if it is unset. See sd_notify(3).
 
 use std::time::Duration;
 
@@ -13,24 +13,24 @@ use crate::config;
 use crate::config::reload::{Reload, differences};
 use crate::net::https::with_causes;
 
-/// No sign of life is given during a reload, so a name server that is silent may not hold it for long.
+/// The watchdog is not pinged during a reload, so a slow name server must not block it for long.
 const RELOAD_LIMIT: Duration = Duration::from_secs(3);
 
-/// Signs of life in the time that the service manager is ready to wait for one.
+/// Pings within one watchdog timeout.
 const SIGNS_PER_PATIENCE: u32 = 3;
 
-/// What a node is told to do.
+/// A signal or a watchdog tick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// To end in order.
+    /// Shut down gracefully.
     Stop,
-    /// To read its configuration again.
+    /// Reload the configuration.
     Reload,
-    /// To show that it lives.
+    /// Ping the watchdog.
     Live,
 }
 
-/// A node's line to whoever runs it.
+/// A node's signal handlers and watchdog timer.
 #[derive(Debug)]
 pub(crate) struct Line {
     terminate: Signal,
@@ -40,7 +40,7 @@ pub(crate) struct Line {
 }
 
 impl Line {
-    /// Says that the node is ready. From here on no signal ends the process by itself.
+    /// Installs the signal handlers and reports readiness.
     pub(crate) fn begin() -> std::io::Result<Self> {
         let pulse = sd_notify::watchdog_enabled().map(|patience| {
             let mut pulse = interval(patience / SIGNS_PER_PATIENCE);
@@ -57,7 +57,7 @@ impl Line {
         Ok(service)
     }
 
-    /// Waits until there is something to do. May be dropped at any moment.
+    /// Waits for the next event. Cancel safe.
     pub(crate) async fn told(&mut self) -> Told {
         let pulse = async {
             match &mut self.pulse {
@@ -73,8 +73,7 @@ impl Line {
         }
     }
 
-    /// Tells the service manager that the node lives, if its own loops say so. A node that hangs says nothing, and is started
-    /// again.
+    /// Pings the watchdog if the liveness checks pass. A hung node sends no ping, and systemd restarts it.
     pub(crate) async fn show_life(&self, live: impl Future<Output = Vec<Check>>) {
         let Some(pulse) = &self.pulse else { return };
         match timeout(pulse.period(), live).await {
@@ -87,7 +86,7 @@ impl Line {
     }
 }
 
-/// Has the configuration read again, while the service manager waits. `present` is what is in force, before and after.
+/// Reloads the configuration while the service manager waits. `present` is the effective one, before and after.
 ///
 /// `apply` MUST change nothing when it fails, and nothing before its last wait.
 pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
@@ -117,7 +116,7 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
     tell(&[NotifyState::Ready]);
 }
 
-/// Says that the node ends in order.
+/// Reports that the node is stopping.
 pub(crate) fn ends() {
     tell(&[NotifyState::Stopping]);
 }

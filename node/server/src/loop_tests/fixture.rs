@@ -1,4 +1,4 @@
-//! A bench for whole loops: one controller on a real database, and hosts whose power and instances are a table.
+//! Test fixture: one controller on a real database, with fake hosts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
@@ -82,7 +82,7 @@ impl Probes for Silent {
     }
 }
 
-/// The truth about all machines.
+/// The actual state of all fake hosts.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Lab(Arc<Mutex<BTreeMap<HostId, Truth>>>);
 

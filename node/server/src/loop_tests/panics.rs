@@ -1,4 +1,4 @@
-//! A node that doubts itself stops, and says why.
+//! Tests that a panic in a loop stops the node and is reported.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -1,4 +1,4 @@
-//! What an agent's disk does to its refusals, and does not do to its heartbeats.
+//! Tests that a hung or full disk delays an agent's refusals but not its heartbeats.
 
 use quorumfence_machine::{HostId, InstanceId, Millis};
 use quorumfence_node_core::sample::host;
@@ -8,7 +8,7 @@ use super::fixture::{Disk, World};
 
 const VM: InstanceId = InstanceId([9; 16]);
 
-/// Longer than the leader waits before it orders again, and than a silence that condemns.
+/// Longer than the leader's resend interval and the heartbeat timeout.
 const A_WHILE: Millis = Millis(6000);
 
 /// Three hosts; the first dies with its instance, and the second refuses to start it while its disk is `troubled`.

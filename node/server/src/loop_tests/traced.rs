@@ -1,4 +1,4 @@
-//! A fence is told to a collector.
+//! Test of trace export to a collector.
 
 use std::sync::{Arc, Mutex};
 
@@ -17,7 +17,7 @@ use crate::net::http::{Callers, Claim, Site};
 use crate::telemetry::exporter::Collector;
 use crate::telemetry::trace::otlp::{ExportRequest, Span};
 
-/// Takes what is sent to it, but not the first time.
+/// A fake collector that fails the first request.
 #[derive(Debug, Clone, Default)]
 struct Receiver(Arc<Mutex<(u32, Vec<Span>)>>);
 

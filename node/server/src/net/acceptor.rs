@@ -1,7 +1,7 @@
-//! The port that members call: one handshake for all, and then gRPC or an agent's line.
+//! Acceptor of the cluster port: runs the TLS handshake, then dispatches to gRPC or the agent protocol.
 //!
-//! What grows with the number of hosts has a thread of its own: the door, the handshakes and the lines. Only gRPC, and with it
-//! consensus, comes over to the controller's runtime, once its handshake is done.
+//! Work that grows with the number of hosts has its own thread: accepting, handshakes and agent connections. Only gRPC
+//! connections, which carry Raft, move to the controller's runtime after their handshake.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -26,19 +26,19 @@ use crate::api::Node;
 use crate::api::grpc::Faces;
 use crate::daemon::controller::Error;
 
-/// A connection that is silent for this long is asked whether it lives.
+/// An idle connection is pinged after this long.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A connection that does not answer in this time is cut.
+/// A connection is closed if a ping is not answered in this time.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Requests over one connection at once; the caller keeps what is more until one is answered.
+/// Concurrent requests per connection; the client queues the rest.
 const STREAMS_MAX: u32 = 256;
 
-/// How often the thread of the lines shows that it has its turn.
+/// How often the agent thread reports that it is running.
 const PULSE: Duration = Duration::from_millis(100);
 
-/// Serves until `closed` says so. Lines and streams of appends end then, and requests that are under way may still be answered.
+/// Serves until `closed` is set. Agent connections and append streams then end; requests in flight may complete.
 pub(crate) async fn serve<E: Environment>(
     node: &Arc<Node<E>>,
     listener: TcpListener,
@@ -63,7 +63,7 @@ pub(crate) async fn serve<E: Environment>(
         }
     };
     tasks.spawn_on(pulse, apart.runtime());
-    // The thread ends when the server takes no more calls.
+    // The thread ends when the server drops this stream.
     let calls = stream::unfold((calls, tasks, apart), |(mut calls, tasks, apart)| async move {
         let connection = calls.recv().await?;
         if let Err(error) = connection.below().socket().move_here() {
@@ -92,10 +92,10 @@ pub(crate) async fn serve<E: Environment>(
     Ok(server)
 }
 
-/// Serves the lines among the connections, and hands the others on.
+/// Serves agent connections and passes the others to the gRPC server.
 ///
-/// It runs where the lines do: tokio prefers its own thread's tasks to those from another, so a line that was started from there would
-/// wait while more and more hands are shaken.
+/// Runs on the agent thread: tokio prefers locally spawned tasks, so new handshakes would starve a connection that
+/// was spawned from another thread.
 async fn sort<E: Environment>(
     node: Arc<Node<E>>,
     door: Door,

@@ -1,13 +1,12 @@
-//! The door of the port that everybody reaches: controllers, agents, operators, those who join, and strangers.
+//! Connection limiter of the cluster port: bounds connections and concurrent requests per peer.
 //!
 //! ```text
-//!  accept ──▶ stranger ──a request or a line under a good certificate──▶ member
-//!             few places, shared between addresses,                      its own connections and requests, which count
-//!             a short stay, and nothing but to join                      against nobody else
+//!  accept ──▶ unauthenticated ──request or agent connection with a valid certificate──▶ member
+//!             shared pool of slots, short lifetime, may only join                       its own quota
 //! ```
 //!
-//! Everybody is a stranger at first, because the certificate comes late in the handshake. What strangers can hold at once is
-//! limited as a whole, so however many they are, a decision waits for a bounded amount of their work.
+//! Every connection starts unauthenticated, because the certificate comes late in the handshake. These connections
+//! share one limit, so however many peers connect, they delay a decision by a bounded amount of work.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice};
@@ -38,56 +37,56 @@ use super::slots::{Crowd, Number};
 use super::socket::Socket;
 use crate::api::grpc::Faces;
 
-/// Connections of strangers. A handshake takes milliseconds of work, so those of a whole site that calls again after an
-/// outage pass through here one after the other.
+/// Slots for unauthenticated connections. A handshake takes milliseconds, so a whole site that reconnects after an
+/// outage passes through them in turn.
 const STRANGERS_MAX: usize = 512;
 
-/// Whoever holds more places than these when none is free makes room for the next caller itself.
+/// When the pool is full, an address with more slots than this loses one at once.
 const SHARE_MAX: usize = STRANGERS_MAX / 8;
 
-/// The others are not pushed out in the middle of their handshake, or none would ever end: callers wait before the door.
+/// Other connections are safe from eviction this long, or no handshake would finish. New ones wait in the backlog.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
 
-/// Between two looks at whether there is room again.
+/// Interval between checks for a free slot.
 const ROOM_PAUSE: Duration = Duration::from_millis(2);
 
-/// A stranger that has not joined by then is cut off. The log's deadline for a join is a third of it.
+/// Lifetime of an unauthenticated connection: three times the deadline of a join's proposal.
 const STRANGER_STAY: Duration = Duration::from_secs(30);
 
-/// Requests under way over one stranger's connection; joining needs one.
+/// Concurrent requests per unauthenticated connection; joining needs one.
 pub const STRANGER_TURNS: usize = 4;
 
-/// What a stranger may ask for.
+/// The only service open to peers without a certificate.
 const JOINING: &str = "/fencing.v1.Join/";
 
-/// What the bearer of an expired certificate may ask for.
+/// The only method open to an expired certificate.
 const RENEWAL: &str = "/fencing.v1.Renewal/Renew";
 
-/// What only controllers may ask for. Its messages are four times as long as everybody else's.
+/// Restricted to controllers, as its message size limit is four times that of the other services.
 const CONSENSUS: &str = "/fencing.v1.Raft/";
 
-/// Between two looks for strangers that stay too long.
+/// Interval between sweeps for unauthenticated connections past their lifetime.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// Between two log lines about strangers that were pushed out.
+/// Minimum interval between warnings about evictions.
 const TELL_AGAIN: Duration = Duration::from_secs(60);
 
-/// Pause after a lack of file descriptors, which does not end at once.
+/// Backoff after running out of file descriptors, which tends to persist.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// What one member may hold at once.
+/// The quota of one member.
 struct Limits {
     connections: usize,
-    /// Requests until their answer begins. Streams that stay open are limited for each connection.
+    /// Requests whose response has not started. Open streams are limited per connection.
     turns: usize,
 }
 
 impl Limits {
     fn of(peer: &Peer) -> Self {
         match peer {
-            // Three lanes, and those of earlier connections that have not ended; the cluster decides with these requests.
+            // Three lanes, plus stale connections that have not closed yet. Consensus depends on these requests.
             Peer::Controller(_) => Self { connections: 64, turns: 8192 },
-            // One line, or one for each of sixteen questions while it has none.
+            // One connection, or one for each of sixteen queries while it has no session.
             Peer::Agent(_) => Self { connections: 24, turns: 32 },
             // Many people and scripts may share one name.
             Peer::Operator(_) | Peer::Reader(_) => Self { connections: 512, turns: 512 },
@@ -95,7 +94,7 @@ impl Limits {
     }
 }
 
-/// Knows who is in. Clones are the same door.
+/// Tracks all connections of the port. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Door(Arc<Mutex<Inside>>);
 
@@ -103,12 +102,12 @@ pub(crate) struct Door(Arc<Mutex<Inside>>);
 struct Inside {
     strangers: Crowd,
     visitors: BTreeMap<Number, Visitor>,
-    /// Who calls from an address; one that hung up may be seen to leave after the next one came.
+    /// The newest connection from each address; an older one may be dropped after its successor has arrived.
     numbers: BTreeMap<SocketAddr, Number>,
     members: BTreeMap<Peer, Member>,
     rates: Rates,
     register: Arc<Register>,
-    /// Strangers that were pushed out since the log said so.
+    /// Evictions since the last warning.
     pushed_out: u64,
     told: Option<Instant>,
 }
@@ -142,7 +141,7 @@ impl Door {
         })))
     }
 
-    /// Lets everybody in who calls at a port. TLS comes above this.
+    /// Returns the accepted connections, before TLS.
     pub(crate) fn incoming(&self, listener: TcpListener) -> impl Stream<Item = io::Result<Visit>> + Send + use<> {
         let mut rounds = interval(ROUND);
         rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -150,7 +149,7 @@ impl Door {
         stream::unfold(porter, |mut porter| async move { Some((Ok(porter.next().await), porter)) })
     }
 
-    /// Gives a request its turn before anything of its body is read, and has it answered.
+    /// Applies the limits to a request before its body is read, then dispatches it.
     pub(crate) async fn admit(&self, faces: &Faces, request: Request<Body>) -> Response<Body> {
         let Some(presented) = request.extensions().get::<Presented>() else {
             return Status::unauthenticated("this port speaks TLS only").into_http();
@@ -167,7 +166,7 @@ impl Door {
         answer
     }
 
-    /// Counts a line among the connections of its member. Whoever is none stays a stranger, and hears why on the line.
+    /// Counts an agent connection against its member's quota. If that fails, the protocol server sends the reason.
     pub(crate) fn note_line(&self, presented: &Presented) {
         if let Err(status) = self.inside().identify(presented) {
             tracing::debug!(reason = status.message(), "somebody who is no member asks for a line");
@@ -187,10 +186,10 @@ impl Door {
         Visit { stream: Socket::new(stream), from, number, exit, door: self.clone() }
     }
 
-    /// Returns the turn of a request and how long it waits for it, or why it has none.
+    /// Returns a request's concurrency permit and rate limit delay, or why it is refused.
     fn turn(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
         let mut inside = self.inside();
-        // It keeps a stranger's limits, so that a copy of an old key cannot use up those of the member.
+        // It keeps the unauthenticated limits, so that a copy of an old key cannot use up the member's quota.
         let renews_expired = path == RENEWAL && presented.expired().is_some();
         let number = if renews_expired { inside.number(presented)? } else { inside.identify(presented)? };
         let Inside { visitors, rates, .. } = &mut *inside;
@@ -222,9 +221,9 @@ impl Inside {
         self.numbers.get(&from).copied().ok_or_else(closed)
     }
 
-    /// Returns the number of a connection, which is a member's from here on if its certificate is good.
+    /// Returns a connection's slot id, and assigns the connection to its member if the certificate is valid.
     ///
-    /// One that was revoked is refused, and takes neither the rate nor the connections of whoever has the name since.
+    /// A revoked certificate is refused, so it cannot use up the quota of the name's current holder.
     fn identify(&mut self, presented: &Presented) -> Result<Number, Status> {
         let number = self.number(presented)?;
         if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
@@ -245,7 +244,7 @@ impl Inside {
         number
     }
 
-    /// Returns whether the next caller may come in, for whom somebody may have to go.
+    /// Returns whether another connection can be accepted, possibly by evicting one.
     fn has_room(&self) -> bool {
         let Some((next, places)) = self.strangers.next_to_go().filter(|_| self.strangers.is_full()) else {
             return true;
@@ -271,7 +270,7 @@ impl Inside {
         }
     }
 
-    /// A stranger turns out to be a member: it makes room among the strangers.
+    /// Moves a connection from the unauthenticated pool to its member's quota.
     fn recognise(&mut self, number: Number, peer: Peer) {
         let Some(visitor) = self.visitors.get_mut(&number) else { return };
         self.strangers.leave(visitor.from.ip(), number);
@@ -306,7 +305,7 @@ impl Inside {
     }
 }
 
-/// Stands at the door.
+/// The accept loop.
 struct Porter {
     door: Door,
     listener: TcpListener,
@@ -335,7 +334,7 @@ impl Porter {
         strangers.filter(|stranger| stranger.since.elapsed() > STRANGER_STAY).for_each(|stranger| stranger.exit.show());
     }
 
-    /// Most errors are of one connection, and the next one may be well. A lack of file descriptors is ours.
+    /// Evicts a connection when descriptors or memory run out. Other errors concern only one connection.
     async fn make_room(&self, error: &io::Error) {
         if let Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM) = Errno::from_io_error(error) {
             tracing::error!(%error, "nobody can connect; raise LimitNOFILE of this controller, or free memory");
@@ -346,7 +345,7 @@ impl Porter {
     }
 }
 
-/// Tells a connection, wherever it is served, that it ends.
+/// Closes a connection from any thread.
 #[derive(Debug, Default)]
 struct Exit {
     is_shown: AtomicBool,
@@ -360,7 +359,7 @@ impl Exit {
     }
 }
 
-/// One connection. Its place is free when it is dropped.
+/// An accepted stream. Dropping it frees its slot.
 #[derive(Debug)]
 pub(crate) struct Visit {
     stream: Socket,
@@ -390,7 +389,7 @@ impl Drop for Visit {
 impl Connected for Visit {
     type ConnectInfo = TcpConnectInfo;
 
-    /// The address is the one that called, also when it has hung up since.
+    /// Reports the remote address even after the peer has disconnected.
     fn connect_info(&self) -> TcpConnectInfo {
         TcpConnectInfo { local_addr: self.stream.local_addr().ok(), remote_addr: Some(self.from) }
     }

@@ -1,7 +1,7 @@
-//! Ports over HTTP: the one that monitoring reads, and that of Masakari's clients, which may have a certificate.
+//! HTTP server for the monitoring port and the Masakari API, optionally with TLS.
 //!
-//! A connection lives briefly, and there are few at once, shared between addresses: whoever holds
-//! connections open keeps nobody else from an answer, and a probe that finds none could end this process.
+//! Connections are short-lived and come from a pool shared fairly between addresses. A client that holds connections
+//! open thus cannot starve others, such as a liveness probe whose failure would restart the process.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -34,25 +34,25 @@ const PROBES_MAX: usize = 64;
 /// When a host dies, the monitors of all others report it at once, and behind a proxy from one address.
 const CLIENTS_MAX: usize = 256;
 
-/// What is held of a request's head, which anybody may send. Hyper's own limit is four times as much.
+/// Size limit of request headers, which are read before authentication. Hyper's default is four times this.
 const HEAD_BYTES_MAX: usize = 100 << 10;
 
-/// How long a connection may live that asks how this node is: the answer and a slow network fit in many times over.
+/// Lifetime of a monitoring connection: ample for one response over a slow network.
 const PROBE_LIFE: Duration = Duration::from_secs(10);
 
 /// How long a request may take that changes something: two reads and a change may each wait for an election.
 const CHANGE_LIFE: Duration = Duration::from_secs(35);
 
-/// A connection takes further requests until it is this old; the answer after that says that it ends, so no request crosses its end.
+/// After this age the next response has `Connection: close`, so that no request runs into the lifetime limit.
 const REUSE: Duration = Duration::from_secs(2);
 
 /// A connection is closed when the head of its next request does not come in this time.
 const HEAD_PATIENCE: Duration = Duration::from_secs(10);
 
-/// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
+/// Backoff after a failed accept, usually for lack of file descriptors, which tends to persist.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// A port that cannot be taken.
+/// A port could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
 pub struct NotTaken {
@@ -61,17 +61,17 @@ pub struct NotTaken {
     source: std::io::Error,
 }
 
-/// Takes a port.
+/// Binds a port.
 pub(crate) async fn listen(address: &str) -> Result<TcpListener, NotTaken> {
     TcpListener::bind(address).await.map_err(|source| NotTaken { address: address.into(), source })
 }
 
-/// Who calls at a port.
+/// The kind of client that a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Callers {
-    /// Monitoring, which asks one thing now and then.
+    /// Monitoring, with one request per connection.
     Probes,
-    /// Clients of an API, which may ask one thing after the other over one connection.
+    /// API clients, which may reuse a connection.
     Clients,
 }
 
@@ -93,7 +93,7 @@ impl Callers {
     }
 }
 
-/// What a port answers with.
+/// The routes and TLS settings of a port.
 #[derive(Debug)]
 pub(crate) struct Site {
     routes: Router,
@@ -116,7 +116,7 @@ impl Site {
     }
 }
 
-/// A port that answers until it is dropped.
+/// A port that is served until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Port {
     address: String,
@@ -125,7 +125,7 @@ pub(crate) struct Port {
 }
 
 impl Port {
-    /// Takes a port for a configuration, unless `present` is that one. Nothing changes until the claim is served.
+    /// Binds `address` unless `present` has it already. Nothing changes until the binding is served.
     pub(crate) async fn claim(present: Option<&Self>, address: Option<&str>) -> Result<Option<Claim>, NotTaken> {
         let Some(address) = address else { return Ok(None) };
         if present.is_some_and(|port| port.address == address) {
@@ -135,17 +135,17 @@ impl Port {
     }
 }
 
-/// The right to answer at a port.
+/// A bound port.
 #[derive(Debug)]
 pub(crate) enum Claim {
-    /// This node answers there already.
+    /// Already being served.
     Held,
-    /// Nobody answers there yet.
+    /// Newly bound.
     Taken { address: String, listener: TcpListener },
 }
 
 impl Claim {
-    /// Answers with `site`, in the place of `present`. Where the port stays, requests under way end as they began.
+    /// Serves `site`, replacing `present`. If the port is unchanged, requests in flight finish with the old routes.
     pub(crate) fn serve(self, present: Option<Port>, site: Site) -> Port {
         match self {
             Self::Held => {
@@ -162,7 +162,7 @@ impl Claim {
     }
 }
 
-/// Links in answers begin as what was asked does; a proxy in front of a plain port says so in the same way.
+/// Marks a request as HTTPS in the way a proxy would, so that links in the response get the right scheme.
 async fn said_to_be_secured(mut request: Request) -> Request {
     request.headers_mut().insert("x-forwarded-proto", HeaderValue::from_static("https"));
     request
@@ -212,7 +212,7 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
     if let Err(error) = stream.set_nodelay(true) {
         tracing::debug!(%error, "short answers over HTTP may wait");
     }
-    // Connections that wait for a further request must not be why one with a request under way is pushed out.
+    // Idle keep-alive connections must not cause the eviction of an active one.
     let is_kept = callers == Callers::Clients && others <= CLIENTS_MAX / 2;
     let answered = async {
         let Some(tls) = tls else { return exchange(stream, routes, is_kept, None, site).await };
@@ -231,8 +231,8 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
     }
 }
 
-/// Answers with `routes`, which know the tokens of when the connection was opened. So a change of the site ends it: at once, or after
-/// its first request or the one that is under way.
+/// Serves a connection. `routes` holds the API tokens as of its opening, so a reload closes it: at once if idle, or
+/// after its first or current request.
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     routes: Router,

@@ -1,5 +1,6 @@
-//! The certificate of a port whose clients do not know the cluster's authority. Somebody else renews its files, so they are
-//! read again while the port is open: a bad pair changes nothing.
+//! HTTPS certificate reloader, for clients that do not trust the cluster's CA.
+//!
+//! The files are renewed externally, so they are polled. An invalid pair leaves the last valid one in use.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -20,28 +21,28 @@ use tokio_rustls::TlsAcceptor;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
-/// Between two looks at the files.
+/// Interval between reads of the files.
 const LOOK: Duration = Duration::from_secs(5);
 
-/// Why a certificate cannot be shown.
+/// Why the files cannot be used.
 #[derive(Debug, thiserror::Error)]
 enum Error {
     /// A file cannot be read, or others can read the key.
     #[error("the certificate of HTTPS cannot be read")]
     File(#[from] file::Error),
-    /// The first file holds something else.
+    /// The certificate file is malformed.
     #[error("{} holds no certificate in PEM form; write the server's certificate there, and those that signed it behind it", path.display())]
     NoCertificate { path: PathBuf },
-    /// The second file holds something else.
+    /// The key file is malformed.
     #[error("{} holds no private key in PEM form; write the key of the certificate there", path.display())]
     NoKey { path: PathBuf },
-    /// Nobody knows whose certificates let clients in.
+    /// The client CA file cannot be read.
     #[error("the authorities that sign certificates of clients cannot be read")]
     Authorities(#[source] file::Error),
-    /// The third file holds something else.
+    /// The client CA file is malformed.
     #[error("{} has something else than certificates of authorities (CA:TRUE) in PEM form, or nothing", path.display())]
     NoAuthority { path: PathBuf },
-    /// Each is what it should be, and they do not belong together.
+    /// The key does not match the certificate.
     #[error("the key in {} does not fit the certificate in {}", key.display(), certificate.display())]
     NoPair {
         key: PathBuf,
@@ -51,24 +52,24 @@ enum Error {
     },
 }
 
-/// A certificate and its key, as two files have them.
+/// Keeps a port's TLS configuration in step with its files.
 #[derive(Debug)]
 pub(crate) struct Certificate {
     files: Files,
-    /// What the files held at the last look. Who is writing them has not ended while it changes.
+    /// Hash at the last poll. Contents that are still changing may be half written.
     held: Option<Hash>,
-    /// What was shown or refused last.
+    /// Hash of the contents last accepted or rejected.
     judged: Option<Hash>,
-    /// What was said last about what is wrong: it is not said again and again.
+    /// The last error logged, to avoid repeating it.
     complaint: String,
     shown: watch::Sender<Option<Arc<ServerConfig>>>,
 }
 
-/// What shows the newest good certificate to whoever connects.
+/// Handle to the newest valid TLS configuration.
 #[derive(Debug, Clone)]
 pub(crate) struct Shown(watch::Receiver<Option<Arc<ServerConfig>>>);
 
-/// Where a port's certificate is, and who signs those of its clients, if they show any.
+/// Paths of a port's certificate, key and optional client CAs.
 #[derive(Debug, Clone)]
 pub(crate) struct Files {
     pub(crate) certificate: PathBuf,
@@ -76,7 +77,7 @@ pub(crate) struct Files {
     pub(crate) client_ca: Option<PathBuf>,
 }
 
-/// What the files held.
+/// The contents of the files.
 struct Held {
     certificate: String,
     key: String,
@@ -86,7 +87,7 @@ struct Held {
 type Hash = [u8; 32];
 
 impl Certificate {
-    /// Reads the files. Where they are no use, nobody is answered until they are: a controller votes without them.
+    /// Reads the files. While they are unusable the port drops connections, but the controller keeps running.
     pub(crate) fn open(files: Files) -> Self {
         let (held, judged, complaint) = (None, None, String::new());
         let mut opened = Self { files, held, judged, complaint, shown: watch::Sender::new(None) };
@@ -96,12 +97,12 @@ impl Certificate {
         opened
     }
 
-    /// Returns what a port shows, also once the files have changed.
+    /// Returns a handle that follows reloads.
     pub(crate) fn shown(&self) -> Shown {
         Shown(self.shown.subscribe())
     }
 
-    /// Looks at the files again and again.
+    /// Polls the files until dropped.
     pub(crate) async fn follow(mut self) {
         loop {
             sleep(LOOK).await;
@@ -122,7 +123,7 @@ impl Certificate {
             self.files.tls(&held).map(Some)
         });
         match made {
-            // It is worth a word again once it could be read between.
+            // After a successful read, the same error is logged again.
             Ok(None) => self.complaint.clear(),
             Ok(Some(tls)) => {
                 self.complaint.clear();
@@ -131,7 +132,7 @@ impl Certificate {
             }
             Err(error) => {
                 if matches!(error, Error::Authorities(_) | Error::NoAuthority { .. }) {
-                    // Who took them away wants nobody to be let in by them.
+                    // Fail closed: removing the client CAs must stop their certificates from being accepted.
                     self.shown.send_replace(None);
                     self.judged = None;
                 }
@@ -147,7 +148,7 @@ impl Certificate {
     }
 }
 
-/// Returns an error's words and those of everything behind it.
+/// Formats an error with its chain of causes.
 pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let causes = std::iter::successors(Some(error), |error| error.source());
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
@@ -169,7 +170,7 @@ impl Held {
 }
 
 impl Files {
-    /// Says why they are no use as they are.
+    /// Checks that the files are usable.
     pub(crate) fn check(&self) -> Result<(), String> {
         self.read().and_then(|held| self.tls(&held)).map(drop).map_err(|error| with_causes(&error))
     }
@@ -198,13 +199,13 @@ impl Files {
             Error::NoPair { key, certificate, source }
         })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
-        // A session that goes on does not ask again whether its certificate still counts.
+        // A resumed session would skip the certificate check.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok(Arc::new(config))
     }
 }
 
-/// Returns what looks at the certificates of clients. Who shows none may have a token.
+/// Returns the client certificate verifier. A certificate is optional, since a client may have a token.
 fn verifier(provider: Arc<CryptoProvider>, path: &Path, text: &str) -> Result<Arc<dyn ClientCertVerifier>, Error> {
     let no_authority = || Error::NoAuthority { path: path.into() };
     let mut roots = RootCertStore::empty();

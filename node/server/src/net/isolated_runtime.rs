@@ -1,8 +1,8 @@
-//! A thread with a runtime of its own, for work that must not hold up any other.
+//! Isolated runtime: a thread with its own tokio runtime, for work that must not delay other tasks.
 //!
-//! Tokio runs tasks in the order in which they became ready. Behind ten thousand of them a heartbeat of consensus would wait until
-//! its leader is taken for dead; the kernel lets a thread that needs little go first. It is one thread, so that it takes one core at
-//! most, and so that a task which measures its own delay measures that of all.
+//! Tokio runs ready tasks in FIFO order, so a Raft heartbeat behind ten thousand of them would miss the election
+//! timeout, whereas the kernel favours a lightly loaded thread. A single thread uses at most one core, and one task's
+//! scheduling delay then represents that of all.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, sync_channel};
 use std::time::Duration;
@@ -11,19 +11,19 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-/// The thread has so long to drop its tasks. One that hangs must not keep a process from ending.
+/// Time for the thread to drop its tasks. A hung thread must not block process exit.
 const END_WITHIN: Duration = Duration::from_secs(5);
 
-/// A task that another thread woke runs after so many others. Tokio's 31 would let orders wait for several turns of all lines.
+/// Local tasks polled before one woken from another thread. Tokio's 31 would delay orders by several full rounds.
 const OWN_TASKS_FIRST: u32 = 2;
 
-/// The thread. When this is dropped, all its tasks are dropped before that returns.
+/// Handle to the thread. Dropping it waits until its tasks are dropped.
 #[derive(Debug)]
 pub(crate) struct Apart {
     runtime: Handle,
-    /// It runs for as long as this lives.
+    /// Dropping this stops the thread.
     lives: Option<oneshot::Sender<()>>,
-    /// Its sender is the last that the thread drops.
+    /// Disconnects when the thread has finished.
     gone: Receiver<()>,
 }
 

@@ -1,20 +1,19 @@
-//! A rate that slows down whoever waits for each answer, and refuses whoever asks much at once (the generic cell rate algorithm,
-//! ITU-T I.371).
+//! Rate limiter (generic cell rate algorithm, ITU-T I.371): delays sequential clients and refuses concurrent floods.
 
 pub(super) mod per_peer;
 
 use std::ops::{Add, Sub};
 use std::time::Duration;
 
-/// What somebody who was quiet may ask at once: the requests of this long.
+/// An idle client may send this much time's worth of requests at once.
 pub(crate) const ADVANCE: Duration = Duration::from_secs(2);
 
-/// Requests that wait under one rate. Those of all rates together leave most turns free.
+/// Delayed requests per rate. All rates together leave most of a member's concurrency permits free.
 const WAITING_MAX: u32 = 16;
 
 /// Returns how long a request has to wait that arrives at `now`; `None` when it is refused, which costs nothing.
 ///
-/// `taken_until` is the moment up to which earlier requests have taken the time of this rate.
+/// `taken_until` is the time up to which earlier requests have used the budget.
 pub(crate) fn wait<T>(taken_until: &mut T, per_second: u32, now: T) -> Option<Duration>
 where
     T: Copy + Ord + Add<Duration, Output = T> + Sub<Output = Duration>,

@@ -1,16 +1,16 @@
-//! Few places that everybody may take, shared fairly between addresses.
+//! Connection slot pool with fair eviction between addresses.
 //!
-//! Nobody is turned away at the door. When there is no room the oldest of the address that holds most places goes, so that
-//! whoever floods from one address pushes itself out, and an honest caller of another one is never in its way.
+//! A new connection always gets a slot. In a full pool the address with the most slots loses its oldest, so a flood
+//! from one address evicts only its own connections.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 
-/// Who came in, in their order.
+/// Identifies a connection, in order of arrival.
 pub(crate) type Number = u64;
 
-/// Those who are in. What they are is kept elsewhere, by their numbers.
+/// The occupied slots. The caller keeps the connections, by slot id.
 #[derive(Debug)]
 pub(crate) struct Crowd {
     places: usize,
@@ -24,7 +24,7 @@ impl Crowd {
         Self { places, taken: 0, next: 0, inside: BTreeMap::new() }
     }
 
-    /// Lets somebody in. Returns its number, and who has to go for it.
+    /// Takes a slot. Returns its id, and the slot evicted for it, if any.
     pub(crate) fn enter(&mut self, from: IpAddr) -> (Number, Option<Number>) {
         let number = self.next;
         self.next += 1;
@@ -34,17 +34,17 @@ impl Crowd {
         (number, goes)
     }
 
-    /// Returns whether somebody has to go before the next one comes in.
+    /// Returns whether the next connection would evict one.
     pub(crate) fn is_full(&self) -> bool {
         self.taken >= self.places
     }
 
-    /// Returns who would go next, and how many places its address holds.
+    /// Returns the slot that would be evicted next, and how many its address holds.
     pub(crate) fn next_to_go(&self) -> Option<(Number, usize)> {
         self.heaviest().map(|(_, oldest, places)| (oldest, places))
     }
 
-    /// Makes room for one: the oldest of the address that holds most places goes.
+    /// Evicts the oldest slot of the address that holds the most.
     pub(crate) fn push_out(&mut self) -> Option<Number> {
         let (address, oldest, _) = self.heaviest()?;
         self.leave(address, oldest);
@@ -57,7 +57,7 @@ impl Crowd {
         Some((*address, *numbers.first()?, numbers.len()))
     }
 
-    /// Forgets somebody who left; one who was pushed out is forgotten already.
+    /// Frees a slot. Does nothing if it was evicted.
     pub(crate) fn leave(&mut self, from: IpAddr, number: Number) {
         let address = group(from);
         let Some(numbers) = self.inside.get_mut(&address) else { return };
@@ -68,7 +68,7 @@ impl Crowd {
     }
 }
 
-/// One machine has a whole network of IPv6 addresses to call from.
+/// Groups IPv6 addresses by /64, since one machine can use a whole prefix.
 fn group(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => IpAddr::V6(Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64))),

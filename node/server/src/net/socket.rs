@@ -1,4 +1,4 @@
-//! A TCP connection into which others than its owner can look.
+//! TCP socket whose receive backlog other threads can inspect.
 
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
@@ -12,7 +12,7 @@ use rustix::io::ioctl_fionread;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 
-/// One connection. It is closed when this is dropped, whoever can look into it.
+/// A connection. Dropping it closes it, even while backlog handles exist.
 #[derive(Debug)]
 pub(crate) struct Socket(Arc<Mutex<TcpStream>>);
 
@@ -25,16 +25,16 @@ impl Socket {
         lock(&self.0).local_addr()
     }
 
-    /// Has the runtime of the caller watch the connection, and not the one that took it. Whoever waits for it MUST ask again.
+    /// Registers the socket with the caller's runtime instead. Pending reads and writes MUST be polled again.
     pub(crate) fn move_here(&self) -> io::Result<()> {
         let mut stream = lock(&self.0);
         *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
         Ok(())
     }
 
-    /// Returns a look at what is not read yet.
+    /// Returns a handle that checks for unread bytes.
     ///
-    /// It asks the kernel, and not the runtime: one that is behind does not know yet what has arrived.
+    /// It asks the kernel, because an overloaded runtime does not know yet what has arrived.
     pub(crate) fn backlog(&self) -> Backlog {
         let stream = Arc::downgrade(&self.0);
         Backlog::new(move || {
@@ -64,7 +64,7 @@ impl AsyncWrite for Socket {
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         match bufs {
-            // `send` goes to the socket at once, and `writev` through the layer of files.
+            // `send` goes straight to the socket, while `writev` passes through the VFS.
             [one] => self.poll_write(cx, one),
             _ => Pin::new(&mut *lock(&self.0)).poll_write_vectored(cx, bufs),
         }

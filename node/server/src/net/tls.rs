@@ -1,6 +1,6 @@
-//! TLS over connections that come in: each gets the certificate that is in force when it comes.
+//! TLS handshakes of incoming connections, each with the node's current certificate.
 //!
-//! A connection that is open stays as it is when the certificate is replaced.
+//! Open connections are unaffected by a renewal.
 
 pub(super) mod stream;
 #[cfg(test)]
@@ -25,14 +25,14 @@ use tokio_rustls::TlsAcceptor;
 
 use self::stream::Secured;
 
-/// Connections whose handshake is done and that wait for the server. All that the door lets in fit: a server on a busy thread takes
-/// them only once in each turn.
+/// Established connections queued for the server. Matches the connection limiter's pool, because a server on a busy
+/// thread drains the queue only once per scheduler round.
 pub(crate) const WAITING_MAX: usize = 512;
 
-/// Pause after a connection that could not be taken: that is a lack of file descriptors, which does not end at once.
+/// Backoff after a failed accept, usually for lack of file descriptors, which tends to persist.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Connections with their handshake behind them. Dropping it drops where they come from.
+/// Stream of established TLS connections. Dropping it drops the listener.
 #[derive(Debug)]
 pub(crate) struct Handshakes<C> {
     done: mpsc::Receiver<Secured<C>>,
@@ -40,7 +40,7 @@ pub(crate) struct Handshakes<C> {
 }
 
 impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> Handshakes<C> {
-    /// Shakes hands with whoever comes in, and writes into the register who it was.
+    /// Runs the handshake of each incoming connection, and records its certificate in the revocation cache.
     pub(crate) fn with<S>(incoming: S, identity: &CurrentIdentity, register: Arc<Register>) -> Result<Self, Error>
     where
         S: Stream<Item = io::Result<C>> + Send + 'static,
@@ -60,7 +60,7 @@ impl<C> Stream for Handshakes<C> {
     }
 }
 
-/// What this node shows, made once for each certificate.
+/// The server configuration, rebuilt when the identity changes.
 struct Present {
     identity: watch::Receiver<Arc<Identity>>,
     tls: Arc<ServerConfig>,
@@ -85,7 +85,7 @@ impl Present {
     }
 }
 
-/// Takes in those who are through.
+/// Receives the connections whose handshake succeeded.
 struct Host<C> {
     register: Arc<Register>,
     through: mpsc::Sender<Secured<C>>,

@@ -1,4 +1,4 @@
-//! Enrolled fencing devices, with their passwords opened.
+//! Fencing driver factory: unseals an enrolled device's password and builds its driver.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,8 +1,8 @@
-//! Stall points in a laboratory: whoever passes one stands still for as long as a file says.
+//! Failpoints: let tests pause or crash a node at a named step.
 //!
-//! A node whose configuration says `laboratory = true` looks into the folder `stalls` of its data directory. A file
-//! there is named after a point and holds milliseconds, or `panic`; it is taken away by the first who comes by. Everywhere else
-//! passing a point costs one look at a cell that is empty.
+//! With `laboratory = true`, a node checks the `stalls` folder of its data directory. A file there is named after a
+//! failpoint and holds milliseconds, or `panic`; the first task to reach the failpoint consumes it. Otherwise a
+//! failpoint costs one read of an empty cell.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -13,18 +13,18 @@ use quorumfence_raft::Point;
 /// The folder, below a data directory.
 const FOLDER: &str = "stalls";
 
-/// Longer than any permit, election or time-out. A file that says more is cut to this.
+/// Cap on a pause: longer than any permit, election or timeout.
 const STALL_MAX: Duration = Duration::from_secs(600);
 
 static LABORATORY: OnceLock<PathBuf> = OnceLock::new();
 
-/// Makes this process stop where files say so, until it ends.
+/// Enables failpoints for the rest of this process's life.
 pub(crate) fn obey(data_dir: &Path) {
     // The first node of a process decides: a laboratory has one process for each.
     LABORATORY.get_or_init(|| data_dir.join(FOLDER));
 }
 
-/// Returns when whoever passes may go on.
+/// Pauses if the failpoint is set.
 pub(crate) async fn pass(point: Point) {
     let Some(stall) = LABORATORY.get().and_then(|folder| take(folder, point)) else { return };
     tracing::warn!(%point, ?stall, "the laboratory holds this node at a stall point");
@@ -34,7 +34,7 @@ pub(crate) async fn pass(point: Point) {
 fn take(folder: &Path, point: Point) -> Option<Duration> {
     let file = folder.join(point.name());
     let text = std::fs::read_to_string(&file).ok()?;
-    // Whoever takes the file away stands still; of two who read it, one finds it gone.
+    // If two tasks read the file, only the one that removes it pauses.
     std::fs::remove_file(&file).ok()?;
     assert!(text.trim() != "panic", "the laboratory wants a panic at {point}");
     let millis = text.trim().parse().ok()?;

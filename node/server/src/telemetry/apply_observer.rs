@@ -1,8 +1,7 @@
-//! What a controller tells the laboratory's witness: every entry that it applies and every off order that it sends.
+//! Apply observer: reports every applied entry and power-off order to the test harness.
 //!
-//! Only for a controller that a court watches. Each line is handed to the kernel while the entry is being applied, so a
-//! process that is killed right after has told all that it did, and nobody can have seen an effect of what was not told.
-//! A line that cannot be told ends the process: a history with holes proves nothing.
+//! Each record reaches the kernel while its entry is being applied, so no effect is visible before it is reported,
+//! even if the process is killed. A failed write aborts the process: checkers cannot judge an incomplete history.
 
 use std::fmt;
 use std::io::{self, Write};
@@ -20,24 +19,24 @@ use serde::{Deserialize, Serialize};
 /// The state is fingerprinted after every so many entries.
 const DIGEST_EVERY: u64 = 16;
 
-/// What the kernel may hold until the laboratory reads it; it gives as much of it as the machine allows.
+/// Requested size of the socket's send buffer; the kernel may cap it.
 const QUEUE_BYTES: usize = 4 * 1024 * 1024;
 
-/// How long a full queue may stay full before the history has a hole.
+/// How long a write may block on a full buffer before the process aborts.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// One line.
+/// One record, sent as a line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Line {
     /// When, in nanoseconds since this machine booted: one clock for all processes of a machine.
     pub at_ns: u64,
-    /// Whose controller it is.
+    /// The reporting controller.
     pub controller: ControllerId,
-    /// What it says.
+    /// What happened.
     pub said: Said,
 }
 
-/// What a line says.
+/// What a record reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Said {
     /// The controller runs, with this much applied.
@@ -45,20 +44,20 @@ pub enum Said {
     /// It applied an entry.
     Applied {
         index: LogIndex,
-        /// A hash of the term and of what the entry says.
+        /// A hash of the term and the payload.
         content: u64,
         /// What it changed.
         events: Vec<Event>,
-        /// A fingerprint of the whole state behind it, for some of the entries.
+        /// Digest of the state after the entry, for some entries.
         digest: Option<String>,
     },
     /// A snapshot that ends at this entry replaced its state.
     Installed { index: LogIndex },
-    /// It sends an off order. Told just after: an order whose sender dies in that moment is seen by its BMC only.
+    /// It sent a power-off order. Reported afterwards, so only the BMC sees it if the sender dies in between.
     OffSent { host: HostId },
 }
 
-/// A controller's line to the laboratory.
+/// A controller's connection to the test harness.
 pub struct Testimony {
     controller: ControllerId,
     socket: PathBuf,
@@ -67,7 +66,7 @@ pub struct Testimony {
 
 struct Voice {
     stream: UnixStream,
-    /// Whether the witness knows where this process went on.
+    /// Whether the starting log index has been reported.
     is_placed: bool,
 }
 
@@ -81,7 +80,7 @@ impl Testimony {
         Ok(Arc::new(Self { controller, socket: socket.into(), voice }))
     }
 
-    /// Says that the controller runs, unless it has said since that it applied something.
+    /// Reports the starting log index, unless an earlier record has established it.
     pub(crate) fn runs(&self, applied: LogIndex) {
         let mut voice = self.voice();
         if !voice.is_placed {
@@ -89,7 +88,7 @@ impl Testimony {
         }
     }
 
-    /// Tells of off orders until dropped.
+    /// Reports power-off orders until dropped.
     pub(crate) async fn follow_orders<E: Environment>(self: Arc<Self>, controller: Controller<E>) {
         let mut newest = controller.moments();
         let mut next = 1;
@@ -176,14 +175,14 @@ fn is_off_order(kind: &Kind) -> bool {
     }
 }
 
-/// Returns the moment on the clock that all lines carry.
+/// Returns the time on the clock that all records use.
 pub fn now() -> u64 {
     let time = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     let (seconds, nanos) = (u64::try_from(time.tv_sec).unwrap_or(0), u64::try_from(time.tv_nsec).unwrap_or(0));
     seconds * 1_000_000_000 + nanos
 }
 
-/// A controller's moments are on the same clock.
+/// A controller's timeline uses the same clock.
 fn nanos(at: Millis) -> u64 {
     at.0 * 1_000_000
 }

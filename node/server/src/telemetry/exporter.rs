@@ -1,5 +1,5 @@
-//! Sends traces to a collector, as OTLP over plain HTTP. The collector is on this machine or in a network that is trusted: it hears the
-//! names of hosts, and no secret.
+//! Trace exporter: sends OTLP over plain HTTP. Spans contain host names but no secrets, so the collector should be
+//! local or on a trusted network.
 
 use std::time::Duration;
 
@@ -17,19 +17,19 @@ use tokio::time::{sleep, timeout};
 use super::trace::Tracer;
 use super::trace::otlp::{ExportRequest, KeyValue, Resource, ResourceSpans, ScopeSpans, Span};
 
-/// What waits for a collector that does not answer; the oldest go first. A fence with its recovery makes about ten.
+/// Spans buffered while the collector is down; the oldest are dropped. A fence with its recovery has about ten.
 const SPANS_MAX: usize = 4096;
 
-/// What ends soon after another goes with it.
+/// Delay that batches spans which end close together.
 const GATHER: Duration = Duration::from_secs(1);
 
-/// Time for a collector to take what it is sent.
+/// Timeout of one export request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
 
 /// Pause after a collector did not answer.
 const AGAIN: Duration = Duration::from_secs(10);
 
-/// Where traces go, and who sends them.
+/// Client of an OTLP collector.
 #[derive(Debug)]
 pub(crate) struct Collector {
     client: Client<HttpConnector, Body>,
@@ -67,9 +67,9 @@ impl Collector {
         }
     }
 
-    /// Sends a controller's part of every fence from its moment number `first` on, until dropped.
+    /// Exports this controller's spans, starting at timeline event `first`, until dropped.
     ///
-    /// The leader tells of the whole fence. Where it changes just then, a trace may lack its root or have two.
+    /// The leader exports the root span. A leader change at that moment may leave a trace with no root, or two.
     pub(crate) async fn follow<E: Environment>(self, controller: Controller<E>, cluster: ClusterId, first: u64) {
         let mut tracer = Tracer::new(cluster, controller.replica().id());
         let leadership = controller.replica().leadership();
@@ -120,7 +120,7 @@ impl Collector {
         let status = answer.map_err(Error::Unreachable)?.status();
         match status {
             _ if status.is_success() => Ok(()),
-            // What the protocol says is to be sent again.
+            // The statuses that OTLP defines as retryable.
             StatusCode::TOO_MANY_REQUESTS
             | StatusCode::BAD_GATEWAY
             | StatusCode::SERVICE_UNAVAILABLE

@@ -1,17 +1,17 @@
-//! What one controller tells of a fence to those who draw it on a line of time.
+//! Tracer: turns a controller's timeline events into the spans of a fence.
 //!
 //! ```text
-//! fence          decided ─ permit ──────────────────── proven                           whoever leads then
-//!   attempt                permit ──────────────────── result                           whoever had the permit
+//! fence          decided ─ permit ──────────────────── proven                           the leader
+//!   attempt                permit ──────────────────── result                           the permit holder
 //!     switch off             order ─ accepted ─ off ─ off                               the same, for each device
-//!   recovery                                           proven ─ planned ── finished     whoever leads then
-//!   start                                                         order ─ answer        whoever ordered it
+//!   recovery                                           proven ─ planned ── finished     the leader
+//!   start                                                         order ─ answer        the order's sender
 //! ```
 //!
-//! Several controllers act in one fence, and each tells its own part. The names of the trace and of its root follow from the
-//! decision's token, so the parts fit together without a word between them.
+//! Each controller exports its own part. The trace id and the root span id derive from the fencing token, so the
+//! parts join up without coordination.
 //!
-//! For people: nothing is decided by it, and what a controller did not tell before it died is missing.
+//! Traces are informational: no decision uses them, and a controller that dies loses its unexported spans.
 
 pub(crate) mod otlp;
 
@@ -25,10 +25,10 @@ use sha2::{Digest, Sha256};
 
 use self::otlp::{KeyValue, Span, SpanEvent, SpanKind, Status};
 
-/// What one span says at most: a fence that waits for a person for days is tried thousands of times.
+/// Events per span: a fence that waits days for an operator is retried thousands of times.
 const SAID_MAX: usize = 128;
 
-/// The newest fence of each host, as far as this controller has not told its part.
+/// The unfinished spans of each host's newest fence.
 #[derive(Debug)]
 pub(crate) struct Tracer {
     cluster: ClusterId,
@@ -41,10 +41,10 @@ struct Fence {
     token: Token,
     me: ControllerId,
     trace: Vec<u8>,
-    /// What the log said about it and was not told.
+    /// Committed events not yet attached to a span.
     said: Vec<SpanEvent>,
     proven: Option<WallMillis>,
-    /// What this controller does under its permit.
+    /// This controller's current attempt.
     attempt: Option<Attempt>,
     /// When this controller ordered starts, by their assignments.
     starts: BTreeMap<(InstanceId, Token), WallMillis>,
@@ -64,7 +64,7 @@ impl Tracer {
         Self { cluster, me, fences: BTreeMap::new() }
     }
 
-    /// Takes the next moment of this controller, which leads or not. Returns what is over with it.
+    /// Handles the next timeline event, and returns the spans that it completes.
     pub(crate) fn take(&mut self, moment: &Moment, leads: bool) -> Vec<Span> {
         match &moment.kind {
             Kind::Committed { event, .. } => self.committed(moment, event, leads),
@@ -153,7 +153,7 @@ impl Tracer {
     }
 }
 
-/// What the leader tells of a fence.
+/// The spans that the leader exports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Chapter {
     /// From the decision to the proof.
@@ -174,9 +174,9 @@ impl Fence {
         }
     }
 
-    /// Returns a part of the trace that ends at this moment, below the root.
+    /// Returns a child of the root span that ends at this event.
     fn part(&self, moment: &Moment, what: &str, since: WallMillis) -> Span {
-        // A controller counts its moments anew when it starts.
+        // Sequence numbers restart with the process, so the time is included.
         let which = [self.me.0, moment.sequence, moment.at.0].map(u64::to_be_bytes).concat();
         Span {
             trace_id: self.trace.clone(),
@@ -223,7 +223,7 @@ impl Fence {
         spans
     }
 
-    /// Ends a chapter with what the log said in it.
+    /// Ends the span of a phase, with the committed events that belong to it.
     fn told(&mut self, moment: &Moment, chapter: Chapter) -> Option<Span> {
         let events = std::mem::take(&mut self.said);
         let first = events.first()?.time_unix_nano;
@@ -251,7 +251,7 @@ impl Fence {
     }
 }
 
-/// Names something in a trace by what it is about, so that every controller comes to the same name.
+/// Derives a trace or span id by hashing, so that every controller gets the same one.
 fn name(about: &[&[u8]], length: usize) -> Vec<u8> {
     let mut hash = Sha256::new();
     about.iter().for_each(|part| hash.update(part));

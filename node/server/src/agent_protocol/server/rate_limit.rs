@@ -1,25 +1,25 @@
-//! How much one agent is listened to.
+//! Per-agent message rate limiter.
 //!
-//! What it says beyond that waits in its own connection. The limits are far above what an agent has to say, because its
-//! heartbeats would wait too, and a host whose heartbeats are late is taken for dead.
+//! Excess messages wait in the agent's connection. The limits are far above normal traffic, because heartbeats would
+//! wait too, and late heartbeats get a host voted dead.
 
 use quorumfence_machine::Millis;
 use quorumfence_proto::pb::AgentMessage;
 use quorumfence_proto::pb::agent_message::Kind;
 
-/// Attention for a heartbeat or an answer: there are five heartbeats a second, and an answer for each order.
+/// Cost of a heartbeat or an answer: there are five heartbeats a second, and an answer for each order.
 const WORD: Millis = Millis(5);
 
-/// Attention for a list of instances, which has up to a whole message: an agent makes fewer than ten a second.
+/// Cost of an inventory report, which may be of maximum size: an agent sends fewer than ten a second.
 const REPORT: Millis = Millis(50);
 
-/// Attention that is given in advance, as after an outage of the network.
+/// Allows for a burst, as after a network outage.
 const ADVANCE: Millis = Millis(10_000);
 
-/// One agent's attention.
+/// The rate limiter of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
-    /// Until when its messages take attention that was given.
+    /// The time up to which earlier messages have used the budget.
     taken_until: Millis,
 }
 

@@ -1,4 +1,4 @@
-//! Definitions of instances are in clear between an agent and a controller, and sealed in everything behind this border.
+//! Sealing of instance definitions: plaintext in the agent protocol, encrypted everywhere else in a controller.
 
 use std::sync::Arc;
 
@@ -6,17 +6,17 @@ use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{Action, AgentReport, Holding, InstanceId, Version};
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 
-/// Seals what one agent says of its instances.
+/// Seals the definitions in one agent's reports.
 ///
-/// An older release could open no definition, so all are in clear until the cluster version says that nobody runs one. The
-/// last list from before that is said once more then, as over a new line, so that no controller holds on to it.
+/// Older releases cannot unseal, so definitions stay plaintext until the cluster version rules those out. The last
+/// plaintext report is then replayed sealed, as after a reconnect, so that no controller keeps it.
 #[derive(Debug, Default)]
 pub(super) struct Seal {
     in_clear: Option<Arc<AgentReport>>,
 }
 
 impl Seal {
-    /// Returns what stands for a message behind this border, while `version` is in force.
+    /// Returns the messages to hand to the controller under cluster version `version`.
     pub(super) fn pass(&mut self, key: &ClusterKey, version: Version, message: AgentMessage) -> Vec<AgentMessage> {
         match (version >= Version::SEALS_DEFINITIONS, message) {
             (true, AgentMessage::Report(report)) => {
@@ -50,8 +50,8 @@ fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> Agent
     AgentMessage::Report(Arc::new(report))
 }
 
-/// Opens the definition in an order. Without it there is nothing to order; who leads sends the order again until somebody
-/// answers, and says so each time.
+/// Unseals the definition in an order. On failure the order is logged and dropped; the leader resends it until it
+/// is answered.
 pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
     let mut order = match message {
         ControllerMessage::Order(order) => order,
@@ -74,7 +74,7 @@ pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<Con
     Some(ControllerMessage::Order(order))
 }
 
-/// Opens the definition that comes with a requested start. One that does not open is left out: the host may have its own.
+/// Unseals the definition for a requested start. On failure it is left out: the host may have its own.
 pub(super) fn opened_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
     if let Some(guest) = holding.guest.as_mut() {
         guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();

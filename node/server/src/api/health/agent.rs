@@ -1,4 +1,4 @@
-//! When an agent lives, and when its host can be relied on.
+//! Liveness and readiness checks of an agent.
 
 use quorumfence_machine::Millis;
 use quorumfence_node_core::agent::Status;

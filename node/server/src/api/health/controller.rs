@@ -1,4 +1,4 @@
-//! When a controller lives, and when it can decide.
+//! Liveness and readiness checks of a controller.
 
 use std::time::Duration;
 
@@ -10,15 +10,14 @@ use quorumfence_raft::{ReadError, Runtime};
 use super::{Check, Watched};
 use crate::api::{Node, metrics};
 
-/// A loop that does nothing for this long hangs. Installing a large snapshot takes less; whoever asks should ask more than
-/// once before it ends the process.
+/// A loop idle for this long is hung. Installing a large snapshot takes less; a supervisor should still probe more
+/// than once before it kills the process.
 const LIVE_WITHIN: Millis = Millis(3000);
 
-/// The same for the thread that serves the agents, whose turn comes after that of every host: a restart would only make all of them call
-/// again.
+/// The same for the agent thread, whose tick queues behind every host: a restart would only make them all reconnect.
 const LISTENS_WITHIN: Millis = Millis(30_000);
 
-/// A quorum that works confirms a read in milliseconds. Who asks waits no longer than a second by default.
+/// A healthy quorum confirms a read in milliseconds, and probes time out after a second by default.
 const READY_WITHIN: Duration = Duration::from_millis(900);
 
 impl<E: Environment> Watched for Node<E> {
@@ -41,7 +40,7 @@ impl<E: Environment> Watched for Node<E> {
         ]
     }
 
-    /// A read through the quorum says more than the leader's name: a follower that is cut off knows that for ever.
+    /// Uses a quorum read, because a partitioned follower remembers its last leader indefinitely.
     async fn ready(&self) -> Vec<Check> {
         let replica = self.controller.replica().clone();
         let read = async move { E::Runtime::timeout(READY_WITHIN, replica.linearizable()).await }.boxed().await;
@@ -70,7 +69,7 @@ impl<E: Environment> Watched for Node<E> {
 }
 
 impl<E: Environment> Node<E> {
-    /// One dead BMC is its host's trouble, and an alert. When none answers, this controller is the one that is cut off.
+    /// One dead BMC is its host's problem, and raises an alert. If none answers, this controller is cut off.
     fn no_device_answers(&self) -> Option<String> {
         let sights = self.controller.sights();
         let looks: Vec<bool> =

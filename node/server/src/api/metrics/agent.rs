@@ -1,4 +1,4 @@
-//! What an agent tells.
+//! Agent metrics.
 
 use quorumfence_machine::InstanceState;
 use quorumfence_node_core::agent::Status;
@@ -8,7 +8,7 @@ use quorumfence_node_pki::validity::Validity;
 use super::{Kind, Metric, expiry, seconds};
 use crate::api::AgentNode;
 
-/// Writes what an agent tells.
+/// Renders the agent's metrics.
 pub(crate) fn text<E: AgentEnvironment>(node: &AgentNode<E>) -> String {
     let certificate = node.identity.get().validity();
     super::text(METRICS, &Reading { status: node.agent.status(), certificate })

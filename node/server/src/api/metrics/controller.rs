@@ -1,6 +1,6 @@
-//! What a controller tells.
+//! Controller metrics.
 //!
-//! What is replicated is the same on every controller: take the maximum, not the sum.
+//! Replicated values are the same on every controller: take the maximum, not the sum.
 
 mod cloud;
 mod coverage;
@@ -27,17 +27,17 @@ use crate::api::Node;
 use crate::service::problems;
 use crate::service::problems::{Now, Problems};
 
-/// Writes what a controller tells at this moment. Must be called inside the environment's runtime.
+/// Renders the controller's metrics. Must be called inside the environment's runtime.
 pub(crate) fn text<E: Environment>(node: &Node<E>) -> String {
     super::text(METRICS, &Reading::of(node))
 }
 
-/// What one scrape reads, copied, so that nobody waits while it is written.
+/// A copy of the data for one scrape, so that no lock is held while rendering.
 struct Reading {
     laboratory: bool,
     certificate: Validity,
     raft: Status,
-    /// The voters that answer a leader, with itself; `None` where it does not lead.
+    /// Voters that respond to the leader, itself included; `None` on a follower.
     answering: Option<usize>,
     quorum_silence: Option<Duration>,
     facts: Facts,
@@ -54,7 +54,7 @@ struct Reading {
 /// What a scrape takes out of the replicated state.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Facts {
-    /// Whether the cluster may fence, and whether the storm brake is closed; `None` before it was founded.
+    /// Whether the cluster is armed, and whether the storm limit has tripped; `None` before bootstrap.
     guard: Option<(bool, bool)>,
     hosts: Vec<HostFacts>,
     fences_working: usize,
@@ -102,7 +102,7 @@ impl Reading {
 }
 
 impl Facts {
-    /// Applying waits for this: two passes over each table, and only the hosts' names and numbers are copied.
+    /// Blocks the apply loop, so it makes two passes over each table and copies only host names and numbers.
     fn of(state: &State) -> Self {
         let hosts = state.hosts().map(|host| HostFacts {
             id: host.id.clone(),

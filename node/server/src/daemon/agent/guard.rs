@@ -1,4 +1,4 @@
-//! The agent's socket for the start guard, which asks there whether a guest may start.
+//! Start guard socket: answers the libvirt hook's queries on whether a guest may start.
 
 use std::io;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::production::Production;
 
-/// Questions at once. libvirt has 20 worker threads by default.
+/// Concurrent queries. libvirt has 20 worker threads by default.
 const QUESTIONS_MAX: usize = 32;
 
 /// Time for a quorum to answer. Every start on the host waits this long while there is none.

@@ -1,6 +1,6 @@
-//! What a controller does over HTTP: it answers monitoring and Masakari's clients, and tells a collector of fences.
+//! HTTP services of a controller: monitoring, the Masakari API and trace export.
 //!
-//! No decision rests on any of it, so a reload may change all of it: first everything that can fail, then the change.
+//! No decision depends on them, so all are reloadable. A reload does every fallible step before it changes anything.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::net::http::{Claim, Port, Site};
 use crate::net::https::{Certificate, Files, with_causes};
 use crate::telemetry::exporter::Collector;
 
-/// The ports over HTTP. They are taken before anything begins.
+/// HTTP ports that are bound but not served yet.
 pub(crate) struct HttpPorts {
     monitoring: Option<Claim>,
     masakari: Option<MasakariPort>,
@@ -36,7 +36,7 @@ struct MasakariPort {
     files: Option<Files>,
 }
 
-/// What answers and tells over HTTP, until it is dropped.
+/// The running HTTP services. Dropping this stops them.
 #[derive(Debug)]
 pub(crate) struct Serving<E: Wired> {
     node: Arc<Node<E>>,
@@ -50,7 +50,7 @@ pub(crate) struct Serving<E: Wired> {
 impl HttpPorts {
     pub(crate) async fn take(config: &config::Controller) -> Result<Self, Error> {
         let monitoring = Port::claim(None, config.metrics_listen.as_deref()).await?;
-        // Not a reason to have one vote less: after a power cut of all, a file that changed meanwhile would stop every one.
+        // Not fatal: after a site-wide power cut, one bad file would otherwise stop every controller.
         let masakari = MasakariPort::take(None, config).await.unwrap_or_else(|error| {
             let why = with_causes(&error);
             tracing::error!(why, "Masakari's clients are not answered; correct it and reload this controller");
@@ -59,7 +59,7 @@ impl HttpPorts {
         Ok(Self { monitoring, masakari, collector: config.otlp_endpoint.clone() })
     }
 
-    /// Begins to answer and to tell.
+    /// Starts the services.
     pub(crate) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> Serving<E> {
         let (node, traces) = (Arc::clone(node), JoinSet::new());
         let mut serving = Serving { node, cloud, monitoring: None, masakari: None, collector: None, traces };
@@ -69,11 +69,11 @@ impl HttpPorts {
 }
 
 impl<E: Wired> Serving<E> {
-    /// Puts a configuration in force with what its files say now, or nothing of it.
+    /// Applies a configuration and rereads its files, all or nothing.
     pub(crate) async fn reload(&mut self, config: &config::Controller) -> Result<(), Error> {
         let monitoring = Port::claim(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
         let masakari = match MasakariPort::take(self.masakari.as_ref(), config).await {
-            // Whoever takes the last token out wants it to open nothing any more.
+            // Removing the last token must revoke it.
             Err(Error::Masakari(why @ tokens::Error::Empty { .. })) => {
                 tracing::error!(%why, "Masakari's clients are not answered any more");
                 None
@@ -83,7 +83,7 @@ impl<E: Wired> Serving<E> {
         if let Some(files) = masakari.as_ref().and_then(|port| port.files.as_ref()) {
             files.check().map_err(Error::Https)?;
         }
-        // What happened before was told to another collector, or nobody wanted to hear it.
+        // Earlier events went to the previous collector, if there was one.
         let first_moment = *self.node.controller.moments().borrow() + 1;
         self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_moment);
         Ok(())

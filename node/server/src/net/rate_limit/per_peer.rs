@@ -1,8 +1,8 @@
-//! How often one person or agent is answered by one controller.
+//! Per-member rate limits of the gRPC API on one controller.
 //!
-//! Whoever asks one thing after the other is only slowed down. Whoever asks much at once is refused, because a request that
-//! waits holds one of the turns that everybody of that name shares. Each costly question has a rate of its own, so a script that
-//! lists hosts without end does not keep its owner from disarming.
+//! Sequential requests are only delayed. A flood is refused, because each delayed request holds one of the member's
+//! concurrency permits. Each costly method has its own rate, so a script that lists hosts in a loop does not keep its
+//! owner from disarming.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use tonic::Status;
 
 use crate::net::rate_limit;
 
-/// Questions whose work grows with the cluster or its history.
+/// Methods whose cost grows with the cluster or its history.
 const COSTLY: [&str; 9] = [
     "AuditList",
     "Backup",
@@ -26,21 +26,21 @@ const COSTLY: [&str; 9] = [
     "InstanceList",
 ];
 
-/// Until when what each person asked takes their time. It outlives connections, or hanging up would be a way around it.
+/// Rate limiter state by member and method. It outlives connections, or reconnecting would reset it.
 #[derive(Debug, Default)]
 pub(crate) struct Rates(BTreeMap<(Peer, Option<&'static str>), Instant>);
 
 impl Rates {
-    /// Returns how long a request has to wait that arrives at `now`, or why it is not looked at.
+    /// Returns the delay for a request that arrives at `now`, or why it is refused.
     pub(crate) fn wait(&mut self, peer: &Peer, path: &str, now: Instant) -> Result<Duration, Status> {
         let method = path.strip_prefix("/fencing.v1.Cluster/");
         let costly = COSTLY.into_iter().find(|costly| method == Some(costly));
         let per_second = match (peer, costly) {
-            // The cluster decides with their requests.
+            // Consensus depends on their requests.
             (Peer::Controller(_), _) => return Ok(Duration::ZERO),
-            // Its line has a pace of its own. Here it renews its certificate, which costs a quorum's word and a signature.
+            // The agent protocol has its own limiter. This covers renewal, which costs a quorum read and a signature.
             (Peer::Agent(_), _) => 20,
-            // More than a log commits: `bench commit` measures the cluster, and not this.
+            // More than the log can commit, so that `bench commit` does not measure this limit.
             (Peer::Operator(_), None) => 100_000,
             (Peer::Operator(_), Some(_)) => 100,
             (Peer::Reader(_), None) => 1000,
@@ -55,7 +55,7 @@ impl Rates {
         })
     }
 
-    /// Lets go of those who have their whole advance again.
+    /// Drops the entries whose burst allowance is full again.
     pub(crate) fn forget(&mut self, now: Instant) {
         self.0.retain(|_, taken_until| *taken_until > now);
     }
@@ -68,7 +68,7 @@ mod tests {
     const HOSTS: &str = "/fencing.v1.Cluster/HostList";
     const DISARM: &str = "/fencing.v1.Cluster/Disarm";
 
-    /// Returns how many requests of one moment are let in, a quarter of a million at most.
+    /// Returns how many simultaneous requests are admitted, up to 250,000.
     fn taken(rates: &mut Rates, peer: &str, path: &str, now: Instant) -> usize {
         let peer = peer.parse().expect("a member");
         (0..250_000).take_while(|_| rates.wait(&peer, path, now).is_ok()).count()

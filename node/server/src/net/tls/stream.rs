@@ -1,4 +1,4 @@
-//! A connection over TLS that ends when the certificate of its other end is revoked, or its authority retired.
+//! TLS stream that closes when the peer's certificate is revoked or its CA is retired.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -17,16 +17,16 @@ use tokio::sync::watch;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-/// One connection, with its handshake behind it.
+/// An established TLS connection.
 pub(crate) struct Secured<C> {
     stream: TlsStream<C>,
-    /// Ends when the connection does. Nothing for whoever shows no certificate, or one that is refused anyway.
+    /// Completes when the connection must close. `None` if the peer has no certificate, or one already revoked.
     cut: Option<BoxFuture<'static, ()>>,
     is_cut: bool,
 }
 
 impl<C> Secured<C> {
-    /// `own` MUST have seen no later identity than the one that shook hands.
+    /// `own` MUST NOT have seen a newer identity than the one used in the handshake.
     pub(crate) fn new(stream: TlsStream<C>, register: &Register, own: watch::Receiver<Arc<Identity>>) -> Self {
         let chain = stream.get_ref().1.peer_certificates();
         let cut = chain.and_then(|chain| {
@@ -41,16 +41,16 @@ impl<C> Secured<C> {
         self.stream.get_ref().0
     }
 
-    /// Returns whether the other end asked for an agent's line, and not for gRPC.
+    /// Returns whether the peer negotiated the agent protocol rather than gRPC.
     pub(crate) fn is_line(&self) -> bool {
         self.stream.get_ref().1.alpn_protocol() == Some(AGENT_PROTOCOL)
     }
 }
 
-/// Ends when this node trusts the signer of a chain no more.
+/// Completes when this node stops trusting the chain's CA.
 ///
-/// Not for an agent: its line is months older than its certificate, and all hosts would fall silent at once. One that was left
-/// behind is revoked, which cuts it; so a certificate does not stay that names an entry to come, which no revocation reaches.
+/// Agents are exempt: their connections outlive certificates, so all hosts would go silent at once. One that missed
+/// the rotation is revoked instead. A certificate with a future log index would escape that, so it is not exempt.
 async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<Arc<Identity>>) {
     while own.changed().await.is_ok() {
         let present = Arc::clone(&own.borrow_and_update());
@@ -71,7 +71,7 @@ impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for Secured<C> {
     }
 }
 
-/// Whoever serves a connection reads all the time, so reading is where it ends.
+/// Servers read continuously, so closing is implemented in the read path.
 impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<C> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();

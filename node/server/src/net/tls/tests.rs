@@ -100,7 +100,7 @@ async fn ask(address: SocketAddr, tls: ClientTlsConfig) -> Answer<String> {
     tokio::time::timeout(DEADLINE, call).await.expect("loopback answers within the deadline")
 }
 
-/// Returns what TLS said, somewhere below an error.
+/// Returns the TLS error in a chain of causes.
 fn tls_cause(error: &(dyn StdError + 'static)) -> Option<rustls::Error> {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -169,7 +169,7 @@ async fn a_retired_authority_opens_nothing_and_only_agents_keep_their_lines() {
     let (beside, alone) = successor(&old);
     let identity = CurrentIdentity::new(member(&beside, &controller(1)));
     let server = serve_as(&identity).await;
-    // Whoever has the old key trusts what they like.
+    // A holder of the old key can choose its own trust bundle.
     let tls = |name| {
         let own = member(&old, &peer(name));
         let trusting = Identity::from_pem(own.certificate_pem(), own.key_pem().clone(), beside.certificate_pem());

@@ -1,6 +1,6 @@
-//! The messages of OTLP that a trace is made of, with the field numbers of opentelemetry-proto. What nobody sets here is left out.
+//! OTLP trace messages: the subset in use, with the field numbers of opentelemetry-proto.
 //!
-//! Written out, because the usual libraries name spans by chance, and here several controllers add to one trace.
+//! The usual libraries pick random span ids, but here several controllers must add to one trace.
 
 use prost::{Message, Oneof};
 
@@ -34,7 +34,7 @@ pub(crate) struct ScopeSpans {
     pub(crate) spans: Vec<Span>,
 }
 
-/// Something that took time.
+/// A timed operation.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Span {
     /// 16 bytes.
@@ -71,7 +71,7 @@ pub(crate) enum SpanKind {
     Client = 3,
 }
 
-/// A moment of a span.
+/// An event within a span.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct SpanEvent {
     #[prost(fixed64, tag = "1")]

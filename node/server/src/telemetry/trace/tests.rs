@@ -9,7 +9,7 @@ const CLUSTER: ClusterId = ClusterId([1; 16]);
 const TOKEN: Token = Token(LogIndex(41));
 const VM: InstanceId = InstanceId([9; 16]);
 
-/// What happened around host a, as controller 1 saw it: a moment each ten milliseconds.
+/// Controller 1's timeline for host a, with an event every ten milliseconds.
 fn moments(kinds: Vec<Kind>) -> Vec<Moment> {
     let moment = |(sequence, kind): (u64, Kind)| Moment {
         sequence,
@@ -71,7 +71,7 @@ fn told(me: ControllerId, leads: bool, kinds: Vec<Kind>) -> Vec<Span> {
     moments(kinds).iter().flat_map(|moment| tracer.take(moment, leads)).collect()
 }
 
-/// Names each span, its parent, when it began and ended, and how many things it says.
+/// Returns each span's name, parent, start, end and number of events.
 fn outline(spans: &[Span]) -> Vec<(String, String, u64, u64, usize)> {
     let parent = |span: &Span| spans.iter().find(|other| other.span_id == span.parent_span_id);
     let millis = |nanos| nanos / 1_000_000;
@@ -137,7 +137,7 @@ fn a_start_that_was_refused_or_got_lost_says_why() {
     assert_eq!(status, Status::error(Doubt::Unreachable.to_string()));
 }
 
-/// Written by hand after the fields of opentelemetry-proto.
+/// The encoding that the field numbers of opentelemetry-proto give.
 const FROZEN: &str = "0a6c0a0a0a080a016b12030a0176125e125c0a1001010101010101010101010101010101120802020202020202022208030303\
                       03030303032a017330033901000000000000004102000000000000004a070a016e120218075a0c0903000000000000001201\
                       657a0612026e6f1802";

@@ -1,4 +1,4 @@
-//! What this controller asked of Nova and Keystone.
+//! Metrics of requests to Nova and Keystone.
 
 use quorumfence_drivers::hypervisor::nova::traffic::BOUNDS_SECONDS;
 

@@ -1,4 +1,4 @@
-//! How well instances are covered: which would stay down, which are down, and whether there is room for the others.
+//! Coverage metrics: unprotected instances, pending recoveries and spare capacity.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BinaryHeap};
@@ -15,7 +15,7 @@ pub(super) struct Cover {
     pub(super) recoveries: Recoveries,
     /// The hosts that take instances, in the order of their names.
     targets: BTreeMap<SegmentId, Vec<Target>>,
-    /// Segments in which not every host is as good as another. There is no short cut for them.
+    /// Segments with reserved hosts, which need the full capacity calculation.
     with_reserve: Vec<(Segment, Vec<Host>, Vec<Instance>)>,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Recoveries {
     waiting: usize,
     starting: usize,
     parked: usize,
-    /// Nova's that it does not move, although they take part.
+    /// Opted-in Nova instances that are not evacuated.
     stays: usize,
 }
 
@@ -100,8 +100,8 @@ impl Cover {
     }
 }
 
-/// Returns what [`quorumfence_machine::capacity`] says, which copies the whole segment for each loss that it tries: too much for a
-/// scrape. Each guest goes where most is free, so as many hosts matter as there are guests. A test holds the two together.
+/// A cheaper [`quorumfence_machine::capacity`], which copies the segment for each loss. Each guest goes to the host
+/// with the most free memory, so only as many hosts matter as there are guests. A test checks that the two agree.
 fn losses(targets: &[Target]) -> usize {
     let ranked = |weight: fn(&Target) -> u64| {
         let mut places: Vec<usize> = (0..targets.len()).collect();

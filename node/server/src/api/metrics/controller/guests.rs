@@ -1,4 +1,4 @@
-//! Metrics of the promises about libvirt guests: S1, S10, S11 and L4.
+//! Metrics of libvirt guests (promises S1, S10, S11 and L4 in deploy/docs/safety.md).
 
 use quorumfence_machine::{Cluster, ProblemKind, State};
 

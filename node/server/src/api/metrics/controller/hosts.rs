@@ -1,4 +1,4 @@
-//! Metrics of host problems (L4), and of what keeps hosts from being fenced.
+//! Metrics of host problems (L4 in deploy/docs/safety.md), and of what blocks fencing.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! How long recoveries took, phase by phase.
+//! Metrics of recovery duration by phase.
 
 use quorumfence_node_core::controller::{DURATIONS as BOUNDS, Tally};
 
