@@ -1,14 +1,15 @@
-//! The agent of one host: it says that the host lives, what runs there, and carries out orders.
+//! Host agent: sends heartbeats and inventory reports, and executes orders.
 //!
 //! ```text
-//! links ──Ack, Order──▶ machine::Agent ──AskHolder, Carry──▶ orders ──▶ Link::holder, Hypervisor
-//!   ▲                        │ Answer                          │
-//!   ├────────────────────────┘◀────────── Input ───────────────┘        inventory ──Report──▶ links
-//!   └──────Answer── keeper ◀── refused
+//! connection ──Ack, Order──▶ machine::Agent ──jobs──▶ orders ──▶ Link::holder, Hypervisor
+//!   ▲                             │ Answer              │
+//!   ├─────────────────────────────┘◀────── Input ───────┘        inventory ──Report──▶ connection
+//!   └──────Answer── journal ◀── refused
 //! ```
 //!
-//! Four tasks, so that neither a hypervisor nor a disk that hangs ever holds up a heartbeat. What an order may do is
-//! decided by the pure [`machine::Agent`](quorumfence_machine::Agent), after the log itself said who holds the instance.
+//! It runs four tasks, so that a hung hypervisor or disk never delays a heartbeat. The pure
+//! [`machine::Agent`](quorumfence_machine::Agent) decides what an order may do, after a linearizable read of the
+//! instance's holder.
 
 mod connection;
 mod custody;
@@ -39,23 +40,23 @@ use self::orders::{Job, StartNote};
 use crate::environment::{AgentEnvironment, Stop};
 use crate::message::{AgentMessage, Controllers};
 
-/// How long an acknowledged heartbeat counts for the lease, unless told otherwise.
+/// Default length of the lease that an acknowledged heartbeat grants.
 pub const LEASE: Millis = Millis(10_000);
 
-/// Jobs that wait. The pure agent has at most 1024 orders open, each with one job at a time.
+/// Capacity of the job queue. The pure agent has at most 1024 open orders, each with one job at a time.
 const JOBS_MAX: usize = 2048;
 
-/// Refusals that wait for the disk. The leader orders again what does not fit.
+/// Capacity of the journal's queue. The leader resends an order whose answer did not fit.
 const UNKEPT_MAX: usize = 1024;
 
-/// Hears the whole list of controllers when it changed, to keep it for the next start. It may block.
+/// Saves the changed list of controllers for the next start. It may block.
 pub type Found = Box<dyn Fn(&Controllers) + Send + Sync>;
 
-/// Keeps all refusals of this boot, so that they outlive the process; returns whether they are kept. What is not kept is
-/// not answered. It may block, and is called once at a time.
+/// Saves all refusals of this boot and returns whether they are durable. An unsaved refusal is not answered. It may
+/// block, and is never called concurrently.
 pub type Keep = Box<dyn Fn(&[Refused]) -> bool + Send + Sync>;
 
-/// What an agent is made of.
+/// Configuration and dependencies of an agent.
 pub struct Setup<E: AgentEnvironment> {
     /// The host's name, as its certificate says.
     pub host: HostId,
@@ -71,17 +72,17 @@ pub struct Setup<E: AgentEnvironment> {
     pub controllers: Controllers,
     /// The hypervisor.
     pub hypervisor: E::Hypervisor,
-    /// Reaches controllers.
+    /// The transport to controllers.
     pub link: E::Link,
-    /// Tells the time.
+    /// The clock.
     pub clock: E::Clock,
-    /// Hears of other controllers.
+    /// Saves the list of controllers.
     pub found: Found,
     /// What an earlier process refused in this boot.
     pub refusals: Vec<Refused>,
-    /// Keeps what this process refuses, for the next one.
+    /// Saves refusals for the next process.
     pub keep: Keep,
-    /// Whether somebody may hold this agent at any step, and its hypervisor may be a simulated one.
+    /// Whether failpoints and a simulated hypervisor are allowed.
     pub laboratory: bool,
 }
 
@@ -93,22 +94,22 @@ pub struct Agent<E: AgentEnvironment> {
 
 type Task<E> = <<E as AgentEnvironment>::Runtime as Runtime>::JoinHandle<()>;
 
-/// How an agent is. For people.
+/// An agent's status, for health checks and metrics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Status {
     /// Whether the log admits this boot.
     pub admitted: bool,
     /// What is left of the lease.
     pub lease_left: Millis,
-    /// How long ago each controller that it attends last acknowledged a heartbeat.
+    /// How long ago each connected controller last acknowledged a heartbeat.
     pub acknowledged: BTreeMap<ControllerId, Millis>,
     /// All controllers that it knows.
     pub controllers: Vec<Peer>,
     /// Whether the hypervisor listed its instances when it was asked last.
     pub hypervisor_answers: bool,
-    /// How many instances the hypervisor listed last, by what they do.
+    /// Instances in the last inventory, counted by state.
     pub instances: BTreeMap<InstanceState, u64>,
-    /// How long ago the loop that has done nothing for longest did something.
+    /// Time since the least recently active loop made progress.
     pub idle: Millis,
 }
 
@@ -164,7 +165,7 @@ impl<E: AgentEnvironment> Agent<E> {
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
 
-    /// Returns how the agent is.
+    /// Returns the agent's status.
     pub fn status(&self) -> Status {
         let now = self.shared.clock.now();
         let (admitted, lease_left) = {
@@ -196,7 +197,7 @@ impl<E: AgentEnvironment> Agent<E> {
         Some(if record.boot == self.shared.boot { record.ownership } else { record.ownership.after_reboot() })
     }
 
-    /// Watches the entry of the log that the signer of this agent's certificate must have known.
+    /// Watches the log entry that the issuer of this agent's certificate must have applied.
     pub fn renewal_wanted(&self) -> watch::Receiver<Option<LogIndex>> {
         self.shared.renew.subscribe()
     }
@@ -206,7 +207,7 @@ impl<E: AgentEnvironment> Agent<E> {
         self.shared.stop.panicked().await
     }
 
-    /// Ends the tasks and waits for them. An order that the hypervisor is carrying out is given up.
+    /// Stops the tasks and waits for them. An order in progress at the hypervisor is abandoned.
     pub async fn shutdown(&self) {
         self.shared.stop.stop();
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
@@ -247,18 +248,18 @@ struct Shared<E: AgentEnvironment> {
     clock: E::Clock,
     found: Found,
     keep: Keep,
-    /// The refusals that are known to be kept.
+    /// The refusals that are known to be durable.
     kept: Mutex<Vec<Refused>>,
     unkept: mpsc::Sender<Unkept>,
     cannot_refuse: AtomicBool,
     laboratory: bool,
     jobs: mpsc::Sender<Job>,
     report: watch::Sender<Option<Arc<AgentReport>>>,
-    /// The entry that a controller wants a list as of.
+    /// The log entry as of which a controller wants an inventory.
     list_as_of: watch::Sender<Option<LogIndex>>,
-    /// The last entry that this agent was told of by anybody.
+    /// The highest log index received from any controller.
     told: AtomicU64,
-    /// The entry that the signer of this agent's certificate must have known.
+    /// The log entry that the issuer of this agent's certificate must have applied.
     renew: watch::Sender<Option<LogIndex>>,
     /// The stop that its heartbeats announce.
     stopping: watch::Sender<Option<StopKind>>,
@@ -273,19 +274,19 @@ struct Shared<E: AgentEnvironment> {
     results: Mutex<BTreeMap<(InstanceId, Token), RequestResult>>,
 }
 
-/// Signs of life of the loops, for those who watch.
+/// Last activity of the loops, for health checks.
 #[derive(Debug, Clone, Copy)]
 struct Signs {
-    /// When any controller was called or sent a heartbeat last.
+    /// Time of the last connection attempt or heartbeat.
     called: Millis,
-    /// When the hypervisor was last done with listing, or given up.
+    /// When the last inventory call finished or timed out.
     listed: Millis,
     hypervisor_answers: bool,
     /// Unlike the negation of `hypervisor_answers`, false until a listing has failed.
     hypervisor_down: bool,
 }
 
-/// An open line to one controller.
+/// Handle to an open controller connection.
 #[derive(Debug)]
 struct Line {
     messages: mpsc::Sender<AgentMessage>,
@@ -320,7 +321,7 @@ impl<E: AgentEnvironment> Shared<E> {
         self.kept.lock().expect("nothing panics while it holds the refusals")
     }
 
-    /// Hands one input to the pure agent and has everything done that it wants. Never waits.
+    /// Feeds one input to the pure agent and dispatches its outputs. Never blocks.
     fn handle(&self, input: Input) {
         let outputs = self.machine().handle(input, self.clock.now());
         for output in outputs {
@@ -349,7 +350,7 @@ impl<E: AgentEnvironment> Shared<E> {
         }
     }
 
-    /// Returns whether an answer must not be given before the disk has it.
+    /// Returns whether an answer must be journaled before it is sent.
     fn is_unkept(&self, answer: &Answer) -> bool {
         let refusal = match answer.outcome {
             Outcome::Refused(refusal) => Some(refusal),
@@ -368,11 +369,11 @@ impl<E: AgentEnvironment> Shared<E> {
         tracing::info!(host = %self.host, %to, instance = %answer.instance, token = %answer.token, outcome = ?answer.outcome, "order answered");
         let line = self.outbound().get(&to).map(|line| line.messages.clone());
         let sent = line.is_some_and(|line| line.try_send(AgentMessage::Answer(answer)).is_ok());
-        // The leader orders again until it has an answer.
+        // The leader resends the order until it has an answer.
         tracing::debug!(host = %self.host, %to, sent, "answer handed over");
     }
 
-    /// Takes the list of controllers that a controller told, unless it is older than what is known.
+    /// Adopts a controller's member list, unless a newer one is known.
     fn learn(&self, controllers: &Arc<Controllers>) {
         let is_news = {
             let known = self.controllers.borrow();

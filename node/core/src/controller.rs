@@ -1,14 +1,13 @@
-//! One controller: its replica, the loops around it, and what its faces ask of it.
+//! Controller: a replica, the loops around it, and the queries that the service layer makes.
 //!
 //! ```text
-//!  agents ──attend──▶ board (View, reports) ──▶ watch: judge ──votes──▶ replica ◀──changes── leader: decide
-//!                        ▲                        │                       │                     │
-//!                        └──── evidence (BMC, ping, health)               └─── state.work() ──▶ executor
+//! agent_session ──▶ LocalState ──▶ failure_detector ──votes──▶ replica ◀──changes── leader: decide
+//!                       ▲                 │                       │                     │
+//!                       └──── probes (BMC, ping, health)          └─── state.work() ──▶ executor
 //! ```
 //!
-//! Every controller runs `watch`, and `deputy`, which makes the attempts at fences that are its turn; `leader` does
-//! something only while its replica leads. All are level-triggered: what they do follows from the state and the board, and
-//! nothing is lost when one of their steps is.
+//! Every controller runs `failure_detector` and `follower_tasks`; `leader` is active only while the replica leads. All
+//! are level-triggered: their actions follow from the replicated and the local state, so a missed step loses nothing.
 
 mod agent_session;
 mod backlog;
@@ -53,20 +52,20 @@ use crate::environment::{Environment, Stop};
 /// The log target of event lines. Operators filter on it, so it does not follow the module path.
 const EVENT_TARGET: &str = "quorumfence_node::controller";
 
-/// What a controller is made of.
+/// Dependencies of a controller.
 #[derive(Debug)]
 pub struct Setup<E: Environment> {
-    /// Its replica, open.
+    /// The open replica.
     pub replica: Replica<E>,
-    /// Makes drivers of enrolled devices.
+    /// Creates drivers for enrolled devices.
     pub devices: E::Devices,
-    /// Looks at hosts from outside.
+    /// Ping and health probes.
     pub probes: E::Probes,
     /// The clock that its replica has.
     pub clock: E::Clock,
-    /// The boot of the machine that it runs on, where it is known: that may be a host which it watches.
+    /// The boot id of its own machine, if known. That machine may be a monitored host.
     pub boot: Option<BootId>,
-    /// The Nova whose instances it has moved, where there is one.
+    /// The Nova client, if one is configured.
     pub nova: Option<Arc<E::Evacuator>>,
 }
 
@@ -78,16 +77,16 @@ pub struct Controller<E: Environment> {
 
 type Task<E> = <<E as quorumfence_raft::Environment>::Runtime as Runtime>::JoinHandle<()>;
 
-/// What one controller sees of one host, in ages. For people.
+/// One controller's view of a host's health, for display.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Glimpse {
     /// Age of the last heartbeat.
     pub heartbeat_age: Option<Millis>,
     /// What the agent said was left of its lease, in that heartbeat.
     pub lease_left: Option<Millis>,
-    /// Whether its agent attends this controller.
+    /// Whether its agent is connected to this controller.
     pub attending: bool,
-    /// Whether the agent that attends is a laboratory's.
+    /// Whether the connected agent runs in laboratory mode.
     pub laboratory: bool,
     /// Opted-in instances that the host would start by itself when it boots, as that agent says.
     pub autostarts: u32,
@@ -101,18 +100,18 @@ pub struct Glimpse {
     pub ping_age: Option<Millis>,
     /// Age of the last answer of the health endpoint.
     pub health_age: Option<Millis>,
-    /// What its BMC said last while heartbeats were late, and how long ago.
+    /// Age and value of the last BMC power reading.
     pub power: Option<(Millis, Power)>,
-    /// What the slow look at its fencing devices said.
+    /// Result of the periodic check of its fencing devices.
     pub readiness: Option<Readiness>,
 }
 
-/// Whether a host could be fenced, found out before it has to be.
+/// Whether a host could be fenced, checked in advance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Readiness {
-    /// When its devices were asked last.
+    /// Time of the last check.
     pub at: WallMillis,
-    /// What each said, by address, level by level.
+    /// Each device's outcome, by address, in level order.
     pub outcomes: Vec<(String, Outcome<Power>)>,
     /// When every device of some level answered last.
     pub fenceable_at: Option<WallMillis>,
@@ -160,7 +159,7 @@ impl<E: Environment> Controller<E> {
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
 
-    /// Ends the loops and every agent's attendance, and waits for the loops. The replica stays its owner's.
+    /// Stops the loops, closes all agent sessions, and waits for the loops. The caller shuts the replica down.
     pub async fn shutdown(&self) {
         self.shared.stop.stop();
         self.shared.board_to_leave().close();
@@ -177,7 +176,8 @@ impl<E: Environment> Controller<E> {
         self.shared.stop.panicked().await
     }
 
-    /// Returns whether it knows the boot of its machine. Without that it cannot tell that it runs on a host which it fences.
+    /// Returns whether it knows the boot of its machine. Without that it cannot tell that it runs on a host which it
+    /// fences.
     pub fn knows_boot(&self) -> bool {
         self.shared.boot.is_some()
     }
@@ -187,7 +187,7 @@ impl<E: Environment> Controller<E> {
         &self.shared.replica
     }
 
-    /// Gives a host's agent its place, which an earlier line of the host loses. `host` MUST come from the agent's certificate.
+    /// Opens an agent session, replacing the host's previous one. `host` MUST come from the agent's certificate.
     pub fn attend(&self, host: HostId, backlog: Backlog) -> Attendance<E> {
         Attendance::begin(Arc::clone(&self.shared), host, backlog)
     }
@@ -214,30 +214,30 @@ impl<E: Environment> Controller<E> {
         self.shared.report.subscribe()
     }
 
-    /// Returns how long ago the loop that every controller runs last judged the hosts.
+    /// Returns the time since the failure detector last ran.
     pub fn idle(&self) -> Millis {
         let now = self.shared.clock.now();
         now - self.shared.board().judged
     }
 
-    /// Notes that the thread which takes the agents' calls has its turn. Whoever has such a thread MUST say so several times a second.
+    /// Records that the acceptor thread ran. Such a thread MUST call this several times a second.
     pub fn note_listening(&self) {
         let now = self.shared.clock.now();
         self.shared.board().listened = Some(now);
     }
 
-    /// Returns how long ago that was.
+    /// Returns the time since the acceptor thread last ran.
     pub fn deaf(&self) -> Millis {
         let now = self.shared.clock.now();
         self.shared.board().listened.map_or(Millis::ZERO, |at| now - at)
     }
 
-    /// Returns what the events that were applied since the start add up to.
+    /// Returns the counters of the events applied since startup.
     pub fn tally(&self) -> Tally {
         self.shared.tally().clone()
     }
 
-    /// Returns what this controller counted by itself since the start.
+    /// Returns this controller's local counters.
     pub fn noticed(&self) -> Noticed {
         self.shared.board().noticed.clone()
     }
@@ -256,18 +256,18 @@ impl<E: Environment> Controller<E> {
         self.shared.board().glimpse(host, self.shared.clock.now())
     }
 
-    /// Returns what this controller sees of every host that it saw.
+    /// Returns the health of every host that this controller has observed.
     pub fn sights(&self) -> BTreeMap<HostId, Glimpse> {
         let now = self.shared.clock.now();
         self.shared.board().glimpses(now)
     }
 
-    /// Returns the kept moments from number `first` on.
+    /// Returns the retained timeline events from sequence number `first` on.
     pub fn moments_from(&self, first: u64) -> Vec<Moment> {
         self.shared.moments.from(first)
     }
 
-    /// Returns the number of the newest moment.
+    /// Watches the sequence number of the newest timeline event.
     pub fn moments(&self) -> watch::Receiver<u64> {
         self.shared.moments.newest()
     }
@@ -329,31 +329,31 @@ pub struct Shared<E: Environment> {
     pub(crate) report: watch::Sender<Arc<Report>>,
     pub(crate) stop: Stop,
     board: Mutex<Board>,
-    /// The number of the last event that was said.
+    /// The sequence number of the last logged event.
     followed: Mutex<u64>,
     tally: Mutex<Tally>,
 }
 
 impl<E: Environment> Shared<E> {
-    /// Locks the board. Callers that also read the state MUST lock the state first.
+    /// Locks the local state. Callers that also read the replicated state MUST lock that first.
     pub fn board(&self) -> MutexGuard<'_, Board> {
         self.board.lock().expect("nothing panics while it holds the board")
     }
 
-    /// Locks the board to take something off it, also after a panic left it half changed. Nothing may be decided by it.
+    /// Locks the local state for cleanup, even if a panic poisoned it. No decision may be based on the result.
     pub(crate) fn board_to_leave(&self) -> MutexGuard<'_, Board> {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Notes that something happens to a host at this moment, after what was committed before it.
+    /// Records a timeline event, after all events committed before it.
     ///
-    /// Callers MUST NOT hold the state or the board.
+    /// Callers MUST NOT hold the lock of the replicated or the local state.
     pub(crate) fn note(&self, host: &HostId, token: Option<Token>, kind: Kind) {
         self.follow_events();
         self.mark(host, token, kind);
     }
 
-    /// Says once what each entry changed, in operators' words, and notes it.
+    /// Logs and counts each newly applied event once, and adds it to the timeline.
     pub(crate) fn follow_events(&self) {
         let mut followed = self.followed();
         let records = self.replica.read(|state| {
@@ -366,7 +366,7 @@ impl<E: Environment> Shared<E> {
             let message = record.message();
             let EventRecord { at, event, .. } = record;
             self.board().forget(&event);
-            // Whoever follows may apply it long after.
+            // Only the leader measures detection time: a follower may apply the entry much later.
             if let Event::HostLost { host, .. } = &event
                 && self.board().view.leading.is_some()
             {
@@ -399,7 +399,7 @@ impl<E: Environment> Shared<E> {
         self.moments.note(Mark { at, wall, host: host.clone(), token, kind });
     }
 
-    /// Hands an order to the agent's line. Returns false when the agent does not attend or its line is full.
+    /// Queues an order for an agent. Returns false if the agent is not connected or its queue is full.
     pub(crate) fn order(&self, host: &HostId, order: Order) -> bool {
         let errands = self.board().attending.get(host).map(|presence| presence.errands.clone());
         errands.is_some_and(|errands| errands.try_send(Errand::Order(Box::new(order))).is_ok())

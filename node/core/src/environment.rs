@@ -1,6 +1,6 @@
-//! What the loops of controllers and agents run on. Production wires the system, a simulation wires a seed.
+//! Environment traits of the controller and agent loops, implemented by production and by the simulator.
 //!
-//! The loops name nothing else of the outside: no runtime, no clock, no chance, no network, no device.
+//! They are the loops' only access to the runtime, clocks, randomness, the network and devices.
 
 use std::fmt::Debug;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -17,11 +17,11 @@ use tokio::sync::{mpsc, watch};
 
 use crate::message::{AgentMessage, ControllerMessage};
 
-/// What a controller runs on, besides what its replica runs on. A marker type: nobody makes a value of it.
+/// A controller's environment, extending its replica's. Implemented by marker types.
 pub trait Environment: quorumfence_raft::Environment {
-    /// Makes drivers of enrolled devices.
+    /// Creates drivers for enrolled devices.
     type Devices: Devices;
-    /// Looks at hosts from outside.
+    /// Ping and health probes.
     type Probes: Probes;
     /// Moves instances that belong to a cloud.
     type Evacuator: Evacuator + Consent + ComputeServices + Restarter;
@@ -30,27 +30,27 @@ pub trait Environment: quorumfence_raft::Environment {
     fn random() -> u64;
 }
 
-/// What an agent runs on. A marker type: nobody makes a value of it.
+/// An agent's environment. Implemented by marker types.
 pub trait AgentEnvironment: Debug + Send + Sync + 'static {
-    /// Spawns tasks, sleeps and limits time.
+    /// Tasks, sleeps and timeouts.
     type Runtime: Runtime;
-    /// Tells the time.
+    /// The clock.
     type Clock: Clock;
     /// The hypervisor of this host.
     type Hypervisor: Hypervisor + GuestControl;
-    /// Reaches controllers.
+    /// The transport to controllers.
     type Link: Link;
 
     /// Returns 64 random bits. Not for secrets.
     fn random() -> u64;
 
-    /// Is passed at a stall point, and returns when whoever came by may go on: at once, unless a world holds it.
+    /// Failpoint hook. Returns at once, unless a test holds the task here.
     fn pass(_point: Point) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 }
 
-/// Makes drivers of enrolled devices.
+/// Creates drivers for enrolled devices.
 pub trait Devices: Clone + Send + Sync + 'static {
     /// The driver.
     type Device: FenceDevice;
@@ -62,7 +62,7 @@ pub trait Devices: Clone + Send + Sync + 'static {
     fn device(&self, host: &HostId, device: &Device) -> Outcome<Self::Device>;
 }
 
-/// Looks at hosts from outside.
+/// Ping and health probes.
 ///
 /// Both methods MUST return within their deadline. `Observed(true)` is an answer from the host; silence is `Unknown`,
 /// never `Observed(false)`. A probe that could not be sent is `Refused`, which is not silence.
@@ -79,7 +79,7 @@ pub trait Link: Clone + Send + Sync + 'static {
     /// Carries messages both ways, in order, until the connection ends or the future is dropped.
     ///
     /// MUST NOT deliver a message of an earlier connection. May stay on a connection that is half open: the agent
-    /// drops the future when acknowledgements stay out.
+    /// drops the future when acknowledgements stop.
     fn attend(
         &self,
         controller: &Peer,
@@ -103,7 +103,7 @@ pub trait Link: Clone + Send + Sync + 'static {
 #[error("{0}")]
 pub struct LinkError(pub String);
 
-/// Draws the name of a request, so that asking twice changes the state once.
+/// Draws a request id, so that a retried proposal is applied at most once.
 pub fn request<E: Environment>() -> RequestId {
     let (high, low) = (E::random().to_be_bytes(), E::random().to_be_bytes());
     let mut bytes = [0; 16];
@@ -112,7 +112,7 @@ pub fn request<E: Environment>() -> RequestId {
     RequestId(bytes)
 }
 
-/// Tells the tasks of one owner to end. They end at their next wait.
+/// Shutdown signal for a group of tasks. They end at their next await.
 #[derive(Debug, Clone)]
 pub(crate) struct Stop {
     told: Arc<watch::Sender<bool>>,
@@ -129,8 +129,8 @@ impl Stop {
         self.told.send_replace(true);
     }
 
-    /// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never be
-    /// replaced, and an agent that sends heartbeats and starts nothing would be given instances.
+    /// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never
+    /// be replaced, and an agent that sends heartbeats and starts nothing would be given instances.
     pub(crate) async fn guard(self, name: &'static str, run: impl Future<Output = ()>) {
         if let Err(panic) = AssertUnwindSafe(run).catch_unwind().await {
             self.panicked.send_modify(|first| *first = first.or(Some(name)));

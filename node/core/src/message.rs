@@ -1,4 +1,4 @@
-//! What agents and controllers say to each other on one stream.
+//! Messages between agents and controllers.
 
 use std::sync::Arc;
 
@@ -8,11 +8,11 @@ use quorumfence_raft::Peer;
 /// From an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum AgentMessage {
-    /// It lives.
+    /// A heartbeat.
     Beat(Beat),
     /// Its facts and instances: sent at connect and whenever they changed.
     Report(Arc<AgentReport>),
-    /// What became of an order.
+    /// The outcome of an order.
     Answer(Answer),
 }
 
@@ -27,7 +27,7 @@ pub struct Beat {
     pub sent: Millis,
     /// What is left of the agent's lease.
     pub lease_left: Millis,
-    /// Whether the agent is a laboratory's.
+    /// Whether the agent runs in laboratory mode.
     pub laboratory: bool,
     /// The next one is sent after this long, unless an answer asks for more.
     pub next_within: Millis,
@@ -44,15 +44,15 @@ pub struct Beat {
 pub enum ControllerMessage {
     /// A heartbeat arrived.
     Ack(Ack),
-    /// The leader orders something.
+    /// An order to start or stop an instance.
     Order(Order),
 }
 
-/// Who the controllers are, and since when.
+/// The controller membership.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Controllers {
-    /// The entry of the log that says so. A controller that lags tells of an older one, and that is not to be believed: a
-    /// list from before all present members would leave nobody to call.
+    /// The log entry of this membership. Agents ignore the older list of a lagging controller: it might name no current
+    /// member.
     pub at: LogIndex,
     /// The controllers, sorted by id.
     pub peers: Vec<Peer>,
@@ -63,7 +63,7 @@ pub struct Controllers {
 pub struct Ack {
     /// The heartbeat's number.
     pub sequence: u64,
-    /// The heartbeat's moment on the agent's clock, unchanged.
+    /// The heartbeat's send time on the agent's clock, echoed.
     pub sent: Millis,
     /// The boot of this host that the log admits; `None` while none is.
     pub admitted: Option<BootId>,
@@ -71,7 +71,7 @@ pub struct Ack {
     pub controllers: Arc<Controllers>,
     /// How often heartbeats are wanted.
     pub heartbeat_interval: Millis,
-    /// An entry by which the agent had started what it has not listed since: it lists anew.
+    /// Requests an inventory as of this entry: the agent has started instances that it has not listed yet.
     pub list_as_of: Option<LogIndex>,
     /// The last entry that this controller has applied.
     pub applied: LogIndex,

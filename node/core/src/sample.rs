@@ -1,4 +1,4 @@
-//! States for tests, made of commands as a log would make them.
+//! Test fixtures: states built by applying commands.
 
 #![allow(clippy::unwrap_used, reason = "only tests use this module")]
 

@@ -1,4 +1,4 @@
-//! One line to every controller: heartbeats and reports out, acknowledgements and orders in.
+//! Controller connections: send heartbeats and reports, receive acknowledgements and orders.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use super::{Line, Shared};
 use crate::environment::{AgentEnvironment, Link};
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage};
 
-/// Messages that wait on one line. A line that is this far behind is given up for its missing acknowledgements.
+/// Messages queued per connection. A connection this far behind is closed for its missing acknowledgements.
 const LINE_MAX: usize = 256;
 
 /// Heartbeats are sent this often until a controller says otherwise.
 const INTERVAL_FIRST: Millis = Millis(1000);
 
-/// Heartbeats without an acknowledgement before a line counts as dead, and the shortest time for it.
+/// Unacknowledged heartbeats after which a connection is dead, and the minimum time for that.
 pub const BEATS_LOST: u64 = 3;
 const SILENCE_MIN: Millis = Millis(2000);
 
-/// First pause before a controller is called again; it doubles up to the longest. Each has jitter, so that the agents
-/// of a whole site do not call a controller that comes back all at once.
+/// Initial reconnect backoff; it doubles up to the maximum. Jitter keeps a whole site from reconnecting to a restarted
+/// controller at once.
 const BACK_OFF_FIRST: Millis = Millis(100);
 pub const BACK_OFF_MAX: Millis = Millis(2000);
 
-/// Controllers called at once: the largest group, and room for members that come while others go.
+/// Concurrent connections: the largest cluster, plus room for membership changes.
 const LINKS_MAX: usize = 16;
 
-/// Keeps a line to every known controller until the agent stops.
+/// Maintains a connection to every known controller until the agent stops.
 pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let stop = shared.stop.clone();
     let mut known = shared.controllers.subscribe();
@@ -67,7 +67,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     }
 }
 
-/// Keeps calling one controller. Never ends by itself.
+/// Connects and reconnects to one controller. Never returns.
 async fn keep<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
     let mut back_off = BACK_OFF_FIRST;
     loop {
@@ -78,7 +78,7 @@ async fn keep<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
     }
 }
 
-/// Attends one controller over one connection. Returns whether it ever acknowledged.
+/// Runs one connection to its end. Returns whether the controller acknowledged any heartbeat.
 async fn attend<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Peer) -> bool {
     let (messages, outbound) = mpsc::channel(LINE_MAX);
     let (deliver, inbound) = mpsc::channel(LINE_MAX);
@@ -94,7 +94,7 @@ async fn attend<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Peer) -> bo
     conversation.acknowledged.is_some()
 }
 
-/// What is said over one connection. Its place in the list of lines is left when dropped.
+/// The state of one connection. Dropping it unregisters its handle.
 struct Conversation<'a, E: AgentEnvironment> {
     shared: &'a Arc<Shared<E>>,
     peer: &'a Peer,
@@ -105,7 +105,7 @@ struct Conversation<'a, E: AgentEnvironment> {
     next_beat: Millis,
     begun: Millis,
     acknowledged: Option<Millis>,
-    /// The last that this controller sent.
+    /// The last custody that this controller sent.
     custody: Option<Arc<Custody>>,
 }
 
@@ -145,7 +145,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         }
     }
 
-    /// Talks until the controller is silent for too long, or the line is full.
+    /// Exchanges messages until acknowledgements time out or the queue is full.
     async fn talk(&mut self) -> &'static str {
         let mut report = self.shared.report.subscribe();
         report.mark_changed();
@@ -234,7 +234,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
             }
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");
-                // Only what is committed is ordered.
+                // An order's token is always a committed index.
                 self.shared.told.fetch_max(order.token.0.0, Ordering::SeqCst);
                 self.shared.handle(Input::Order { from, order });
             }
@@ -242,7 +242,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
     }
 }
 
-/// Takes an entry that is later than the known one, and returns whether it was.
+/// Raises `known` to a later index, and returns whether it changed.
 fn is_later(told: Option<LogIndex>, known: &mut Option<LogIndex>) -> bool {
     let is_later = told > *known;
     *known = told.max(*known);

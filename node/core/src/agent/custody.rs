@@ -1,4 +1,4 @@
-//! Applies what controllers say about this host's guests: writes the start guard's table, and takes over autostart or gives it back.
+//! Guest custody: writes the start guard's table, and takes over or restores autostart, as controllers direct.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use tokio::sync::{Notify, watch};
 use super::Shared;
 use crate::environment::AgentEnvironment;
 
-/// The hypervisor's time to change one guest's autostart.
+/// Timeout for changing one guest's autostart.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// The newest custody and the newest inventory, shared by the agent's loops.
@@ -36,7 +36,7 @@ struct LocalGuest {
 }
 
 impl Guests {
-    /// Begins by observing. Controllers that have applied fewer entries than `as_of` are not believed.
+    /// Starts in observe mode. Controllers that have not applied `as_of` are ignored.
     pub(crate) fn new(as_of: LogIndex) -> Self {
         Self {
             custody: watch::Sender::new((as_of, Arc::default())),
@@ -50,7 +50,7 @@ impl Guests {
         Arc::clone(&self.custody.borrow().1)
     }
 
-    /// Takes a controller's custody, unless a newer one is known.
+    /// Adopts a controller's custody, unless a newer one is known.
     pub(crate) fn take(&self, as_of: LogIndex, custody: &Arc<Custody>) {
         let has_changed = self.custody.send_if_modified(|known| {
             if as_of < known.0 {
@@ -70,7 +70,7 @@ impl Guests {
         self.relist.notify_one();
     }
 
-    /// Takes an inventory.
+    /// Records an inventory.
     pub(crate) fn listed(&self, domains: &[Domain], is_guarded: bool) {
         let local = |domain: &Domain| LocalGuest {
             tagged: domain.ha_enabled,
@@ -85,7 +85,7 @@ impl Guests {
     }
 }
 
-/// Follows the custody and the inventory. What fails is tried again after the next inventory. Never ends by itself.
+/// Applies changes of custody and inventory. Failures are retried after the next inventory. Never returns.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let (mut told, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
     loop {
@@ -127,8 +127,8 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     }
 }
 
-/// Returns whether a custody is worth a new report. That of a Nova host or of an older cluster version is not, and the next
-/// inventory applies it.
+/// Returns whether a custody is worth a new report. That of a Nova host or of an older cluster version is not, and the
+/// next inventory applies it.
 fn has_work(custody: &Custody) -> bool {
     custody.mode == CustodyMode::Guard || !custody.guests.is_empty() || !custody.requests.is_empty()
 }

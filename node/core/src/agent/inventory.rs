@@ -1,4 +1,4 @@
-//! What the hypervisor knows, as the report that controllers get.
+//! Inventory loop: lists the hypervisor's instances and builds the agent's report.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -15,10 +15,10 @@ use quorumfence_raft::{Clock, Point, Runtime};
 use super::{Shared, custody, limits, requests};
 use crate::environment::AgentEnvironment;
 
-/// The hypervisor's time to list its instances.
+/// Timeout for listing the instances.
 const DEADLINE: Duration = Duration::from_secs(5);
 
-/// How much later than its deadline the driver is given up.
+/// Time past its deadline after which a driver call is abandoned.
 const GRACE: Duration = Duration::from_millis(500);
 
 /// The inventory is read this often even when the hypervisor says that nothing changed.
@@ -57,9 +57,9 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     }
 }
 
-/// Reads the inventory once, as of what the agent was told before: what was started by then is listed or has ended.
+/// Reads the inventory as of the highest known log index: an instance started by then is listed or has ended.
 ///
-/// A list that says the same is not sent again, however old the last one is, unless a controller asked for a later one.
+/// An unchanged inventory is never resent, unless a controller asked for a later one.
 async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) {
     let as_of = LogIndex(shared.told.load(Ordering::SeqCst));
     E::pass(Point::AgentBeforeInventory).await;
@@ -110,7 +110,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
             system_uuid: shared.system_uuid,
             memory_mib: shared.memory_mib,
             instances,
-            // Read here, where the keeper cannot have written another one into the report meanwhile.
+            // Read under the report's lock, so that a concurrent update by the journal is not lost.
             cannot_refuse: shared.cannot_refuse.load(Ordering::SeqCst),
             listed: began,
             as_of: Some(as_of),

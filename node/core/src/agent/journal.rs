@@ -1,13 +1,13 @@
-//! The only task of an agent that waits for its disk: what was refused is kept here before it is answered.
+//! Refusal journal: makes each refusal durable before it is sent. The only agent task that waits for the disk.
 //!
-//! A refusal that is not kept is not answered, and no other answer would be honest: on the word of a refusal another host
-//! starts the instance, and a later process of this boot that knew nothing of it would carry out a late copy of the order.
-//! So the assignment stands until the disk works, which is tried again and again, or until the host is fenced, which ends
-//! the boot and with it all that an order could still do there. Meanwhile the report says that this host can refuse
-//! nothing, so that it is given nothing more. To end the assignment in any other way would rest on this process living on.
+//! An unsaved refusal gets no answer at all. After a refusal another host starts the instance, and a restarted agent
+//! that had forgotten it would execute a late copy of the order. So the assignment stands until a retried write
+//! succeeds, or until the host is fenced, which ends the boot and all its orders. Meanwhile the report sets
+//! `cannot_refuse`, so that the host gets no further instances. Any other way to end the assignment would depend on
+//! this process staying alive.
 //!
-//! Kept means synced, although a power cut ends the boot that a refusal is about: a disk that fails drops pages that it
-//! could not write, and only a sync says so.
+//! Writes are synced, although a power cut ends the boot that a refusal belongs to: a failing disk drops pages that it
+//! could not write, and only a sync reports that.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -22,31 +22,31 @@ use super::Shared;
 use crate::environment::AgentEnvironment;
 use crate::message::Controllers;
 
-/// A disk that needs longer is as good as none for whoever looks for a target.
+/// A slower write excludes the host as a recovery target.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// A disk that did not keep what it was given is tried again after this long, also when nothing is refused.
+/// Interval between retries of a failed write, even without a new refusal.
 const TRY_AGAIN: Duration = Duration::from_secs(10);
 
 /// A refusal that waits for the disk.
 #[derive(Debug)]
 pub(crate) struct Unkept {
-    /// Whom to answer.
+    /// The controller that sent the order.
     pub(crate) to: ControllerId,
-    /// What.
+    /// The answer to send.
     pub(crate) answer: Answer,
 }
 
-/// What the keeper is given to do.
+/// The journal's input channels.
 #[derive(Debug)]
 pub(crate) struct Errands {
-    /// What to keep and then to answer.
+    /// Answers to save and then send.
     pub(crate) unkept: mpsc::Receiver<Unkept>,
     /// The controllers to remember for the next start.
     pub(crate) controllers: watch::Receiver<Arc<Controllers>>,
 }
 
-/// Keeps until the agent stops. What the disk is doing then ends by itself.
+/// Runs the journal until the agent stops. A write in progress then finishes in the background.
 pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) {
     let stop = shared.stop.clone();
     tokio::select! {
@@ -58,7 +58,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Er
 
 async fn keep_on<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) {
     let Errands { mut unkept, mut controllers } = errands;
-    // Whether the disk keeps anything is known before the first order comes.
+    // Tests the disk before the first order arrives.
     keep(&shared).await;
     loop {
         tokio::select! {
@@ -86,7 +86,7 @@ async fn keep_on<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) 
     }
 }
 
-/// Makes sure that all refusals outlive this process. Returns whether they do.
+/// Saves all refusals, and returns whether they are durable.
 async fn keep<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
     let refusals = shared.machine().refusals();
     let (keeps, list) = (Arc::clone(shared), refusals.clone());
@@ -115,7 +115,7 @@ async fn keep<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
     is_kept
 }
 
-/// Puts into the report whether this agent can refuse anything.
+/// Updates `cannot_refuse` in the report.
 fn can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
     if shared.cannot_refuse.swap(!can, Ordering::SeqCst) != can {
         return;

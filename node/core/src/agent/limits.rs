@@ -1,4 +1,4 @@
-//! Fits a host's inventory into one report, so that no guest can freeze the inventory of the others.
+//! Report limits: fits a host's inventory into one report, so that no guest can block the reporting of others.
 //!
 //! A report that has no room for all definitions carries those that the log lacks, and digests of the rest.
 

@@ -1,4 +1,4 @@
-//! What orders need from outside: the log's word on who holds an instance, and the hypervisor.
+//! Order execution: reads an instance's holder through a quorum, and calls the hypervisor.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,19 +14,19 @@ use tokio::sync::mpsc;
 use super::Shared;
 use crate::environment::{AgentEnvironment, Link};
 
-/// Jobs at once. The hypervisor limits itself further; questions to controllers are cheap.
+/// Concurrent jobs. The hypervisor has a lower limit of its own; reads from controllers are cheap.
 const AT_ONCE_MAX: usize = 16;
 
-/// One controller's time to ask the quorum.
+/// Timeout for a linearizable read through one controller.
 const HOLDER_DEADLINE: Duration = Duration::from_millis(2000);
 
-/// The hypervisor's time for one start or stop.
+/// Timeout for one start or stop.
 const CARRY_DEADLINE: Duration = Duration::from_secs(30);
 
-/// How much later than its deadline a driver is given up.
+/// Time past its deadline after which a driver call is abandoned.
 const GRACE: Duration = Duration::from_millis(500);
 
-/// The hypervisor's time to show that it answers, before it is given a start.
+/// Timeout for the hypervisor ping that precedes a start.
 const PING_DEADLINE: Duration = Duration::from_secs(2);
 
 /// What the agent remembers about the ordered starts of one instance.
@@ -39,16 +39,16 @@ pub(crate) struct StartNote {
     pub(crate) reason: String,
 }
 
-/// Something to do outside for an order.
+/// An external call that an order needs.
 #[derive(Debug)]
 pub(crate) enum Job {
-    /// Ask who holds an instance.
+    /// Read the instance's holder.
     Ask { instance: InstanceId },
-    /// Have the hypervisor carry an order out.
+    /// Execute the order on the hypervisor.
     Carry { order: Order },
 }
 
-/// Does jobs until the agent stops.
+/// Runs jobs until the agent stops.
 pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc::Receiver<Job>) {
     let stop = shared.stop.clone();
     let jobs = stream::unfold(jobs, |mut jobs| async move { jobs.recv().await.map(|job| (job, jobs)) });
@@ -81,7 +81,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc:
     }
 }
 
-/// Asks one controller after the other until a quorum answers through one of them. Returns when that one was asked, too.
+/// Tries each controller until a linearizable read succeeds. Also returns the time at which that read began.
 async fn ask<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (Millis, Outcome<Holding>) {
     let known = Arc::clone(&shared.controllers.borrow());
     let acknowledged = |peer: &Peer| shared.outbound().get(&peer.id).is_some_and(|line| line.acknowledged.is_some());
@@ -107,8 +107,8 @@ pub(crate) async fn guest_record<E: AgentEnvironment>(shared: &Shared<E>, instan
     }
 }
 
-/// Returns whether a start can be refused because the hypervisor is down. Once it was given, only the hypervisor can say what
-/// became of it, and the guest would wait for as long as that one hangs.
+/// Returns whether a start can be refused because the hypervisor is down. Once it is sent, only the hypervisor knows
+/// its outcome, and the guest would wait for as long as the hypervisor hangs.
 async fn is_refused_unsent<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId, token: Token) -> bool {
     let is_unsent = || shared.starts().get(&instance).is_none_or(|note| note.given != Some(token));
     if !shared.guests.custody().takes_details || !is_unsent() {

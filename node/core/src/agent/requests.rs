@@ -1,4 +1,4 @@
-//! Carries out the log's requests to start, stop, tag or migrate a guest. Results return to the log in the next report.
+//! Guest requests: starts, stops, tags or migrates a guest. Results reach the log in the next report.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,19 +12,20 @@ use quorumfence_raft::{Clock, Runtime};
 use super::{Shared, orders};
 use crate::environment::AgentEnvironment;
 
-/// The hypervisor's time for one request.
+/// Timeout for one hypervisor call.
 const DEADLINE: Duration = Duration::from_secs(30);
 
-/// Pause before a request is tried again that no quorum confirmed, or that the hypervisor did not answer.
+/// Retry delay for a request that no quorum confirmed or the hypervisor did not answer.
 const RETRY_UNANSWERED: Millis = Millis(1000);
 
-/// Pause before an automatic start is tried again that the hypervisor refused: its storage may not be mounted yet.
+/// Retry delay for a refused automatic start: its storage may not be mounted yet.
 const RETRY_REFUSED: Millis = Millis(30_000);
 
 /// The one outgoing migration, by its request. It yields the pause before its next try, and dropping it aborts it.
 type Outgoing<'a> = Option<((InstanceId, Token), BoxFuture<'a, Option<Millis>>)>;
 
-/// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Never ends by itself.
+/// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Never ends by
+/// itself.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
     let mut told = shared.guests.custody.subscribe();
     // When a request is tried next; `None` once it is finished.
@@ -90,7 +91,8 @@ async fn attempt<'a, E: AgentEnvironment>(
     None
 }
 
-/// Gives an operation to the hypervisor and reports its result. Returns the pause before the next try, if there is to be one.
+/// Gives an operation to the hypervisor and reports its result. Returns the pause before the next try, if there is to
+/// be one.
 async fn carry_out<E: AgentEnvironment>(
     shared: &Shared<E>,
     instance: InstanceId,

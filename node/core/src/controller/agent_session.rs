@@ -1,6 +1,6 @@
-//! Agents that attend this controller: heartbeats in, acknowledgements and orders out.
+//! Agent sessions: receive heartbeats and reports, send acknowledgements and orders.
 //!
-//! The path of a heartbeat is short on purpose: one look at the state, one at the board, no log entry, no task.
+//! The heartbeat path is short on purpose: brief reads of replicated and local state, no log entry, no task.
 
 use std::fmt;
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -18,10 +18,10 @@ use super::{Backlog, Shared};
 use crate::environment::Environment;
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 
-/// Errands that wait for one agent's connection; the leader sends what did not fit again.
+/// Messages queued per session. The leader resends an order that did not fit.
 const ERRANDS_MAX: usize = 256;
 
-/// One agent's place at this controller, until it is dropped.
+/// One agent's session with this controller. Dropping it ends the session.
 pub struct Attendance<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
@@ -30,7 +30,7 @@ pub struct Attendance<E: Environment> {
     told: Option<Arc<Controllers>>,
     /// Its last heartbeat.
     last: Option<Beat>,
-    /// When it was last seen to have waited: a heartbeat was read after a gap on this line that made its host suspect.
+    /// When this session last read a heartbeat after a gap that made the host suspect.
     overdue: Option<Millis>,
     /// The guests in its last report.
     listed: Vec<InstanceId>,
@@ -52,14 +52,14 @@ impl<E: Environment> fmt::Debug for Attendance<E> {
     }
 }
 
-/// What the answer to a heartbeat takes from the state.
+/// The values from the replicated state that an acknowledgement needs.
 struct Facts {
     guards_guests: bool,
     admitted: Option<BootId>,
     heartbeat_interval: Millis,
     suspect_after: Millis,
     late_after: Millis,
-    /// The entry that the agent is told of before it lists what is there, in a boot that the log does not know.
+    /// For a boot unknown to the log: the entry as of which the agent must take its inventory.
     new_boot_since: Option<LogIndex>,
     renew: Option<LogIndex>,
     /// The log has a planned stop of the host, or cannot take one.
@@ -69,7 +69,7 @@ struct Facts {
 impl<E: Environment> Attendance<E> {
     pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId, backlog: Backlog) -> Self {
         let (sender, errands) = mpsc::channel(ERRANDS_MAX);
-        // Who was kept waiting may have given this call up as well, before a word of it was read.
+        // An agent that timed out before may also have abandoned this connection before any of it was read.
         let was_kept_waiting = shared.board().hung_up.get(&host).is_some_and(|hung_up| hung_up.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
         let number = shared.board().sit(&host, sender, backlog);
@@ -87,9 +87,9 @@ impl<E: Environment> Attendance<E> {
         }
     }
 
-    /// Waits for what the agent is told without having said anything. Nothing is lost when the future is dropped.
+    /// Waits for the next unsolicited message to the agent. Cancel-safe.
     ///
-    /// `None` when the same host attends anew, and at shutdown: the line MUST end then.
+    /// Returns `None` when the host opens a newer session, and at shutdown. The connection MUST then be closed.
     pub async fn errand(&mut self) -> Option<ControllerMessage> {
         loop {
             match self.errands.recv().await? {
@@ -103,7 +103,7 @@ impl<E: Environment> Attendance<E> {
         }
     }
 
-    /// Takes what the agent says at this moment, and returns what to send back.
+    /// Handles a message that has just arrived, and returns the reply.
     pub fn hear(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
         match message {
             AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
@@ -113,7 +113,7 @@ impl<E: Environment> Attendance<E> {
         None
     }
 
-    /// Ends it because the agent has closed its line.
+    /// Ends the session because the agent closed the connection.
     pub fn hang_up(self) {
         let now = self.shared.clock.now();
         let mut board = self.shared.board();
@@ -124,7 +124,7 @@ impl<E: Environment> Attendance<E> {
     }
 
     fn beat(&mut self, beat: Beat) -> Ack {
-        // What it has applied is looked at first: the state is at least as new.
+        // Read the index first, so that the state is at least as new.
         let applied = *self.shared.replica.applied().borrow();
         let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
         let at = self.shared.clock.now();
@@ -166,7 +166,7 @@ impl<E: Environment> Attendance<E> {
         self.answer_beat(&beat, &facts, applied)
     }
 
-    /// Says the answer to the last heartbeat again, as it would be now: the agent is asked for a list.
+    /// Repeats the last acknowledgement with current values, to request an inventory.
     fn say_again(&mut self) -> Option<Ack> {
         let beat = self.last?;
         let applied = *self.shared.replica.applied().borrow();
@@ -207,7 +207,7 @@ impl<E: Environment> Attendance<E> {
         (self.custody_hash.replace(hash) != Some(hash)).then(|| Arc::new(custody))
     }
 
-    /// Looks, before a host that was late is heard again, whether most were.
+    /// Checks whether most hosts were late, before a late host's heartbeat is recorded.
     fn note_an_outage(&self, late_after: Millis, at: Millis) {
         let comes_back = self.shared.board().comes_back(&self.host, late_after, at);
         if comes_back {
@@ -222,7 +222,7 @@ impl<E: Environment> Attendance<E> {
 
     fn report(&mut self, mut report: Arc<AgentReport>) {
         if !self.shared.board().is_seated(&self.host, self.number) {
-            // The agent has called again since, and reports there.
+            // The agent has reconnected, and reports in its newer session.
             return;
         }
         (self.listed, self.custody_at) = (report.instances.iter().map(|row| row.id).collect(), None);
@@ -249,7 +249,7 @@ impl<E: Environment> Attendance<E> {
         let Answer { token, instance, .. } = answer;
         let question = Question { host: self.host.clone(), instance, token };
         let waits = self.shared.board().waiting.get(&question).cloned();
-        // Nobody waits, or somebody has an answer already: the order is sent again where one is still wanted.
+        // A dropped answer is harmless: the order is resent while an answer is still needed.
         let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
         tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");
     }

@@ -1,20 +1,20 @@
-//! What an agent has sent and this controller has not read.
+//! Receive backlog: data that an agent has sent and this controller has not read.
 
 use std::fmt;
 
-/// A look into one agent's connection, past the task that serves it.
+/// Checks an agent's connection for unread data, bypassing the task that serves it.
 ///
-/// The default finds nothing: it is for a connection that hands over whatever arrives in the same moment.
+/// The default reports none, for transports that deliver immediately.
 #[derive(Default)]
 pub struct Backlog(Option<Box<dyn Fn() -> bool + Send + Sync>>);
 
 impl Backlog {
-    /// `waits` MUST NOT block: it is asked while the board is locked.
+    /// `has_unread` MUST NOT block: it is called under the local state's lock.
     pub fn new(waits: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self(Some(Box::new(waits)))
     }
 
-    /// Returns whether something has arrived that is not heard yet.
+    /// Returns whether received data is still unprocessed.
     pub fn waits(&self) -> bool {
         self.0.as_ref().is_some_and(|waits| waits())
     }

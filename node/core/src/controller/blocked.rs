@@ -1,10 +1,10 @@
-//! What holds hosts back, counted for those who draw curves.
+//! Metrics of blocked hosts, by reason.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{Hold, HostId, Reason, Report};
 
-/// Returns how many hosts each kind of reason holds back that it did not hold before.
+/// Counts, for each reason, the hosts that it blocks in `after` but not in `before`.
 pub fn newly_blocked(before: &Report, after: &Report) -> BTreeMap<&'static str, u64> {
     let mut blocked = BTreeMap::new();
     for host in after.hosts.keys() {

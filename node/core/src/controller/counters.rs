@@ -1,7 +1,7 @@
-//! What the replicated events add up to, for those who draw curves.
+//! Counters and histograms for metrics.
 //!
-//! Counted from the history that every controller applies, from where this one stood at its start. So nothing is counted
-//! twice or left out when it starts anew, and each controller counts the same.
+//! Event counters follow the replicated history from this controller's position at startup. A restart therefore neither
+//! repeats nor skips an event, and all controllers count alike.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use quorumfence_machine::{
 
 use super::Phases;
 
-/// The bounds that durations are counted under, each with those below it.
+/// Upper bounds of the cumulative histogram buckets.
 pub const DURATIONS: [Millis; 9] = [
     Millis(100),
     Millis(500),
@@ -24,16 +24,16 @@ pub const DURATIONS: [Millis; 9] = [
     Millis(300_000),
 ];
 
-/// What the events since this controller's start add up to.
+/// Counters of the replicated events since this controller started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tally {
-    /// Fences that a proof ended, by its kind.
+    /// Completed fences, by class of proof.
     pub proven: BTreeMap<ProofClass, u64>,
-    /// From their decisions to their proofs.
+    /// Time from fence decision to proof.
     pub fence_durations: Durations,
     /// Attempts at a level that did not prove a host off, because a device refused.
     pub attempts_refused: u64,
-    /// The same, because nobody knows what became of an order, or off was not read twice.
+    /// Attempts that failed because an order's outcome is unknown, or off was not read twice.
     pub attempts_unclear: u64,
     /// Instances that run again elsewhere.
     pub started: u64,
@@ -45,37 +45,37 @@ pub struct Tally {
     pub only_copies_stopped: u64,
     /// Recoveries that left host-local state behind (S11).
     pub state_left_behind: u64,
-    /// Instances that found no place.
+    /// Instances for which no target host was found.
     pub parked: u64,
-    /// From the decisions of fences that started something until nothing was on its way any more.
+    /// Time from fence decision to the end of a recovery that started at least one instance.
     pub recovery_durations: Durations,
-    /// The phases before and behind a fence.
+    /// The phases before and after a fence.
     pub phases: Phases,
-    /// Each host's last fence that is among those: a recovery finishes again whenever something parked is tried.
+    /// Each host's last timed fence. A recovery finishes again whenever a parked instance is retried.
     recovered: BTreeMap<HostId, Token>,
 }
 
-/// What this controller counted by itself since its start; no event tells of it.
+/// Counters of local observations, which have no replicated event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Noticed {
-    /// How often another controller led than the one before.
+    /// Changes of leader.
     pub leader_changes: u64,
-    /// Between two heartbeats of one boot, of all hosts.
+    /// Gaps between heartbeats of one boot, over all hosts.
     pub heartbeat_gaps: Durations,
-    /// How often a host was silent for too long and was not condemned, because it may have been waiting for this controller.
+    /// Dead votes that the overload guard withheld.
     pub verdicts_withheld: u64,
     /// How often each kind of reason began to hold a host back while this controller led.
     pub blocked: BTreeMap<&'static str, u64>,
 }
 
-/// How long things took.
+/// A histogram of durations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Durations {
     /// How many took no longer than each of [`DURATIONS`].
     pub within: [u64; DURATIONS.len()],
-    /// How many there were.
+    /// Number of samples.
     pub count: u64,
-    /// All of them together.
+    /// Sum of all samples.
     pub sum: Millis,
 }
 

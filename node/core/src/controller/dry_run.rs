@@ -1,4 +1,4 @@
-//! What would happen if: a change applied to a copy of the state, and the leader's own decisions upon it.
+//! Dry runs: apply a change, and the leader's resulting decisions, to a copy of the state.
 
 mod arming;
 
@@ -13,7 +13,7 @@ use quorumfence_raft::Clock;
 use super::Controller;
 use crate::environment::Environment;
 
-/// Decisions that may follow from one another before an order to the outside has to be answered: a fence, then a placement.
+/// Rounds of decisions that can follow each other without an external result: a fence, then a placement.
 const DECISIONS_MAX: usize = 4;
 
 /// What a change would do.
@@ -28,10 +28,11 @@ pub struct Foresight {
 }
 
 impl<E: Environment> Controller<E> {
-    /// Returns what a change would do if it were committed at this moment, or why it would be refused. Nothing is proposed.
+    /// Returns what a change would do if it were committed at this moment, or why it would be refused. Nothing is
+    /// proposed.
     ///
-    /// Only a leader knows which hosts are heard when it decides, so elsewhere less may come of a change. The state is
-    /// copied while nothing is applied: some milliseconds for ten thousand instances. It blocks that long.
+    /// Only the leader has the full view for deciding, so a follower may predict fewer effects. Copying the state
+    /// blocks the caller and the apply loop, some milliseconds for ten thousand instances.
     pub fn foresee(&self, by: Actor, change: Change) -> Result<Foresight, Rejected> {
         self.foresee_after(|ahead| {
             let applied = ahead.apply(by, change);
@@ -39,7 +40,7 @@ impl<E: Environment> Controller<E> {
         })
     }
 
-    /// Returns in the same way what would come of it if these controllers voted, and one left for good.
+    /// Dry run of a membership change: `voters` become the voters, and `leaver` retires.
     pub fn foresee_members(
         &self,
         by: Actor,
@@ -50,7 +51,7 @@ impl<E: Environment> Controller<E> {
             let at = ahead.next();
             let mut events = voters.map(|voters| ahead.state.apply_voters(at, voters)).unwrap_or_default();
             let retire = leaver.map(|controller| Change::ControllerRetire { controller });
-            // An older cluster version has no word for it.
+            // Older cluster versions lack this command.
             if let Some(retire) = retire.filter(|retire| ahead.state.version() >= retire.since()) {
                 let retired = ahead.apply(by, retire);
                 retired.reply?;
@@ -89,7 +90,7 @@ impl<E: Environment> Controller<E> {
     }
 }
 
-/// A copy of the state that goes on by itself.
+/// A copy of the state that advances without the log.
 struct Projection {
     state: State,
     /// The last entry that it has applied.

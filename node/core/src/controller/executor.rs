@@ -1,9 +1,7 @@
-//! The executor: carries out the state's work, all of it while this controller leads; at any time the attempts at fences
-//! that are its turn, and what a leader leaves undone.
+//! Executor: runs the state's work items as tasks, for the leader loop and for the follower tasks.
 //!
-//! A task takes one piece of work, calls a driver or an agent, and reports the outcome into the log. It decides
-//! nothing. The tasks live inside the leader's or the deputy's loop and end with it: dropping the loop drops every driver
-//! call, so nothing acts for a leader that is none any more.
+//! A task takes one work item, calls a driver or an agent, and commits the outcome. It decides nothing. Tasks belong to
+//! the loop that started them: dropping the loop drops every driver call, so nothing acts for a deposed leader.
 
 mod assignment;
 pub(crate) mod evacuate;
@@ -24,13 +22,13 @@ use quorumfence_machine::{Millis, Work, WorkId};
 
 pub(crate) use self::assignment::{Post, of_deputy, of_leader};
 
-/// Tasks at once. Fences and starts are limited by the settings; this limits stops after a large storm.
+/// Concurrent tasks. The settings limit fences and starts; this limits stops after a large storm.
 const TASKS_MAX: usize = 1024;
 
 /// A task that ended while its work is still wanted starts again after this long.
 const REST: Millis = Millis(500);
 
-/// The tasks that carry out work, by what they carry out.
+/// Running tasks, by work item.
 #[derive(Default)]
 pub(crate) struct Tasks {
     running: BTreeMap<WorkId, AbortHandle>,
@@ -67,8 +65,8 @@ impl Tasks {
         self.resting.insert(id, now + REST);
     }
 
-    /// Returns the wanted work that nobody does. A fence waits until the task of its last attempt is gone: two tasks
-    /// of one token would share its devices.
+    /// Returns the wanted work that has no task. A fence waits for its previous attempt's task to end: two tasks of one
+    /// token would share its devices.
     fn to_start<'a>(&self, wanted: impl Iterator<Item = &'a WorkId>) -> Vec<WorkId> {
         let is_free = |id: &&WorkId| match id {
             WorkId::Fence { token, .. } => {

@@ -1,11 +1,11 @@
-//! The loop that every controller runs: from evidence to votes, and from events to the log that people read.
+//! Failure detector: turns heartbeats and probes into votes. Runs on every controller, and also logs events.
 //!
 //! ```text
-//! board.view ──▶ judge ──▶ Ballot ──▶ Change::Votes        suspects ──▶ evidence::bmc ──▶ board.view
+//! local.view ──▶ judge ──▶ PendingVotes ──▶ Change::Votes        suspects ──▶ probes::bmc ──▶ local.view
 //! ```
 //!
-//! Level-triggered: each tick computes what has to be voted and asked from the state and the board. A vote whose
-//! proposal failed or has no known outcome is simply proposed again.
+//! Level-triggered: each tick derives the due votes and probes from the replicated and the local state. A vote whose
+//! proposal failed or has an unknown outcome is proposed again.
 
 mod overload_guard;
 mod pending_votes;
@@ -31,36 +31,36 @@ use crate::controller::{Kind, Mark, Shared, share_definitions};
 use crate::environment::Environment;
 use crate::message::Controllers;
 
-/// A proposal of votes is given up after this long; what still differs is proposed again.
+/// Timeout for a proposal of votes. Votes that still differ are proposed again.
 const CAST_DEADLINE: Duration = Duration::from_millis(1000);
 
 /// Proposals of votes in flight at once: the first may hang on a leader that is gone.
 const CASTS_MAX: usize = 4;
 
-/// A loop that missed this many ticks was paused with its machine. What it did not hear in that time is its own fault:
-/// heartbeats that came meanwhile may still wait to be read.
+/// After this many missed ticks the machine counts as paused. Silence during a pause is no evidence: heartbeats may
+/// still be waiting to be read.
 ///
-/// In ticks, because a silence that condemns may be shorter than any fixed time: three checks of 250 ms in `fast`.
+/// In ticks, because the failure timeout may be shorter than any fixed time: three checks of 250 ms in `fast`.
 const TICKS_MISSED_MAX: u64 = 4;
 
-/// Shortest time between two judgements, however much news arrives.
+/// Shortest time between two judgements, however much evidence arrives.
 const JUDGE_PAUSE: Millis = Millis(10);
 
-/// After a judgement that took long, news waits for so many times as long: heartbeats wait while hosts are judged.
+/// After a slow judgement, new evidence waits this multiple of its duration, since judging blocks heartbeats.
 const REST: u64 = 3;
 
-/// After a look at the lists of all hosts the next one waits a millisecond for so many hosts: a second at ten thousand, where it takes
-/// longer than the judgement. No verdict needs it; a recovery that waits for a list is that much later.
+/// Inventory checks pause one millisecond per this many hosts: a second at ten thousand, where a check costs more than
+/// a judgement. Verdicts are not delayed, only recoveries that wait for an inventory.
 const HOSTS_PER_MILLISECOND: u64 = 10;
 
-/// Between two judgements, at least and at most.
+/// Bounds of the interval between judgements.
 const TICK_MIN: Millis = Millis(20);
 const TICK_MAX: Millis = Millis(250);
 
-/// Between two looks at the members.
+/// Poll interval for the membership.
 const MEMBERS_INTERVAL: Millis = Millis(1000);
 
-/// Watches until the controller stops.
+/// Runs the failure detector until the controller stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
     let mut events = shared.replica.events();
     let mut leadership = shared.replica.leadership();
@@ -105,21 +105,21 @@ struct Watch<E: Environment> {
     reach: network::Plan,
     looks: FuturesUnordered<BoxFuture<'static, network::Seen>>,
     suspected: Vec<HostId>,
-    /// The last entry as of which it was looked whose list is missing.
+    /// The applied index at the last search for missing inventories.
     unlisted_at: Option<LogIndex>,
-    /// Lists are not looked at before.
+    /// Earliest time of the next inventory check.
     lists_rested: Millis,
     leader: Option<ControllerId>,
     last_judgement: Millis,
-    /// News is not judged before.
+    /// Earliest time at which new evidence triggers a judgement.
     rested: Millis,
     next_judgement: Millis,
-    /// Between two judgements, as the last one's settings say.
+    /// The interval between judgements, from the settings at the last one.
     tick: Millis,
     next_members: Millis,
 }
 
-/// What one tick found out, under the locks.
+/// The result of one tick, computed under the locks.
 struct Judged {
     votes: Vec<Vote>,
     bmc: Vec<bmc::Ask>,
@@ -200,15 +200,15 @@ impl<E: Environment> Watch<E> {
         }
     }
 
-    /// Asks for the lists that are missing, and sorts out those that the state holds. Every controller does: the leader may be the one
-    /// that an agent does not hear.
+    /// Requests missing inventories, and sets aside reports that the state already holds. Every controller does this,
+    /// because an agent may be cut off from the leader.
     fn follow_lists(&mut self, now: Millis) {
         if now < self.lists_rested {
             return;
         }
         let shared = &self.shared;
         let applied = *shared.replica.applied().borrow();
-        // It looks at every instance, so it is done once for each change, and before anybody waits for the board.
+        // This scans every instance, so it runs once per change and outside the local state's lock.
         let has_changed = self.unlisted_at.replace(applied) != Some(applied);
         shared.replica.read(|state| {
             let unlisted = has_changed.then(|| state.unlisted());
@@ -233,7 +233,7 @@ impl<E: Environment> Watch<E> {
             let mut verdicts = judge_changes(state, &board.view, self.me, now);
             let is_unprobed =
                 |id: &HostId, sight: &Sight| state.host(id).is_some_and(|host| self.reach.may_answer(host, sight));
-            // What was cast is not taken back for a crowd that came later: the controllers might never agree at one time.
+            // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
             self.behind.withhold(uncast, &mut board, is_unprobed, now);
@@ -337,7 +337,7 @@ impl<E: Environment> Watch<E> {
         results.push((seen.ask.address.clone(), seen.outcome.clone()));
     }
 
-    /// Silence during an election is not a host's silence (rule 19).
+    /// Silence during an election is not a host's silence (rule 19 in deploy/docs/safety.md).
     fn follow_leader(&mut self, leadership: &Receiver<Leadership>) {
         let leader = leadership.borrow().leader.as_ref().map(|leader| leader.id);
         if leader.is_none() || leader == self.leader {
@@ -367,7 +367,7 @@ fn tick(settings: &Settings) -> Millis {
     Millis(settings.heartbeat_interval.0 / 4).clamp(TICK_MIN, TICK_MAX)
 }
 
-/// Returns this controller's place among the voters, from 0; behind them all when it is none.
+/// Returns this controller's rank: the number of voters with a lower id.
 pub(crate) fn rank(state: &State, me: ControllerId) -> u64 {
     let ahead = state.cluster().map_or(0, |cluster| cluster.voters.range(..me).count());
     u64::try_from(ahead).unwrap_or(u64::MAX)

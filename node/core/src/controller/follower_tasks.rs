@@ -1,14 +1,14 @@
-//! The loop that does what is this controller's turn, or what the leader leaves undone, whether it leads or not.
+//! Follower tasks: this voter's assigned fence attempts, and orders and reports that the leader is late with.
 //!
 //! ```text
 //! state.work(), executor = me ──▶ executor::Tasks ──▶ permit, off, result
-//! board.reports, overdue      ──▶ Change::AgentReport
+//! local.reports, overdue      ──▶ Change::AgentReport
 //! state.work(), overdue       ──▶ executor::Tasks ──▶ start, stop, result
 //! ```
 //!
-//! A line between one controller and one BMC may be broken while another's works, so attempts go round the voters. The same
-//! is true of agents: what they report and what they are ordered goes by way of any voter, after the leader had its time.
-//! What a deputy has begun ends with its turn, with its permit and with the controller.
+//! One controller may be cut off from a BMC that another can reach, so attempts rotate among the voters, the leader
+//! included. Likewise, any voter relays agents' reports and orders after a takeover delay. A task ends with its
+//! assignment, its permit or the controller.
 
 mod agents;
 
@@ -27,20 +27,20 @@ use super::failure_detector::rank;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// While it has a turn, or more reports than it may pass on: what ended is looked at again this late.
+/// Loop interval while an attempt is assigned, or the limit of forwarded reports is reached.
 const TICK: Millis = Millis(100);
 
-/// Between two looks at what the leader has left undone.
+/// Poll interval for overdue orders and reports.
 const LOOK: Millis = Millis(500);
 
-/// A report that was not taken by then is passed on again.
+/// Timeout for forwarding a report; it is retried later.
 const REPORT_DEADLINE: Millis = Millis(3000);
 
-/// Reports on their way at once. A leader that is behind with a whole site's would be sent each once more by every deputy, and
-/// fall further behind (found by `bench hosts`).
+/// Reports in flight. Without a limit, every follower would resend a whole site's reports to a lagging leader, which
+/// would fall further behind.
 const REPORTS_MAX: usize = 32;
 
-/// Does what is its turn until the controller stops.
+/// Runs the follower tasks until the controller stops.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
     let stop = shared.stop.clone();
     tokio::select! {
@@ -85,14 +85,14 @@ async fn serve<E: Environment>(shared: Arc<Shared<E>>) {
     }
 }
 
-/// What the leader has left undone.
+/// Orders and reports that the leader has not handled in time.
 #[derive(Default)]
 struct Look {
     orders: Vec<Work>,
     reports: Vec<(HostId, Arc<AgentReport>)>,
 }
 
-/// Looks for what is undone. Whoever leads does it all, and who has no vote does nothing.
+/// Finds overdue work. Empty on the leader, whose own loop handles it, and on non-voters.
 fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, room: usize, now: Millis) -> Look {
     let me = shared.replica.id();
     let leads = shared.replica.leadership().borrow().lead_term.is_some();
@@ -109,7 +109,7 @@ fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, room: usize, no
     })
 }
 
-/// Passes a report on in its agent's name. Generic, as [`carry_out`] is, so that the future is `Send`.
+/// Proposes a report on its agent's behalf. Generic, like [`execute`], so that the future is `Send`.
 fn pass_on<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentReport>) -> BoxFuture<'static, ()> {
     async move {
         let report = replica.read(|state| state.storable(&report)).into_owned();
@@ -126,13 +126,13 @@ fn pass_on<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentR
 
 /// When each attempt is due on this controller's own clock.
 ///
-/// Only a leader continues the cluster's clock. To everybody else it stands still between two entries, so what is left
-/// until an attempt is due counts from when its turn was first seen.
+/// Only the leader advances the cluster's clock between entries. A follower therefore counts the remaining time from
+/// when it first saw the assignment.
 #[derive(Debug, Default)]
 struct Turns(BTreeMap<WorkId, Millis>);
 
 impl Turns {
-    /// Takes the present turns, of a state whose clock is `clock`. Returns them as work.
+    /// Records the current assignments at cluster time `clock`, and returns them as work.
     fn take(&mut self, attempts: Vec<FenceWork>, clock: ClusterTime, now: Millis) -> Vec<Work> {
         let due = |work: &FenceWork| now + work.not_before.since(clock);
         let known = std::mem::take(&mut self.0);

@@ -1,12 +1,12 @@
-//! The loop that works while this controller leads: decide, propose, carry out.
+//! Leader loop: decides, proposes and executes while this controller leads.
 //!
 //! ```text
 //! state + view ──▶ decide ──▶ proposals          state.work() ──▶ executor::Tasks
-//! board.reports ──▶ Change::AgentReport
+//! local.reports ──▶ Change::AgentReport
 //! ```
 //!
-//! Everything that it has begun lives inside [`Leading`], which is dropped when the leadership ends: what was under way
-//! is then found in the state by the next leader.
+//! All work in progress belongs to [`Leading`], which is dropped when the leadership ends. The next leader finds
+//! unfinished work in the state.
 
 mod proposals;
 
@@ -29,20 +29,20 @@ use super::executor::{Post, Tasks, evacuate, fence, of_leader, power, restart, s
 use crate::controller::{Shared, newly_blocked};
 use crate::environment::Environment;
 
-/// Between two decisions when nothing happens: what waits for time is noticed this late.
+/// Interval between decisions when idle, and so the resolution of timers.
 const TICK: Millis = Millis(100);
 
 /// Shortest time between two decisions, however fast entries are applied.
 const PAUSE: Millis = Millis(2);
 
-/// After a decision that took long, as one about ten thousand hosts does, the next one waits for so many times as long, but
-/// never for more than a tick: the leader must apply entries and hear hosts too.
+/// After a slow decision (ten thousand hosts), the next waits this multiple of its duration, at most one tick: the
+/// leader must also apply entries and process heartbeats.
 const REST: u64 = 3;
 
 /// Pause before the leadership is offered again.
 const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
 
-/// A change of the voters that lasts this long under one leader was left behind by another.
+/// A membership change that lasts this long under one leader was abandoned by an earlier one.
 const CHANGE_PATIENCE: Millis = Millis(2000);
 
 /// A report that changed nothing although it should have is proposed again after this long.
@@ -85,19 +85,19 @@ async fn ended(mut leadership: Receiver<Leadership>, term: Term) {
     tracing::info!(%term, replica_is_gone = seen.is_err(), "leadership ended");
 }
 
-/// One leadership, with everything that is under way in it.
+/// The state of one term of leadership.
 struct Leading<E: Environment> {
     shared: Arc<Shared<E>>,
     term: Term,
     proposals: Proposals,
     tasks: Tasks,
-    /// It should not lead, and asks a voter to take over.
+    /// A leadership transfer in progress.
     leaving: Option<BoxFuture<'static, ()>>,
-    /// Since when the group has been between two sets of voters.
+    /// Since when the group has been in joint consensus.
     between: Option<Millis>,
-    /// It ends a change of the voters that nobody else ends.
+    /// The completion of an abandoned membership change.
     finishing: Option<BoxFuture<'static, ()>>,
-    /// What was proposed of each host's reports, in which state of the host, and when.
+    /// Each host's last proposed report, with the host's state and the time.
     forwarded: BTreeMap<HostId, (Arc<AgentReport>, HostState, Millis)>,
 }
 
@@ -175,7 +175,7 @@ impl<E: Environment> Leading<E> {
     /// Hands over when this controller has no vote any more.
     ///
     /// Raft lets a leader without a vote go on: one that was elected before the entry that took its vote was committed.
-    /// No permit is granted to it, so nothing would ever be fenced (found by simulation).
+    /// No permit is granted to it, so nothing would ever be fenced.
     fn leave_without_a_vote(&mut self) {
         let me = self.shared.replica.id();
         let votes = self.shared.replica.read(|state| {
@@ -186,7 +186,7 @@ impl<E: Environment> Leading<E> {
         }
     }
 
-    /// Paces handovers from a lost host. The successor may run there too, and would hand the leadership straight back.
+    /// Rate-limits handovers from a lost host. The successor may run there too, and would hand straight back.
     fn may_hand_over(&self, now: Millis) -> bool {
         let mut board = self.shared.board();
         let (last, pause) = board.handover.unwrap_or_default();
@@ -201,7 +201,7 @@ impl<E: Environment> Leading<E> {
         self.leaving.get_or_insert_with(|| hand_over(self.shared.replica.clone(), why, to));
     }
 
-    /// Ends a change of the voters that an earlier leader began. Whoever makes one ends it much sooner.
+    /// Completes a membership change that an earlier leader abandoned. A normal change ends much sooner.
     fn finish_a_change_of_voters(&mut self, now: Millis) {
         if !self.shared.replica.is_between_members() {
             self.between = None;
@@ -213,7 +213,7 @@ impl<E: Environment> Leading<E> {
         }
     }
 
-    /// Proposes what is to be decided, and has the work of what is decided done.
+    /// Proposes new decisions, and starts tasks for committed work.
     fn decide(&mut self, now: Millis) {
         let shared = Arc::clone(&self.shared);
         let me = shared.replica.id();
@@ -228,7 +228,7 @@ impl<E: Environment> Leading<E> {
         work.retain(|work| !matches!(work, Work::Fence(work) if is_under_me(&work.host)));
         if under_me.is_some() {
             let able = shared.replica.read(successors);
-            // Where there is nobody to hand over to, it goes on for all other hosts.
+            // Without a successor it keeps leading for all other hosts.
             if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id))
                 && self.may_hand_over(now)
             {
@@ -238,7 +238,7 @@ impl<E: Environment> Leading<E> {
             shared.board().handover = None;
         }
         let by = Actor::Controller(me);
-        // The state does not show yet what a plan under way gives away, and a later plan would give it away again.
+        // The state does not yet show the capacity that a plan in flight allocates; a second plan would reuse it.
         let is_planning = self.proposals.is_planning();
         let waits = |change: &Change| {
             (is_planning && matches!(change, Change::RecoveryPlan { .. }))
@@ -264,7 +264,7 @@ impl<E: Environment> Leading<E> {
         self.shared.report.send_replace(Arc::new(report));
     }
 
-    /// Proposes agents' reports that the state does not hold, in their agents' names.
+    /// Proposes, on the agents' behalf, reports that the state lacks.
     fn forward_reports(&mut self, now: Millis) {
         let shared = Arc::clone(&self.shared);
         let reports: BTreeMap<HostId, (Arc<AgentReport>, HostState)> = shared.replica.read(|state| {
@@ -302,7 +302,7 @@ impl<E: Environment> Leading<E> {
     }
 }
 
-/// Asks a voter to lead, by itself the one that has caught up most. Generic, as [`carry_out`] is, so that the future is `Send`.
+/// Transfers leadership, by default to the most up-to-date voter. Generic so that the future is `Send`.
 fn hand_over<E: Environment>(
     replica: Replica<E>,
     why: &'static str,
@@ -318,7 +318,7 @@ fn hand_over<E: Environment>(
     .boxed()
 }
 
-/// Ends a change of the voters. What fails is tried again.
+/// Completes a membership change. The caller retries on failure.
 fn finish_change<E: Environment>(replica: Replica<E>) -> BoxFuture<'static, ()> {
     async move {
         tracing::warn!(controller = %replica.id(), "an earlier leader left a change of the voters half done; it is ended");

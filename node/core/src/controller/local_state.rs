@@ -1,4 +1,4 @@
-//! The board: what one controller knows and does not replicate, behind one short lock.
+//! Local state: a controller's unreplicated data, behind one briefly held lock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use tokio::sync::mpsc;
 use super::{Backlog, Noticed, Readiness};
 use crate::message::Controllers;
 
-/// Between two looks for an outage of this controller's network when hosts that were late are heard again: each counts all.
+/// Shortest interval between checks for a local network outage when late hosts return. A check scans all hosts.
 const OUTAGE_LOOKS: Millis = Millis(100);
 
 /// What one controller knows and does not replicate.
@@ -19,43 +19,44 @@ const OUTAGE_LOOKS: Millis = Millis(100);
 pub struct Board {
     /// Its evidence.
     pub view: View,
-    /// When the hosts were judged by it last.
+    /// When the failure detector last ran.
     pub(crate) judged: Millis,
-    /// When the thread that takes the agents' calls last had its turn; `None` where no such thread exists.
+    /// When the acceptor thread last ran; `None` if there is no such thread.
     pub(crate) listened: Option<Millis>,
-    /// The agents that attend it.
+    /// The connected agents.
     pub(crate) attending: BTreeMap<HostId, Presence>,
-    /// Hosts whose agent closed its line a short time ago and has not called since. One that loses its power closes nothing.
+    /// Hosts whose agent recently closed its connection and has not reconnected. A power loss closes nothing.
     pub(crate) hung_up: BTreeMap<HostId, HungUp>,
     /// The newest report of each host that the state does not hold yet.
     pub(crate) reports: BTreeMap<HostId, Arc<AgentReport>>,
-    /// The newest report of each other host that attends. An older one may still be on its way into the log.
+    /// The newest report of each other connected host. An older one may still be on its way into the log.
     settled: BTreeMap<HostId, Settled>,
     /// The entry as of which those were compared with the state; `None` when they or `unlisted` have changed since.
     compared: Option<LogIndex>,
     next_outage_look: Millis,
-    /// Hosts that have not listed what they started, as a leader sees it, each with the last entry by which they had.
+    /// Hosts that owe an inventory, each with the log entry that it must cover.
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
-    /// What the slow look at each host's fencing devices said.
+    /// Result of the periodic check of each host's fencing devices.
     pub readiness: BTreeMap<HostId, Readiness>,
     /// The last result of each probe, by address.
     pub(crate) probes: BTreeMap<HostId, Vec<(String, Outcome<bool>)>>,
     /// Since when each host's heartbeats say that its hypervisor does not answer.
     pub(crate) hypervisor_down_since: BTreeMap<HostId, Millis>,
-    /// When this controller last offered the leadership because its own host was lost, and the pause before it does so again.
+    /// When this controller last offered the leadership because its own host was lost, and the pause before it does so
+    /// again.
     pub(crate) handover: Option<(Millis, Millis)>,
-    /// Who waits for which answer of an agent.
+    /// Tasks that wait for an agent's answer, by order.
     pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Answer>>,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
-    /// What it counted, for those who draw curves.
+    /// Counters for metrics.
     pub(crate) noticed: Noticed,
     /// Whether the controller ended.
     pub(crate) closed: bool,
     seats: u64,
 }
 
-/// An agent that attends.
+/// Handle to an agent's session.
 #[derive(Debug)]
 pub(crate) struct Presence {
     pub(crate) seat: u64,
@@ -66,7 +67,7 @@ pub(crate) struct Presence {
     pub(crate) autostarts: u32,
 }
 
-/// How an agent closed its line.
+/// A connection that the agent closed.
 #[derive(Debug)]
 pub(crate) struct HungUp {
     pub(crate) at: Millis,
@@ -74,24 +75,24 @@ pub(crate) struct HungUp {
     pub(crate) was_kept_waiting: bool,
 }
 
-/// What an agent is told without having said anything.
+/// An unsolicited message to an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Errand {
-    /// To carry an order out. Boxed, because every line holds room for many errands.
+    /// Execute an order. Boxed, because every session reserves room for many messages.
     Order(Box<Order>),
-    /// To list what is there, as `Board::unlisted` says, and not only with its next heartbeat.
+    /// Take the inventory that `LocalState::unlisted` asks for, without waiting for the next heartbeat.
     List,
 }
 
-/// A report that said what the state held.
+/// A report that matched the replicated state.
 #[derive(Debug)]
 struct Settled {
     report: Arc<AgentReport>,
-    /// When the list that the state had then was made, in the same boot.
+    /// The time of the inventory that the state then held for the same boot.
     listed: Option<Millis>,
 }
 
-/// What an answer of an agent answers.
+/// Identifies the order that an answer belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Question {
     pub(crate) host: HostId,
@@ -100,11 +101,11 @@ pub(crate) struct Question {
 }
 
 impl Board {
-    /// Gives a host's agent a seat. Its former seat, if any, ends with its channel of errands.
+    /// Registers a session and returns its id. Dropping the previous session's sender ends that session.
     pub(crate) fn sit(&mut self, host: &HostId, errands: mpsc::Sender<Errand>, backlog: Backlog) -> u64 {
         self.seats += 1;
         self.hung_up.remove(host);
-        // What it said over the former line may be old by now; it reports first thing.
+        // The previous session's report may be stale, and the agent sends a new one on connect.
         self.drop_report(host);
         if !self.closed {
             let presence = Presence {
@@ -120,13 +121,13 @@ impl Board {
         self.seats
     }
 
-    /// Returns the seat that was given last. They are numbered from 1 on.
+    /// Returns the newest session id. Ids start at 1.
     pub(crate) fn newest_seat(&self) -> u64 {
         self.seats
     }
 
-    /// Takes who must list what is there, and asks whoever has not been asked for so late a list: until it lists, a guest that
-    /// was moved there belongs to its old host.
+    /// Records which hosts owe an inventory, and sends the requests that are new. Until the inventory arrives, a guest
+    /// that moved there belongs to its old host.
     pub(crate) fn ask(&mut self, unlisted: BTreeMap<HostId, LogIndex>) {
         self.compared = None;
         let asked = std::mem::replace(&mut self.unlisted, unlisted);
@@ -134,25 +135,25 @@ impl Board {
             if asked.get(host) < Some(since)
                 && let Some(presence) = self.attending.get(host)
             {
-                // Where its line is full its next heartbeat asks.
+                // If the queue is full, the next acknowledgement carries the request.
                 drop(presence.errands.try_send(Errand::List));
             }
         }
     }
 
-    /// Returns whether this is the seat of the host's newest line.
+    /// Returns whether this is the host's newest session.
     pub(crate) fn is_seated(&self, host: &HostId, seat: u64) -> bool {
         self.attending.get(host).is_some_and(|presence| presence.seat == seat)
     }
 
-    /// Returns whether a host is heard in the boot of this report: a line that is dead and not known to be may have left an
-    /// old one behind.
+    /// Returns whether the host has a recent heartbeat from this report's boot. A half-open connection may have left a
+    /// stale report behind.
     pub(crate) fn hears(&self, host: &HostId, report: &AgentReport, suspect_after: Millis, now: Millis) -> bool {
         let beat = self.view.hosts.get(host).and_then(|sight| sight.heartbeat);
         beat.is_some_and(|beat| beat.boot == report.boot && now - beat.at <= suspect_after)
     }
 
-    /// Returns whether a host that is heard now was late, and it is time to look whether there was an outage.
+    /// Returns whether a heartbeat arriving now is late, and an outage check is due.
     pub(crate) fn comes_back(&mut self, host: &HostId, late_after: Millis, now: Millis) -> bool {
         let beat = self.view.hosts.get(host).and_then(|sight| sight.heartbeat);
         if beat.is_none_or(|beat| now - beat.at <= late_after) || now < self.next_outage_look {
@@ -169,25 +170,25 @@ impl Board {
         }
     }
 
-    /// Takes a host's newest report, which the state lacks.
+    /// Queues a host's newest report, which the state lacks.
     pub(crate) fn file(&mut self, host: &HostId, report: Arc<AgentReport>) {
         self.settled.remove(host);
         self.reports.insert(host.clone(), report);
     }
 
-    /// Takes a host's newest report, which says what the state holds by a list that was made at `listed` in the same boot.
+    /// Sets aside a host's newest report, which matches the state's inventory taken at `listed` in the same boot.
     pub(crate) fn settle(&mut self, host: &HostId, report: Arc<AgentReport>, listed: Option<Millis>) {
         self.reports.remove(host);
         self.compared = None;
         self.settled.insert(host.clone(), Settled { report, listed });
     }
 
-    /// Puts aside what the state holds by now, and takes out again what an older list has changed since: such a one may be
-    /// committed late, and the agent says nothing twice. What anything else changed is not the agent's word, unless it is asked
-    /// and has answered before.
+    /// Sets aside reports that the state now holds, and requeues those that an older inventory has overwritten: it may
+    /// commit late, and the agent does not resend. A difference from any other cause requeues a report only if that
+    /// report already answers an open inventory request.
     ///
-    /// The state is that of entry `applied`. `listed` says when its list of a host was made, if in the boot of this report.
-    /// `settles` sees each report that is put aside.
+    /// `applied` is the state's index. `listed` returns the time of the state's inventory for the report's boot.
+    /// `settles` is called on each report that is set aside.
     pub(crate) fn sort_reports(
         &mut self,
         applied: LogIndex,
@@ -240,14 +241,14 @@ impl Board {
         }
     }
 
-    /// Ends every seat and takes no more.
+    /// Ends all sessions and refuses new ones.
     pub(crate) fn close(&mut self) {
         self.closed = true;
         self.attending.clear();
     }
 }
 
-/// Lets a report hold the state's copy of each definition that is the same in both: they are much of what a controller keeps.
+/// Shares equal definitions between a report and the state: they are much of a controller's memory.
 pub(crate) fn share_definitions(state: &State, report: &mut Arc<AgentReport>) {
     for row in &mut Arc::make_mut(report).instances {
         if let Some(known) = state.instance(&row.id).filter(|known| known.definition == row.definition) {
@@ -274,7 +275,7 @@ mod tests {
         board.reports.get(&host("a")).map(|report| report.listed.0)
     }
 
-    /// Sorts the reports of a board whose state has changed, and has a list of this time.
+    /// Reconciles the reports with a changed state whose inventory was taken at `listed`.
     fn sort(board: &mut Board, differs: bool, listed: u64) -> Option<u64> {
         let applied = LogIndex(board.compared.map_or(0, |at| at.0 + 1));
         board.sort_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});

@@ -1,4 +1,4 @@
-//! Where the time goes between a host's last heartbeat and an instance that runs again.
+//! Recovery phase durations, from a host's last heartbeat until its instances run again.
 
 use std::collections::BTreeMap;
 
@@ -9,9 +9,9 @@ use super::Durations;
 /// How long each phase of recoveries took since this controller's start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Phases {
-    /// From the last heartbeat that this controller heard until the host was lost, while it led.
+    /// From the last heartbeat until the host was lost. Measured only while this controller leads.
     pub detect: Durations,
-    /// From there until its fence was decided, which a brake may hold back.
+    /// From there until its fence was decided, which a safety limit may delay.
     pub decide: Durations,
     /// From its proof until an instance was ordered elsewhere.
     pub place: Durations,

@@ -1,7 +1,8 @@
-//! Evidence: when this controller looks at which host, and what it saw.
+//! Probes: scheduling and execution of active host checks.
 //!
-//! Heartbeats come by themselves (`controller/attendance.rs`). The rest is asked for, and here is decided when: a plan
-//! is pure and says what is due; a look carries one question out. To add a probe: a file here and a line in `watch.rs`.
+//! Heartbeats arrive through `agent_session`; all other evidence is polled. Each probe has a pure `Scheduler` that
+//! returns the due requests, and a `probe` function that runs one. A new probe needs a file here and a call in
+//! `failure_detector.rs`.
 
 pub(crate) mod bmc;
 pub(crate) mod network;
@@ -10,13 +11,13 @@ use std::ops::ControlFlow;
 
 use quorumfence_machine::{Host, HostId, State};
 
-/// Hosts that a slow schedule comes by in one tick: heartbeats wait meanwhile. Ten thousand are passed in five seconds.
+/// Hosts that a sweep visits per tick, during which heartbeats wait. Ten thousand take five seconds.
 const STRIDE: usize = 512;
 
-/// Visits hosts in a circle from `first` on, until one has to wait for room or a stride is gone. Returns where to go on; `None` after
-/// a whole round.
+/// Visits hosts round-robin from `first`, until `visit` breaks or the stride is used up. Returns where to resume;
+/// `None` after a full round.
 ///
-/// A schedule that began with the first host each time would never come to the last, where a round takes longer than its interval.
+/// Always starting at the first host would starve the last ones when a round outlasts its interval.
 fn go_round(state: &State, first: Option<HostId>, mut visit: impl FnMut(&Host) -> ControlFlow<()>) -> Option<HostId> {
     let first = first.or_else(|| Some(state.hosts().next()?.id.clone()))?;
     let next =

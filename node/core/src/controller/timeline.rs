@@ -1,7 +1,6 @@
-//! Moments: when what happened around a fence, to the millisecond, as this controller saw it.
+//! Timeline: the steps of fences and recoveries as this controller saw them, to the millisecond.
 //!
-//! For people: the timeline of the demo and the figures of added time. Nothing is decided by them, they are not
-//! replicated, and old ones go.
+//! It feeds the demo, traces and latency figures. It is bounded and unreplicated, and no decision depends on it.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard};
@@ -11,10 +10,10 @@ use quorumfence_machine::{
 };
 use tokio::sync::watch;
 
-/// Moments that are kept; the oldest go first. A fence with its recovery makes about thirty.
+/// Retained events; the oldest are dropped first. A fence with its recovery produces about thirty.
 const MOMENTS_MAX: usize = 4096;
 
-/// One moment.
+/// One event of the timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Moment {
     /// Its number, from 1, without gaps.
@@ -25,7 +24,7 @@ pub struct Moment {
     pub wall: WallMillis,
     /// The host that it is about.
     pub host: HostId,
-    /// The decision that it rests on, if on one.
+    /// The token of the related decision, if any.
     pub token: Option<Token>,
     /// What happened.
     pub kind: Kind,
@@ -38,7 +37,7 @@ pub enum Kind {
     LastHeartbeat,
     /// The host's fencing devices are asked whether its power is off.
     BmcAsked,
-    /// What they said.
+    /// The result of that probe.
     BmcRead(Outcome<Power>),
     /// This controller proposes another verdict.
     Voted(Verdict),
@@ -49,14 +48,14 @@ pub enum Kind {
         /// What changed.
         event: Event,
     },
-    /// Off goes to a device.
+    /// Power-off is sent to a device.
     OffSent {
         /// Its address.
         device: String,
         /// Time since this controller applied the entry that made the host lost.
         since_lost: Option<Millis>,
     },
-    /// The device accepted the order, which is not off.
+    /// The device accepted the order, which does not prove that the host is off.
     OffAccepted {
         /// Its address.
         device: String,
@@ -71,7 +70,7 @@ pub enum Kind {
         /// Its address.
         device: String,
     },
-    /// A start order goes to an agent. The moment's host is the fenced one.
+    /// A start order is sent to an agent. The event's host is the fenced one.
     StartOrdered {
         /// The instance.
         instance: InstanceId,
@@ -91,7 +90,7 @@ pub enum Kind {
     },
 }
 
-/// A moment without its number.
+/// An event that has no sequence number yet.
 #[derive(Debug)]
 pub(crate) struct Mark {
     pub(crate) at: Millis,
@@ -101,7 +100,7 @@ pub(crate) struct Mark {
     pub(crate) kind: Kind,
 }
 
-/// The newest moments.
+/// Ring buffer of the newest events.
 #[derive(Debug)]
 pub(crate) struct Moments {
     kept: Mutex<VecDeque<Moment>>,
@@ -124,7 +123,7 @@ impl Moments {
             kept.push_back(Moment { sequence, at, wall, host, token, kind });
             sequence
         };
-        // Two tasks may note at once; the newest number never goes back.
+        // Two tasks may record concurrently; the newest number never decreases.
         self.newest.send_if_modified(|newest| {
             let grows = *newest < sequence;
             *newest = (*newest).max(sequence);

@@ -1,4 +1,4 @@
-//! What arming sets off: the difference between the state before it and the projection after the leader's next decisions.
+//! Effects of arming: compares the state before it with the projection after the leader's next decisions.
 
 use std::collections::BTreeSet;
 

@@ -1,14 +1,13 @@
-//! Whose turn an attempt is, and since when.
+//! Assignment of fence attempts: which controller runs an attempt, and when.
 //!
 //! ```text
-//! nobody's by name     whoever leads                      ─ not_before ─▶ permit
-//! a voter's            that voter, whether it leads       ─ not_before, others' permits ended ─▶ permit
-//!                      or not
-//!                      whoever leads, in its place        ─ the same ─ PATIENCE ─ its permit ended ─▶ permit
+//! unassigned    the leader                   ─ not_before ─▶ permit
+//! assigned      that voter, leading or not   ─ not_before, others' permits ended ─▶ permit
+//!               the leader, taking over      ─ the same ─ TAKEOVER_DELAY ─ voter's permit ended ─▶ permit
 //! ```
 //!
-//! Two executors at one BMC steal each other's sessions, which is why each waits for what another may still do. It is
-//! no matter of safety: whoever acts holds a permit of its own.
+//! Two executors at one BMC steal each other's sessions, so each waits for the others' permits to end. Safety does not
+//! depend on this: every executor holds its own permit.
 
 use quorumfence_machine::{BootId, ClusterTime, ControllerId, FenceWork, LogIndex, Millis, Permit, State, Work};
 use quorumfence_raft::{Clock, Runtime, Term};
@@ -17,20 +16,19 @@ use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// A voter that did not ask for a permit within this time after its attempt became due is away: the leader stands in.
+/// The leader takes over a due attempt if its voter has not requested a permit within this time.
 const PATIENCE: Millis = Millis(2000);
 
-/// What makes an attempt a controller's to make.
+/// The role in which a controller runs an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Post {
     /// It leads in this term, and acts only while it does.
     Leader(Term),
-    /// It is this controller's turn, which is due then on its own clock. Its permit alone bounds what it does.
+    /// It is the assigned voter; `due` is on its own clock. Only the permit bounds its actions.
     Deputy { due: Millis },
 }
 
-/// Returns the work that a leader carries out: everything but the attempts that are its own turn, which it makes as any
-/// other voter would.
+/// Returns the leader's work: all but the attempts assigned to it, which it runs like any other voter.
 pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
     let is_mine = |work: &Work| match work {
         Work::Fence(work) => work.executor == Some(me),
@@ -46,10 +44,10 @@ pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
     work.into_iter().filter(|work| !is_mine(work)).collect()
 }
 
-/// Returns the attempts that are this controller's turn, but for those at the host in `boot`, which is under its feet: the
-/// leader stands in (rule 27).
+/// Returns the attempts assigned to this controller, except those against its own machine (`boot`). The leader takes
+/// those over (rule 27 in deploy/docs/safety.md).
 pub(crate) fn of_deputy(state: &State, me: ControllerId, boot: Option<BootId>) -> Vec<FenceWork> {
-    // Every controller looks at each step of its state, and almost never has a turn.
+    // Fast path: this runs for every applied entry, and assignments are rare.
     if state.fences().all(|fence| fence.executor != Some(me)) {
         return Vec::new();
     }
@@ -94,8 +92,8 @@ pub(super) async fn wait<E: Environment>(shared: &Shared<E>, post: Post, work: &
     }
 }
 
-/// Waits until the attempt is due and nobody else can act, then for the voter whose turn it is, then for what that one
-/// may do if it asked meanwhile. No longer than that: one that asks and dies again and again stops nothing.
+/// Waits until the attempt is due and other permits have ended, then for the assigned voter, then for a permit that the
+/// voter obtained meanwhile. It waits only once, so that a crash-looping voter cannot block the fence.
 pub(super) async fn stand_in<R: Future<Output = ()>, P: Future<Output = ()>>(
     free: impl Fn() -> ClusterTime,
     reach: impl Fn(ClusterTime) -> R,
@@ -106,12 +104,12 @@ pub(super) async fn stand_in<R: Future<Output = ()>, P: Future<Output = ()>>(
     reach(free()).await;
 }
 
-/// Returns when the attempt is due and no permit of anybody else lives any more.
+/// Returns the time at which the attempt is due and all other executors' permits have ended.
 pub(super) fn free_from(state: &State, work: &FenceWork, me: ControllerId) -> ClusterTime {
     others(state, work, me).map(|permit| permit.ends).fold(work.not_before, ClusterTime::max)
 }
 
-/// Returns the newest permit of anybody else that is younger than `after`, and how long it lives, as the state knows it.
+/// Returns the index and remaining life of the newest permit that another executor obtained after `after`.
 fn others_permit(state: &State, work: &FenceWork, me: ControllerId, after: LogIndex) -> Option<(LogIndex, Millis)> {
     let clock = state.cluster()?.clock;
     let newest = others(state, work, me).filter(|permit| permit.at > after).max_by_key(|permit| permit.at)?;

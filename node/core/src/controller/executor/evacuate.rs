@@ -1,14 +1,14 @@
-//! A fenced host whose instances are Nova's: what is there, and one instance's way to another host.
+//! Nova evacuation: lists a fenced host's instances and moves each to another host.
 //!
 //! ```text
-//! host        intent (committed) ─▶ taken down ─▶ list ─▶ plan (committed)
-//! instance    not_before ─▶ intent (committed) ─▶ look ─ untouched ─▶ one call ─▶ look, look ... ─▶ result (committed)
-//!             an intent whose caller is gone ──────────────────────────────────▶ look, look ... ─▶ result (committed)
+//! host        intent (committed) ─▶ force down ─▶ list ─▶ plan (committed)
+//! instance    not_before ─▶ intent (committed) ─▶ poll ─ untouched ─▶ one call ─▶ poll ... ─▶ result (committed)
+//!             an intent whose caller is gone ───────────────────────────────────▶ poll ... ─▶ result (committed)
 //! ```
 //!
-//! The intent lives as a fence's permit does, from before it was asked for. A call whose answer is lost is never repeated: what Nova
-//! says of the instance tells whether it arrived, and when no call can arrive any more, that none did. What Nova does not finish is left
-//! to a person.
+//! Like a permit, an intent's life counts from before it was requested. A call whose reply is lost is never repeated.
+//! The instance's state in Nova shows whether it arrived or, once no call can still arrive, that none did. An
+//! evacuation that Nova does not finish is left to an operator.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,40 +24,40 @@ use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// Time for everything that a survey asks. A host has hundreds of instances at most.
+/// Timeout for all calls of a survey. A host has hundreds of instances at most.
 const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Time for the tags of one instance: its own, its image's and its aggregates'.
 const TAGS_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Time for one look.
+/// Timeout for one poll.
 pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
 
-/// Time for Nova's words about a failure. The result waits for them.
+/// Timeout for fetching Nova's fault message, which delays the result.
 const FAULT_DEADLINE: Duration = Duration::from_secs(2);
 
 /// Nova has this long to take a call, or half the intent's life where that is shorter.
 const CALL_DEADLINE: Millis = Millis(10_000);
 
-/// Between two looks. An evacuation takes seconds.
+/// Poll interval. An evacuation takes seconds.
 pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// Nova says `failed` a moment before it says whether the guest may run there.
 const FAILED_FOR: Millis = Millis(60_000);
 
-/// A compute service that lives speaks within this time.
+/// A live compute service reports to Nova within this time.
 const SPEAKS_WITHIN: Duration = Duration::from_secs(25);
 
-/// An evacuation that is still under way so long after its call arrived at the latest does not end by itself.
+/// An evacuation still in progress this long after its call's latest possible arrival is stuck.
 const STUCK_AFTER: Millis = Millis(900_000);
 
-/// Whoever cannot ask Nova for so long will not know any more. Until then the host's return waits.
+/// After this long without access to Nova the outcome counts as unclear. The host's readmission waits until then.
 const LOST_AFTER: Millis = Millis(24 * 3_600_000);
 
-/// Whoever is refused asks more rarely.
+/// Backoff after a refusal.
 pub(super) const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
-/// Leave to call once, on this controller's own clock.
+/// Permission for one call, timed on this controller's clock.
 pub(super) struct Intent {
     pub(super) at: LogIndex,
     until: Millis,
@@ -65,14 +65,14 @@ pub(super) struct Intent {
 }
 
 impl Intent {
-    /// Returns leave to send a call until the intent ends.
+    /// Returns a send deadline that expires with the intent.
     pub(super) fn leave<E: Environment>(&self, shared: &Shared<E>) -> Leave {
         let (clock, until) = (shared.clock.clone(), self.until);
         Leave::new(move || clock.now() < until)
     }
 }
 
-/// Has Nova take the host for down, unless it lives again, and list what it has there.
+/// Forces the host's compute service down, unless the host is back, and lists its instances.
 pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyWork) {
     log::reach_cluster_time(&shared, work.not_before).await;
     let (settled, instances) = match nova(&shared, &work.host) {
@@ -91,7 +91,7 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
     log::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
 }
 
-/// Returns a survey as a log of this version may hold it. An older release may lead next, and moves what has tags that nobody read.
+/// Adapts a survey to the cluster version. An older release may lead next, and it moves instances with unread tags.
 fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outcome<Vec<NovaInstance>> {
     if let Outcome::Observed(instances) = &mut instances
         && version < Version::READS_TAGS_AGAIN
@@ -120,7 +120,7 @@ pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: Tags
     log::report_result(&shared, Change::EvacuationTags { token, instance, takes_part }).await;
 }
 
-/// Returns what came of the call, and of which intent it was; `None` when nobody called.
+/// Returns the intent's index and the call's outcome; `None` if no call was made.
 async fn take_down<E: Environment>(
     shared: &Shared<E>,
     nova: &E::Evacuator,
@@ -144,7 +144,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
             log::reach_cluster_time(&shared, work.not_before).await;
             let is_up = if work.is_retry { speaks::<E>(nova, &work.host).await } else { Outcome::Observed(false) };
             let of_life = |life| Change::EvacuationIntent { token, instance: Some(instance), life };
-            // Where nobody can tell, that is noted too: it would stay first in the queue, and stop all others.
+            // An unknown outcome is committed too, or this instance would stay first in the queue and block the rest.
             let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
             let called = match is_up {
                 Outcome::Observed(false) => call(&shared, nova, &work, &intent).await,
@@ -172,7 +172,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
     log::report_result(&shared, result).await;
 }
 
-/// Returns whether the host's compute service speaks again, and so its guests may run.
+/// Returns whether the host's compute service reports again, in which case its guests may be running.
 async fn speaks<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
     let before = nova.heard(host, LOOK_DEADLINE).await;
     E::Runtime::sleep(SPEAKS_WITHIN).await;
@@ -213,7 +213,7 @@ pub(super) async fn ask_intent<E: Environment>(
     }
 }
 
-/// Calls Nova once, unless the intent ends first. What is on its way already, by whatever hands, is as good as taken.
+/// Calls Nova once, unless the intent ends first. A move already in progress, from any caller, counts as accepted.
 async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &EvacuateWork, intent: &Intent) -> Called {
     let disks = loop {
         match nova.look(work, LOOK_DEADLINE).await {
@@ -241,7 +241,7 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Ev
     nova.evacuate(work, to.as_ref(), &intent.leave(shared), intent.deadline.into()).await
 }
 
-/// Looks until it is known what became of the instance, or until nobody can expect to know; `None` when the log has forgotten it.
+/// Polls until the evacuation's outcome is known or a timeout passes; `None` if it is no longer in the state.
 async fn follow<E: Environment>(
     shared: &Shared<E>,
     nova: Option<&E::Evacuator>,
@@ -251,7 +251,7 @@ async fn follow<E: Environment>(
     loop {
         let quiet_from =
             shared.replica.read(|state| state.evacuee(&work.token, &work.instance).map(|row| row.quiet_from))?;
-        // Before the look: what it does not show did not arrive before it.
+        // Read the time first: a call that the poll does not show had not arrived by then.
         let now = shared.replica.cluster_time().unwrap_or_default();
         let seen = match nova {
             Some(nova) => nova.look(work, LOOK_DEADLINE).await,

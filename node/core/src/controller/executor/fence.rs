@@ -1,12 +1,12 @@
-//! One attempt at one fence: permit, off at every device of the level, result.
+//! Fence attempt: obtains a permit, powers off every device of the level, and commits the result.
 //!
 //! ```text
 //! not_before ─▶ t0 ─▶ PermitGrant (committed) ─▶ ensure_off on all devices ─▶ FenceResult
 //!               └── the permit lives from here ──── last order ──── margin ──┤
 //! ```
 //!
-//! The permit's life is measured from before it was asked for, so it ends here before the cluster's clock says so. A leader
-//! also stops when it leads no more; a deputy stops when its turn is over, as far as it knows, and with its permit.
+//! The permit's life counts from before it was requested, so it expires here before it does on the cluster's clock. A
+//! leader also stops when it loses leadership, and an assigned voter when it learns that its assignment has ended.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,7 +29,7 @@ pub(super) const ANSWERS_MAX: u32 = 4;
 /// A device that takes longer to report its power may have been unreachable when the attempt began.
 const ANSWER_PROMPT: Millis = Millis(1000);
 
-/// Leave to act, on this controller's own clock.
+/// Permission to act, timed on this controller's clock.
 #[derive(Debug, Clone, Copy)]
 struct Permit {
     at: LogIndex,

@@ -17,7 +17,7 @@ const CLOCK_POLL: Millis = Millis(100);
 /// Waits until `moment` on the cluster's clock, as this leader continues it.
 pub(crate) async fn reach_cluster_time<E: Environment>(shared: &Shared<E>, moment: ClusterTime) {
     loop {
-        // Without a time this node does not lead, and whoever waits here is about to be dropped.
+        // No cluster time means that this node does not lead, so this task is about to be dropped.
         let left = shared.replica.cluster_time().map_or(CLOCK_POLL, |time| moment.since(time));
         if left == Millis::ZERO {
             return;
@@ -26,7 +26,7 @@ pub(crate) async fn reach_cluster_time<E: Environment>(shared: &Shared<E>, momen
     }
 }
 
-/// Proposes a result under one name until its outcome is known. Ends by being dropped when the leadership ends.
+/// Proposes a result with one request id until its outcome is known. Dropped when the leadership ends.
 pub(crate) async fn report_result<E: Environment>(shared: &Shared<E>, change: Change) {
     let (by, request) = (Actor::Controller(shared.replica.id()), environment::request::<E>());
     loop {

@@ -1,4 +1,4 @@
-//! One attempt at a power job: permit, switch every device of the level, result. Only the leader runs it.
+//! Power job attempt: obtains a permit, switches the level's devices, and commits the result. Leader only.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! One step of a restart: a look at the instance, and what follows from it. The task is started again for the next one.
+//! Nova instance restart: each run of the task polls the instance and takes one step.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,13 +12,13 @@ use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// No call is sent for a look that began longer ago: the instance's owner may have stopped it since.
+/// No call is based on an older poll: the instance's owner may have stopped it since.
 const LOOK_COUNTS_FOR: Duration = Duration::from_secs(20);
 
-/// Looks at an instance, and takes the step that is due.
+/// Polls an instance, and takes the step that is due.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWork) {
     let Some(nova) = nova(&shared, &work.host) else { return E::Runtime::sleep(REFUSED_PAUSE).await };
-    // Before the look: a call that it does not show will not arrive any more.
+    // Checked first: if it is due, a call that the poll does not show can no longer arrive.
     let is_due = shared.replica.cluster_time().is_some_and(|now| now >= work.restart.not_before);
     let (clock, looked) = (shared.clock.clone(), shared.clock.now());
     let is_fresh = Leave::new(move || Duration::from(clock.now() - looked) < LOOK_COUNTS_FOR);
@@ -35,7 +35,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
     log::report_result(&shared, change(&work, work.restart.last_step, step)).await;
 }
 
-/// Calls once, under an intent. What came of it the next look tells, unless it is certain that nothing did.
+/// Calls Nova once, under an intent. The next poll shows the outcome, unless the call certainly had no effect.
 async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: Leave) {
     let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
     let Some(intent) = ask_intent(shared, &work.host, of_life).await else { return };

@@ -1,4 +1,4 @@
-//! One attempt to make a compute service what it is to be: intent (committed), the driver, result (committed).
+//! Nova compute service update: commits an intent, calls the driver, and commits the result.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,7 +11,7 @@ use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// Tells Nova, if that is due. It does not wait for it: the task is started again, and by then the errand may be another one.
+/// Calls Nova if the update is due. It does not wait: the task restarts, and the work may have changed by then.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWork) {
     if shared.replica.cluster_time().is_none_or(|now| now < work.not_before) {
         return;
@@ -29,7 +29,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWor
     });
     let outcome = match nova(&shared, &work.host) {
         Some(nova) => match nova.tend(&work, &leave, intent.deadline.into()).await {
-            // No change had leave, so none arrives late: a slow login does not hold up the next errand for minutes.
+            // Nothing was sent, so nothing can arrive late: a slow login must not delay the next update for minutes.
             Outcome::Unknown(_) if !was_sent.load(Ordering::SeqCst) => Outcome::Refused(Refusal::PermitEnded),
             outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome,
         },

@@ -1,4 +1,4 @@
-//! One start order: sent until the target's agent answers, then the answer enters the log.
+//! Start order: resent until the target's agent answers; the answer is then committed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::environment::Environment;
 /// An order without an answer is sent again after this long.
 const RESEND: Duration = Duration::from_millis(1000);
 
-/// While the agent does not attend, its line is looked for this often.
+/// Poll interval while the agent is not connected.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Carries out one assignment.
@@ -30,7 +30,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StartWork)
     log::report_result(&shared, Change::RecoveryResult { instance, token, outcome, reason: Added(reason) }).await;
 }
 
-/// Sends an order until the agent's answer is one: an unknown outcome is asked for again.
+/// Resends an order until the agent's answer has a known outcome.
 pub(super) async fn ask<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId, order: &Order) -> Answer {
     let mut answers = Waiting::begin(shared, host, order);
     let mut is_noted = false;
@@ -69,7 +69,7 @@ fn note_order<E: Environment>(shared: &Shared<E>, host: &HostId, order: &Order) 
     shared.note(&owner, Some(*token), Kind::StartOrdered { instance: *instance, to: host.clone(), since_proof });
 }
 
-/// A place in the list of those who wait for an answer. It is left when dropped.
+/// A registration for an agent's answer. Dropping it unregisters.
 struct Waiting<E: Environment> {
     shared: Arc<Shared<E>>,
     question: Question,

@@ -1,4 +1,4 @@
-//! One stop order for a stray copy. No result enters the log: the agent's next report shows that the copy is gone.
+//! Stop order for a stray copy. No result is committed: the agent's next report shows that the copy is gone.
 
 use std::sync::Arc;
 use std::time::Duration;

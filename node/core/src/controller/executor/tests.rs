@@ -98,8 +98,7 @@ fn tasks_at_once_are_limited() {
 const OTHER: ControllerId = ControllerId(2);
 const THIRD: ControllerId = ControllerId(3);
 
-/// A log in which host a is being fenced by three voters, the first attempt failed in doubt, and it is controller 2's
-/// turn. Controller 1 has led.
+/// Three voters are fencing host a. The first attempt, by leader 1, timed out; the next is assigned to controller 2.
 struct Fencing {
     log: Log,
     token: Token,
@@ -187,14 +186,14 @@ fn an_attempt_is_free_once_no_permit_of_anybody_else_lives() {
     assert_eq!(free(&fencing, OTHER), fencing.clock().after(Settings::default().permit_life));
 }
 
-/// What whoever stands in waits for: a time of the cluster's clock, or so long.
+/// A wait during a takeover: until a cluster time, or for a duration.
 #[derive(Debug, PartialEq, Eq)]
 enum Wait {
     Until(ClusterTime),
     For(Millis),
 }
 
-/// Stands in for controller 2, which does this while the leader is patient.
+/// Takes over from controller 2, running `meanwhile` during the takeover delay.
 fn waits(mut meanwhile: impl FnMut(&mut Fencing)) -> (Vec<Wait>, Fencing) {
     let fencing = RefCell::new(Fencing::begun());
     let attempt = fencing.borrow().attempt();

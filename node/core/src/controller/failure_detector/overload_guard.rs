@@ -1,19 +1,20 @@
-//! Hosts that seem silent because this controller is behind (rules 21 and 25).
+//! Overload guard: withholds dead votes while this controller's own lag may explain a host's silence.
 //!
-//! A controller that lacks processor time, or that a whole site calls again after an outage, keeps its ticks and hears most hosts.
-//! So it takes itself neither for paused nor for cut off, while the others wait for it. All controllers have the same load, so a
-//! majority would condemn them. It votes about each of these as if it were cut off: a vote that stayed would go on saying that the
-//! host is heard, against a monitor's report and a person's word.
+//! A controller that is short of CPU, or in a reconnect storm, keeps ticking and receives most heartbeats. It looks
+//! neither paused nor cut off, while the remaining hosts wait for it. All controllers have the same load, so a majority
+//! would vote those hosts dead. The guard votes `CannotTell` instead: leaving the old vote would keep asserting that
+//! the host is alive, against a monitor's report or an operator's confirmation (rules 21 and 25 in
+//! deploy/docs/safety.md).
 //!
-//! | silence does not count of a host | for how long |
+//! | a host's silence is ignored if | for how long |
 //! | --- | --- |
-//! | in whose line something is not read | until it is read |
-//! | that is still to be probed | until it was |
-//! | whose agent was kept waiting and hung up | [`EXCUSED`] |
-//! | whose agent hung up as one of a crowd | [`CROWD_LASTS_MAX`] |
-//! | without a line, while a crowd calls or calls are taken late | until that is over, and [`CROWD_LASTS_MAX`] at most |
+//! | its connection has unread data | until the data is read |
+//! | it has not been probed yet | until the probe ends |
+//! | its agent was kept waiting and disconnected | [`RECONNECT_GRACE`] |
+//! | its agent was part of a mass disconnect | [`STORM_DURATION_MAX`] |
+//! | it is unconnected during a reconnect storm or acceptor lag | until that ends, at most [`STORM_DURATION_MAX`] |
 //!
-//! A host that loses its power leaves a line that is open and empty. Until that is cut, ten seconds later, no crowd excuses it.
+//! A host that loses power leaves an open, empty connection. No storm excuses it until that closes, ten seconds later.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -22,45 +23,46 @@ use quorumfence_machine::{CALL_AGAIN, HostId, Millis, Sight, Uncertainty, Verdic
 
 use crate::controller::{Board, HungUp};
 
-/// An agent that got no answer hangs up, and its calls wait as its heartbeats did. It has so long to get through.
+/// Time to reconnect for an agent that timed out. Its connection attempts queue as its heartbeats did.
 const EXCUSED: Millis = CALL_AGAIN.times(3);
 
-/// So many hosts are a crowd when they call within [`CALL_AGAIN`], or hang up within [`EXCUSED`]. A controller takes a hundred
-/// calls a second with a tenth of a core. Hosts are counted and not calls, so that a few agents cannot hold a verdict back.
+/// This many hosts are a storm if they connect within [`CALL_AGAIN`] or disconnect within [`RECONNECT_GRACE`]. A
+/// controller accepts a hundred connections a second on a tenth of a core. Hosts are counted, not connections, so that
+/// a few agents cannot delay a verdict.
 const CROWD: usize = 32;
 
-/// Ten thousand agents take minutes on two cores that bear them too. Whoever calls for longer calls again and again, and must not keep a
-/// dead host from being condemned for ever.
+/// Ten thousand agents need minutes to reconnect on two cores that also run them. A longer storm is a reconnect loop,
+/// and must not shield a dead host for ever.
 const CROWD_LASTS_MAX: Millis = Millis(300_000);
 
-/// A call needs four turns of the thread that takes it, and an agent gives it up after two seconds.
+/// A connection needs the acceptor thread to run four times, and an agent times out after two seconds.
 const TURN_MAX: Millis = Millis(500);
 
-/// Between two log lines about it.
+/// Interval between warnings.
 const TELL_AGAIN: Millis = Millis(60_000);
 
-/// What shows that this controller is behind.
+/// Tracks signs that this controller is overloaded.
 #[derive(Debug, Default)]
 pub(super) struct Behind {
-    /// Hosts that called a short time ago, and when.
+    /// Hosts that connected recently, and when.
     callers: BTreeMap<HostId, Millis>,
-    /// Since when they have been a crowd.
+    /// Start of the current reconnect storm.
     crowded: Option<Millis>,
-    /// From when until when the thread that takes calls was seen to be late. It has a time of its own: a controller that is always
-    /// a little late must still excuse the next crowd.
+    /// The period in which the acceptor thread lagged. Timed separately, so that a controller that always lags a little
+    /// still makes allowance for the next storm.
     late: Option<Range<Millis>>,
-    /// Hosts that hung up in a crowd and have not called since, and when. At a controller that is starved each may give its call up
-    /// before its turn, so that none is seen to call.
+    /// Hosts that left in a mass disconnect and have not reconnected, and when. At a starved controller every attempt
+    /// may time out before it is accepted, so that no reconnect storm is visible.
     scattered: BTreeMap<HostId, Millis>,
-    /// The newest seat at the last look.
+    /// The newest session id at the last tick.
     seat: u64,
-    /// Whom the last look did not condemn.
+    /// Hosts whose dead vote was withheld at the last tick.
     withheld: BTreeSet<HostId>,
     told: Option<Millis>,
 }
 
 impl Behind {
-    /// Makes `CannotTell` of the votes that condemn a host for a silence which may be this controller's own fault.
+    /// Turns `Unreachable` into `CannotTell` where the silence may be this controller's fault.
     pub(super) fn withhold<'a>(
         &mut self,
         votes: impl Iterator<Item = &'a mut Vote>,

@@ -1,4 +1,4 @@
-//! Which of this controller's changed verdicts are proposed, so that each is once while its entry is on the way.
+//! Pending votes: keeps a changed verdict from being proposed again while its entry is in flight.
 
 use std::collections::BTreeMap;
 
@@ -7,11 +7,11 @@ use quorumfence_machine::{ControllerId, HostId, LogIndex, Millis, State, Verdict
 /// Votes in one command: what one entry carries without delaying the next.
 const VOTES_MAX: usize = 1024;
 
-/// A proposal whose end is not known for this long is made again.
+/// A proposal without a known outcome is repeated after this long.
 const PENDING_MAX: Millis = Millis(2000);
 
-/// One that is committed, and that this controller has not applied for this long, is made again: a voice that nobody hears for half
-/// a minute counts no more. Sooner it would only fill the log, while this controller's disk is slow (found by a run of processes).
+/// A committed vote that is not yet applied here is repeated after this long, because a voter that is silent for half a
+/// minute stops counting. Repeating sooner would only fill the log while the local disk is slow.
 const COMMITTED_MAX: Millis = Millis(15_000);
 
 /// The verdicts of this controller that are proposed and not applied here.
@@ -49,7 +49,7 @@ impl Ballot {
         votes
     }
 
-    /// Takes the entry that brought votes; they count as cast until it is applied here.
+    /// Records the entry that committed these votes. They stay pending until it is applied here.
     pub(crate) fn committed(&mut self, votes: &[Vote], at: LogIndex) {
         for vote in votes {
             if let Some(pending) = self.pending.get_mut(&vote.host).filter(|pending| pending.verdict == vote.verdict) {

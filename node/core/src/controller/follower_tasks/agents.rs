@@ -1,8 +1,8 @@
-//! What a deputy does between the log and agents that the leader may not reach.
+//! Takeover of orders and reports for agents that the leader may not reach.
 //!
-//! The leader does all of it at once for whoever attends it, so a deputy waits before it takes something for left undone.
-//! What is done twice does no harm: reports carry their order, an agent starts nothing that the log has heard of, and the log
-//! takes one result of each token.
+//! The leader serves its connected agents at once, so a follower waits before it takes over. Duplicates are harmless:
+//! reports are ordered, an agent never repeats a start that the log has recorded, and the log accepts one result per
+//! token.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,16 +12,16 @@ use quorumfence_machine::{AgentReport, HostId, Millis, State, Work, WorkId};
 
 use crate::controller::Board;
 
-/// What the leader has left undone for so long the first voter does, and each further one as much later.
+/// The first voter takes over after this long, and each further voter as much later.
 const PATIENCE: Millis = Millis(1500);
 
 /// The same for the report of a boot that the log does not know: a fence may be waiting for that proof.
 const NEW_BOOT_PATIENCE: Millis = Millis(300);
 
-/// A report that was passed on and changed nothing is passed on again after this long.
+/// Retry delay for a forwarded report that changed nothing.
 const AGAIN: Millis = Millis(5000);
 
-/// When this controller does what it has seen undone.
+/// When this controller takes over each pending report and order.
 #[derive(Debug, Default)]
 pub(super) struct Undone {
     reports: BTreeMap<HostId, (Arc<AgentReport>, Millis)>,
@@ -29,7 +29,7 @@ pub(super) struct Undone {
 }
 
 impl Undone {
-    /// Returns the starts and stops that are overdue at agents which attend this controller, of all that is wanted.
+    /// Returns the overdue starts and stops for agents connected to this controller.
     pub(super) fn orders(&mut self, wanted: Vec<Work>, board: &Board, rank: u64, now: Millis) -> Vec<Work> {
         let attends = |work: &Work| match work {
             Work::Fence(_)
@@ -55,7 +55,8 @@ impl Undone {
         overdue
     }
 
-    /// Returns the reports that the log should hold by now: at most `room`, new boots first, then what has waited longest.
+    /// Returns the reports that the log should hold by now: at most `room`, new boots first, then what has waited
+    /// longest.
     pub(super) fn reports(
         &mut self,
         state: &State,

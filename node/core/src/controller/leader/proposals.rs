@@ -1,4 +1,4 @@
-//! The leader's proposals that are under way, at most one per subject.
+//! In-flight proposals of the leader, at most one per subject.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use quorumfence_raft::{Point, ProposeError, Replica};
 
 use crate::environment::Environment;
 
-/// Proposals at once. More wait for the next decision.
+/// Concurrent proposals. More wait for the next decision.
 const IN_FLIGHT_MAX: usize = 128;
 
 /// A change that was rejected is not proposed again for this long, should the decision stay the same.
 const REJECTED_PAUSE: Millis = Millis(1000);
 
-/// What a change is about. Two changes about the same are not under way at once: the second was decided without
-/// knowing what became of the first.
+/// The subject of a change. Only one change per subject is in flight: a second would have been decided without the
+/// outcome of the first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum About {
     Fence(HostId),
@@ -85,7 +85,7 @@ impl Proposals {
         }
     }
 
-    /// Takes the end of a proposal. What failed is decided again, since the state did not change.
+    /// Records a proposal's result. A failed change is decided again, since the state did not change.
     pub(super) fn ended(&mut self, ended: Ended, now: Millis) {
         let Some(change) = self.in_flight.remove(&ended.about) else { return };
         match ended.result {

@@ -1,4 +1,4 @@
-//! Decisions about ten thousand hosts. They hold up heartbeats and whatever is applied, so they take a moment and no more.
+//! Cost of `decide` at ten thousand hosts. It blocks heartbeats and the apply loop, so it must be fast.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -14,10 +14,10 @@ use crate::sample::{Log, ME, boot, enrolment, host, instance, report};
 
 const HOSTS: u32 = 10_000;
 
-/// Far more than it takes, also without optimisation, and far less than a look at all hosts for each of thousands.
+/// Far above the real cost, even unoptimised, and far below that of a quadratic scan.
 const MOMENT: Duration = Duration::from_millis(500);
 
-/// Returns the time that this thread has worked: what else the machine does is left out.
+/// Returns this thread's CPU time, which excludes other load on the machine.
 fn worked() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("less than a second"))

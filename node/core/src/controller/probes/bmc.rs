@@ -1,7 +1,7 @@
-//! The fencing devices of hosts as witnesses: is the power off?
+//! BMC probe: reads a host's power state from its fencing devices.
 //!
-//! Asked at once when a host's heartbeats are late, and of every host on a slow schedule, so that a host that could
-//! not be fenced is known before it has to be. Reads only; switching is the executor's.
+//! A host is probed as soon as its heartbeats are late. A slow sweep covers all hosts, to find unfenceable ones in
+//! advance. Probes only read; the executor switches power.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
@@ -18,43 +18,43 @@ use super::go_round;
 use crate::controller::Readiness;
 use crate::environment::Devices;
 
-/// Hosts whose devices are asked at once by this controller.
+/// Hosts that this controller probes concurrently.
 const LOOKS_MAX: usize = 8;
 
-/// Hosts of the slow schedule among them, so that suspects never wait for it.
+/// The sweep's share of those, so that suspects never wait for it.
 const SWEEPS_MAX: usize = 4;
 
-/// Shortest pause between two looks at one host: BMCs are slow and have few sessions.
+/// Shortest pause between probes of one host: BMCs are slow and have few sessions.
 const PAUSE_MIN: Millis = Millis(1000);
 
-/// Pause after a slow look, which is one look in a minute: a host that fails right after it is asked almost at once.
+/// Pause after a sweep probe, which runs once a minute. Short, so that a host failing just then is probed promptly.
 const PAUSE_AFTER_SWEEP: Millis = Millis(100);
 
-/// Longest pause between two looks at a host that stays suspect.
+/// Longest pause between probes of a host that stays suspect.
 const PAUSE_MAX: Millis = Millis(8000);
 
-/// Between two slow looks at one host, at least. Four begin in a tick at most, so a round of thousands of hosts takes minutes.
+/// Shortest sweep interval per host. At most four probes start per tick, so thousands of hosts take minutes.
 const SWEEP_INTERVAL: Millis = Millis(60_000);
 
 /// Each voter asks this much later than the one before it, so that one BMC serves one session at a time.
 const STAGGER: Millis = Millis(40);
 
-/// The same for the slow schedule, where a look may take as long as a device's deadline.
+/// The same for the sweep, where a probe may take as long as a device's deadline.
 const SWEEP_STAGGER: Millis = Millis(5000);
 
-/// A reading of Off this young is not asked for again.
+/// A reading of Off is reused for this long.
 const OFF_KEPT: Millis = Millis(10_000);
 
-/// Why a host's devices are asked.
+/// Why a host is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Why {
     /// Its heartbeats are late.
     Suspect,
-    /// Its turn came.
+    /// The periodic sweep reached it.
     Sweep,
 }
 
-/// One question to one host's devices.
+/// A request to probe one host's devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) host: HostId,
@@ -64,14 +64,14 @@ pub(crate) struct Ask {
     pub(crate) asked: Millis,
 }
 
-/// What the devices said, level by level.
+/// The devices' outcomes, by level.
 #[derive(Debug)]
 pub(crate) struct Seen {
     pub(crate) ask: Ask,
     pub(crate) levels: Vec<Vec<Outcome<Power>>>,
 }
 
-/// Asks every device, one level after the other; a suspect's further levels only while nothing is known.
+/// Reads every device, level by level. For a suspect it stops at the first level that knows the power state.
 pub(crate) async fn look<D: Devices>(devices: D, ask: Ask, deadline: Duration) -> Seen {
     let mut levels = Vec::new();
     for level in &ask.levels {
@@ -98,7 +98,7 @@ pub(crate) async fn look<D: Devices>(devices: D, ask: Ask, deadline: Duration) -
 }
 
 impl Seen {
-    /// Returns what is known of the power: the first level that says it, else why the last does not.
+    /// Returns the first level's known power state, or else the last level's failure.
     pub(crate) fn power(&self) -> Option<Outcome<Power>> {
         let mut levels = self.levels.iter().filter_map(|outcomes| power(outcomes));
         let known = levels.clone().find(|power| matches!(power, Outcome::Observed(_)));
@@ -125,7 +125,7 @@ impl Seen {
         self.levels.len() == self.ask.levels.len()
     }
 
-    /// Returns what people see of a slow look.
+    /// Returns the host's fencing readiness after this probe.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
         let devices = self.ask.levels.iter().flat_map(|level| &level.devices);
         let outcomes = devices.zip(self.levels.iter().flatten());
@@ -151,12 +151,12 @@ fn power(outcomes: &[Outcome<Power>]) -> Option<Outcome<Power>> {
     on.or(doubt).or(outcomes.first()).cloned()
 }
 
-/// When which host's devices are asked. Pure.
+/// Decides when each host's devices are probed. Pure.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     hosts: BTreeMap<HostId, Turn>,
     in_flight: BTreeMap<HostId, Why>,
-    /// Where the slow schedule goes on.
+    /// Where the sweep resumes.
     next: Option<HostId>,
 }
 
@@ -168,12 +168,13 @@ struct Turn {
     next_sweep: Millis,
     /// The devices that were asked last, with their accounts.
     asked: Option<Vec<Level>>,
-    /// The enrolment under which credentials were refused; they are not tried again under it (rule 11).
+    /// The enrolment under which credentials were refused; they are not tried again under it (rule 11 in
+    /// deploy/docs/safety.md).
     refused: Option<Enrolment>,
 }
 
 impl Plan {
-    /// Returns the suspects to ask, and marks them as being asked. `rank` is this controller's place among the voters.
+    /// Returns the due probes of suspects, and marks them in flight. `rank` is this controller's among the voters.
     pub(crate) fn suspects(&mut self, suspects: &[(&Host, Option<PowerReading>)], rank: u64, now: Millis) -> Vec<Ask> {
         let names: BTreeSet<&HostId> = suspects.iter().map(|(host, _)| &host.id).collect();
         for (host, turn) in &mut self.hosts {
@@ -203,7 +204,7 @@ impl Plan {
         since.map(|since| since + STAGGER.times(rank)).filter(|due| *due > now).min()
     }
 
-    /// Returns the hosts whose turn of the slow schedule came, and marks them as being asked.
+    /// Returns the due probes of the sweep, and marks them in flight.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<Ask> {
         let (mut asks, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
         self.next = go_round(state, self.next.take(), |host| {
@@ -216,7 +217,7 @@ impl Plan {
             let turn =
                 self.hosts.entry(host.id.clone()).or_insert_with(|| Turn { next_sweep: soon, ..Turn::default() });
             if turn.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
-                // A person corrected something, and wants to see whether it helped.
+                // An operator changed the devices, and wants to see whether it helped.
                 (turn.asked, turn.next_sweep) = (None, turn.next_sweep.min(soon));
             }
             let is_due = turn.suspect_since.is_none() && now >= turn.next_sweep && now >= turn.not_before;
@@ -232,7 +233,7 @@ impl Plan {
         asks
     }
 
-    /// Takes what a look showed.
+    /// Records a probe's result.
     pub(crate) fn ended(&mut self, seen: &Seen, enrolment: Option<&Enrolment>, now: Millis) {
         self.in_flight.remove(&seen.ask.host);
         let Some(turn) = self.hosts.get_mut(&seen.ask.host) else { return };
@@ -240,7 +241,7 @@ impl Plan {
             Why::Suspect => now + turn.pause,
             Why::Sweep => now + PAUSE_AFTER_SWEEP,
         };
-        // A device that went silent with its host is checked again as soon as the host is heard.
+        // A device that went silent with its host is checked again as soon as heartbeats resume.
         let is_in_doubt = seen.ask.why == Why::Suspect && !seen.is_fenceable();
         turn.next_sweep = if is_in_doubt { now } else { now + SWEEP_INTERVAL };
         turn.asked = Some(seen.ask.levels.clone());

@@ -1,7 +1,6 @@
-//! Ping and health endpoint: does the host answer where its agent does not?
+//! Network probes: ping and health endpoint, to tell a dead host from a dead agent.
 //!
-//! Their answers can only keep a host from being condemned, so they are asked often while heartbeats are late and
-//! seldom otherwise.
+//! A reply can only prevent a dead vote, so probes are frequent while heartbeats are late and rare otherwise.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -13,17 +12,17 @@ use quorumfence_machine::{Host, HostId, Millis, Outcome, Sight, State, View};
 use super::go_round;
 use crate::environment::Probes;
 
-/// With so many probes of late hosts in flight no further one is looked at. The slow schedule has as many of its own: the
-/// verdict on a host that is late waits for its probe.
+/// Concurrent probes of late hosts. The sweep has a separate limit of the same size, because the verdict on a late host
+/// waits for its probe.
 const LOOKS_MAX: usize = 64;
 
-/// Between two looks at a host whose heartbeats arrive.
+/// Probe interval for a host whose heartbeats arrive.
 const SWEEP_INTERVAL: Millis = Millis(30_000);
 
-/// Longest that one answer is waited for.
+/// Longest timeout of one probe.
 const DEADLINE_MAX: Millis = Millis(1000);
 
-/// Shortest interval between two looks at one host.
+/// Shortest interval between probes of one host.
 const INTERVAL_MIN: Millis = Millis(200);
 /// Longest interval while heartbeats are late, so that a few lost packets never decide a fence.
 const INTERVAL_MAX: Millis = Millis(2000);
@@ -35,26 +34,26 @@ pub(crate) enum Channel {
     Health(usize),
 }
 
-/// Why a host is looked at.
+/// Why a host is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Why {
     /// Its heartbeats are late.
     Late,
-    /// Its turn came.
+    /// The periodic sweep reached it.
     Sweep,
 }
 
-/// The order in which late hosts are looked at, by their last sign of life. A host that is dark holds its place until the deadline, so
-/// a few dozen of them would leave none for one that lives.
+/// Probe order of late hosts, by their last sign of life. An unresponsive host holds its slot until the deadline, so a
+/// few dozen would otherwise starve a live one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Urgency {
-    /// It was not asked in vain at every address since. Who is nearest to being condemned goes first.
+    /// Some address has not been probed since. The host closest to a dead vote goes first.
     MayAnswer(Option<Millis>),
-    /// It was. Who lived last goes first: one packet may have been lost.
+    /// Every address has. The most recently alive goes first: one packet may have been lost.
     Dark(Reverse<Option<Millis>>),
 }
 
-/// One question to one host.
+/// A request to probe one address of a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Ask {
     pub(crate) host: HostId,
@@ -64,14 +63,14 @@ pub(crate) struct Ask {
     pub(crate) deadline: Duration,
 }
 
-/// Whether it answered.
+/// The result of a probe.
 #[derive(Debug)]
 pub(crate) struct Seen {
     pub(crate) ask: Ask,
     pub(crate) outcome: Outcome<bool>,
 }
 
-/// Asks once.
+/// Runs one probe.
 pub(crate) async fn look<P: Probes>(probes: P, ask: Ask) -> Seen {
     let outcome = match ask.channel {
         Channel::Ping(_) => probes.ping(&ask.address, ask.deadline).await,
@@ -97,19 +96,19 @@ impl Seen {
     }
 }
 
-/// When which host is looked at. Pure.
+/// Decides when each host is probed. Pure.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     asked: BTreeMap<(HostId, Channel), Millis>,
     in_flight: BTreeMap<(HostId, Channel), Why>,
-    /// When the last look that has ended began.
+    /// Start time of the last finished probe.
     ended: BTreeMap<(HostId, Channel), Millis>,
-    /// Where the slow schedule goes on.
+    /// Where the sweep resumes.
     next: Option<HostId>,
 }
 
 impl Plan {
-    /// Returns the looks that are due, and marks them as being made.
+    /// Returns the due probes, and marks them in flight.
     pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<Ask> {
         let half = Millis(state.settings().suspect_after.0 / 2);
         let late = view.of_hosts(state).filter(|(_, sight)| now - view.last_heard(sight) > half);
@@ -134,8 +133,8 @@ impl Plan {
         asks
     }
 
-    /// Returns whether a host has an address at which it was not asked in vain since its last sign of life. Until then nobody knows
-    /// that more than its agent is gone (rule 25).
+    /// Returns whether a host has an address without a failed probe since its last sign of life. If so, only its agent
+    /// is known to be gone (rule 25 in deploy/docs/safety.md).
     pub(crate) fn may_answer(&self, host: &Host, sight: &Sight) -> bool {
         addresses(host).any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= lived(sight))
     }
@@ -150,7 +149,7 @@ impl Plan {
         if asked.min().flatten() > lived { Urgency::Dark(Reverse(lived)) } else { Urgency::MayAnswer(lived) }
     }
 
-    /// Returns the looks at one host that are due, and marks them as being made.
+    /// Returns one host's due probes, and marks them in flight.
     fn ask(&mut self, state: &State, host: &Host, why: Why, now: Millis) -> Vec<Ask> {
         let Some(enrolment) = &host.enrolment else { return Vec::new() };
         let check = state
@@ -175,7 +174,7 @@ impl Plan {
         asks
     }
 
-    /// Takes the end of a look.
+    /// Records the end of a probe.
     pub(crate) fn ended(&mut self, ask: &Ask) {
         let key = (ask.host.clone(), ask.channel);
         self.in_flight.remove(&key);
@@ -204,7 +203,7 @@ mod tests {
     use super::*;
     use crate::sample::{Log, ME, boot, enrolment, host};
 
-    /// Two hundred hosts with an address to ping; all are heard at `now` but the last.
+    /// Two hundred hosts with a ping address; all but the last have a heartbeat at `now`.
     fn site(now: Millis) -> (Log, View) {
         let (mut log, mut view) = (Log::of_many(200), View::default());
         for name in log.state.hosts().map(|row| row.id.clone()).collect::<Vec<_>>() {
@@ -224,8 +223,9 @@ mod tests {
         assert_eq!(asked, [host("h0199")]);
     }
 
-    /// All hosts fall silent, and a probe that is not answered takes its whole deadline. Returns the longest time for which one that
-    /// `answers` was without a sign of life, from the fifth second on: the first round of so many takes longer than silence may.
+    /// All hosts fall silent, and a probe that is not answered takes its whole deadline. Returns the longest time for
+    /// which one that `answers` was without a sign of life, from the fifth second on: the first round of so many takes
+    /// longer than silence may.
     fn longest_gap(answers: impl Fn(&HostId) -> bool) -> Millis {
         let (log, mut view) = site(Millis::ZERO);
         let (mut plan, mut in_flight, mut longest) = (Plan::default(), Vec::<Ask>::new(), Millis::ZERO);

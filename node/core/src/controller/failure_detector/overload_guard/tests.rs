@@ -5,7 +5,7 @@ use super::*;
 use crate::controller::Backlog;
 use crate::sample::host;
 
-/// A controller to which `a` and `b` are silent. `a` has no line; that of `b` is open and empty.
+/// A controller to which `a` and `b` are silent. `a` has no connection; that of `b` is open and empty.
 struct Rig {
     behind: Behind,
     board: Board,
@@ -34,7 +34,7 @@ impl Rig {
         self.board.hung_up.insert(host(name), HungUp { at: Millis(at), was_kept_waiting: false });
     }
 
-    /// `a` hangs up at time 0, and so many others within the next two seconds.
+    /// `a` disconnects at time 0, and `others` more hosts within two seconds.
     fn a_hangs_up_with(others: usize) -> Self {
         let mut rig = Self::new();
         rig.hang_up("a", 0);
@@ -42,7 +42,7 @@ impl Rig {
         rig
     }
 
-    /// Returns those of whom this verdict stays.
+    /// Returns the hosts for which this verdict is not withheld.
     fn cast(&mut self, verdict: Verdict, now: u64) -> Vec<String> {
         let mut votes = ["a", "b"].map(|name| Vote { host: host(name), verdict, evidence: Evidence::default() });
         let is_unprobed = |host: &HostId, _: &Sight| Some(host) == self.unprobed.as_ref();
@@ -87,7 +87,7 @@ fn an_agent_that_was_kept_waiting_and_hung_up_has_time_to_call_again() {
     assert_eq!(rig.condemned(15_001), ["a", "b"]);
 }
 
-/// Of 3,000 hosts that called again, those were condemned which had not got through five seconds after half of them had.
+/// When thousands of hosts reconnect, the last get through more than five seconds after the first half.
 #[test]
 fn a_host_without_a_line_is_not_condemned_until_the_crowd_is_through() {
     let mut rig = Rig::new();

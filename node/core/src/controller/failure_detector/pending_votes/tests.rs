@@ -57,7 +57,7 @@ fn proposal_without_an_end_is_made_again_after_its_time() {
     assert_eq!([count(Millis(0)), count(Millis(1999)), count(Millis(2000))], [1, 0, 1]);
 }
 
-/// Seed 1798128197 of the processes: the task that applies entries stood still, and the same votes were committed every two seconds (L3).
+/// A stalled apply task must not cause the same votes to be committed every two seconds (L3).
 #[test]
 fn a_controller_that_lags_does_not_repeat_what_is_committed() {
     let log = Log::of(&["a"]);

@@ -7,7 +7,7 @@ fn seen(ask: Ask, outcome: Outcome<Power>) -> Seen {
     Seen { ask, levels: vec![vec![outcome]] }
 }
 
-/// One host that stays suspect; returns when it is asked, looking every 10 ms and answering `outcome` at once.
+/// Returns the probe times of a host that stays suspect, with a tick of 10 ms and `outcome` as the instant result.
 fn asked_at(rank: u64, until: u64, outcome: &Outcome<Power>) -> Vec<u64> {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
