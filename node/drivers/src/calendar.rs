@@ -1,8 +1,8 @@
-//! Moments of a wall clock as people and other programs write them.
+//! ISO 8601 timestamps: formatting and parsing.
 
 use quorumfence_machine::WallMillis;
 
-/// Returns a moment as ISO 8601 in UTC.
+/// Formats a wall-clock time as ISO 8601 in UTC.
 pub fn instant(wall: WallMillis) -> String {
     let (seconds, millis) = (wall.0 / 1000, wall.0 % 1000);
     let (days, second) = (seconds / 86_400, seconds % 86_400);
@@ -19,9 +19,9 @@ pub fn instant(wall: WallMillis) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{:02}.{millis:03}Z", second % 60)
 }
 
-/// Reads a moment in ISO 8601, with a space or a 'T' in the middle. Without an offset it is in UTC.
+/// Parses an ISO 8601 timestamp, with a space or a 'T' in the middle. Without an offset it is in UTC.
 ///
-/// `None` for what is no such moment, or lies before 1970.
+/// Returns `None` for invalid text and for times before 1970.
 pub fn moment(text: &str) -> Option<WallMillis> {
     let (date, time) = text.split_once(['T', ' '])?;
     let (time, offset) = match time.find(['Z', '+', '-']) {

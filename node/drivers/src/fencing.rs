@@ -1,7 +1,7 @@
 //! Fencing: devices that cut a host's power, and the one sequence that proves it off.
 //!
-//! A driver answers single questions ([`FenceDevice`]); [`sequence`] puts them in the only order that proves anything;
-//! [`conformance`] is what each driver must pass. To add a driver: a file beside `ipmi.rs` and one arm per `match` here.
+//! A driver handles single requests ([`FenceDevice`]), [`sequence`] combines them into a proof, and each driver must
+//! pass [`conformance`]. To add a driver: a file beside `ipmi.rs` and one arm per `match` here.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ pub enum Device {
     Ipmi(ipmi::Bmc),
 }
 
-/// A conversation with a device of any kind.
+/// A session with a device of any kind.
 #[derive(Debug)]
 pub enum Session {
     /// With a BMC.

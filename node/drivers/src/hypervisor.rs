@@ -1,9 +1,8 @@
-//! Hypervisors, seen from the agent on their own host; and Nova, seen from the controllers, which has its own agents there.
+//! Hypervisor drivers: libvirt, which each host's agent calls, and Nova, which the controllers call.
 //!
-//! A driver carries out one order of [`crate::order::Hypervisor`] and tells what it saw. Whether this host may run an
-//! instance at all is decided before the order gets here: the agent asks the log, the driver asks libvirt. [`nova`] is no such driver:
-//! it moves its instances itself.
-//! Start reading at [`libvirt`]; [`definition`] is the pure part, [`conformance`] is what every driver must pass.
+//! A driver carries out one order of [`crate::order::Hypervisor`] and reports the outcome. The agent has already
+//! checked in the log that this host may run the instance. [`nova`] differs: it moves its instances itself. Start
+//! reading at [`libvirt`]; [`definition`] is the pure part, and every driver must pass [`conformance`].
 
 pub mod conformance;
 pub mod definition;

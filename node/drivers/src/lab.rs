@@ -1,8 +1,7 @@
-//! The laboratory: simulated hardware, and the truth about it.
+//! Simulated hardware (the laboratory), with a record of what really happened to it.
 //!
-//! It is the witness. Hosts, BMCs, watchdogs, instances and their storage live here, and every fact about them is written down
-//! when it happens, whatever the controllers believe. Simulated drivers are made only from a [`Laboratory`]: without one there is no
-//! way to have them, so no production path can fence by pretending.
+//! It holds hosts, BMCs, watchdogs, instances and storage, and records each fact whatever the controllers believe.
+//! Simulated drivers can be made only from a [`Laboratory`], so no production path can fake a fence.
 
 mod bmc;
 mod fact;
@@ -29,7 +28,7 @@ use world::World;
 
 use crate::order::Domain;
 
-/// Simulated hardware that several drivers and one judge share.
+/// Simulated hardware, shared by the drivers and the checker.
 #[derive(Clone)]
 pub struct Laboratory {
     world: Arc<Mutex<World>>,
@@ -135,8 +134,8 @@ impl Laboratory {
         self.world().power_on(host, boot);
     }
 
-    /// Lets nobody feed a host's watchdog any more. After `timeout` it cycles the power (IPMI 2.0, section 27.6), unless
-    /// the present boot has ended by then.
+    /// Stops feeding a host's watchdog. After `timeout` it cycles the power (IPMI 2.0, section 27.6), unless the
+    /// current boot has ended by then.
     pub fn starve_watchdog(&self, host: &HostId, timeout: Duration) {
         self.world().starve_watchdog(host, millis(timeout));
     }
@@ -186,7 +185,7 @@ impl Laboratory {
         self.world().boot(host)
     }
 
-    /// Returns where an instance runs; more than one host is a broken promise S1.
+    /// Returns where an instance runs; more than one host violates S1 in deploy/docs/safety.md.
     pub fn runs_on(&self, instance: InstanceId) -> Vec<HostId> {
         self.world().runs_on(instance)
     }
@@ -201,13 +200,13 @@ impl Laboratory {
         self.world().facts_from(first)
     }
 
-    /// Returns the number of facts. Who must act on what happens, as a host that boots by itself, waits for it to
-    /// change and reads the facts that came; [`Self::run`] sees to it that they come in time.
+    /// Subscribes to the number of facts, for tasks that react to events such as a spontaneous boot. [`Self::run`]
+    /// produces them on time.
     pub fn news(&self) -> watch::Receiver<usize> {
         self.world().news.subscribe()
     }
 
-    /// Lets everything happen at its moment, until dropped. Without it, what is due happens when somebody looks.
+    /// Runs scheduled events on time, until dropped. Without it they run at the next access.
     pub async fn run(&self) {
         let mut next_due = self.world().next_due.subscribe();
         loop {

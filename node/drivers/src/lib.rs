@@ -1,4 +1,4 @@
-//! Drivers: each carries out one order and tells what it saw.
+//! Drivers for fence devices and hypervisors, and simulated hardware. A driver runs one order and reports the outcome.
 
 pub mod calendar;
 pub mod fencing;

@@ -1,4 +1,4 @@
-//! Orders: what the executor asks of a driver. A driver carries out one, tells what it saw, and decides nothing.
+//! Driver interfaces. A driver carries out one order, reports the outcome, and makes no decisions.
 
 mod evacuator;
 mod guests;
@@ -20,14 +20,14 @@ use crate::secret::Secret;
 /// Implementations MUST open a new session per [`FenceDevice::open`], MUST answer `Unknown` for every timeout,
 /// MUST NOT retry a refused credential, MUST NOT panic on any answer, and MUST NOT outlive the deadline that they get.
 pub trait FenceDevice: Send + Sync + 'static {
-    /// One authenticated conversation with the device.
+    /// An authenticated session with the device.
     type Session: FenceSession;
 
     /// Opens a new session. Reads nothing and changes nothing.
     fn open(&self, deadline: Duration) -> impl Future<Output = Outcome<Self::Session>> + Send;
 }
 
-/// One authenticated conversation with a fencing device. Closing is best effort and never fails the order.
+/// An authenticated session with a fencing device. Closing is best effort and never fails the order.
 pub trait FenceSession: Send + 'static {
     /// Reads the identity of the machine behind the device; `None` when the device offers none.
     fn identity(&mut self, deadline: Duration) -> impl Future<Output = Outcome<Option<SystemUuid>>> + Send;
@@ -68,9 +68,9 @@ pub struct DeviceAccess {
 /// instance: an instance that already runs is `Observed(Running)`. One that may still vanish before it ever runs, such as
 /// the copy that a live migration brings, is `Unknown`.
 ///
-/// `start` and `stop` MUST answer `Refused` only after the hypervisor said that the instance does not run there, and that no
-/// earlier order to start it is under way there: another host may get it then. Whoever could not connect, log in, or was
-/// not allowed to order MUST answer `Unknown`.
+/// `start` and `stop` MUST answer `Refused` only after the hypervisor confirmed that the instance does not run there
+/// and that no earlier start is in flight, because another host may then get it. A failure to connect, authenticate or
+/// get authorized MUST be `Unknown`.
 pub trait Hypervisor: Send + Sync + 'static {
     /// Lists the instances that the hypervisor knows, with their definitions and tags, and what a live migration took away
     /// since the driver listed it.
@@ -115,7 +115,7 @@ pub struct Domain {
     pub details: GuestDetails,
 }
 
-/// What to start, and on whose word.
+/// An order to start an instance, with the decision that authorizes it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StartOrder {
     /// The instance.
@@ -124,15 +124,16 @@ pub struct StartOrder {
     pub definition: String,
     /// The decision that the order rests on.
     pub token: Token,
-    /// How long the decision is known to stand: a driver MUST NOT send the order later, however long it may wait for an answer.
+    /// How long the decision stays valid. A driver MUST NOT send the order later, though it may wait longer for the
+    /// answer.
     pub send_within: Duration,
     /// What to do with what the host has of it already.
     pub plan: StartPlan,
 }
 
-/// What one controller asks about one host, once.
+/// A controller's liveness check of one host.
 pub trait Probe: Send + Sync + 'static {
-    /// Looks once. `Observed(true)` is an answer from the host; silence is `Unknown`, never `Observed(false)`.
+    /// Probes once. `Observed(true)` is an answer from the host; silence is `Unknown`, never `Observed(false)`.
     fn look(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
 }
 

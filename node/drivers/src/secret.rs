@@ -1,7 +1,7 @@
 //! Secrets in memory, and sealed at rest with the cluster key.
 //!
-//! A sealed secret is bound to its purpose: the password of one host's BMC cannot be opened as another's, even by
-//! somebody who can move sealed bytes around. Chance is passed in, because a seed must repeat a simulated run.
+//! A sealed secret is bound to its purpose: one host's BMC password cannot be opened as another's, even by an attacker
+//! who can move sealed bytes around. Callers supply the randomness, so that a seed reproduces a simulated run.
 
 mod definition;
 
@@ -18,16 +18,16 @@ use zeroize::{Zeroize, ZeroizeOnDrop};
 /// Length of the cluster key.
 pub const KEY_BYTES: usize = 32;
 
-/// Length of the nonce that [`ClusterKey::seal`] takes. Drawn at random it never meets itself again.
+/// Length of the nonce that [`ClusterKey::seal`] takes. Random nonces of this length do not collide.
 pub const NONCE_BYTES: usize = 24;
 
 /// First byte of sealed secrets: XChaCha20-Poly1305, then the nonce, then ciphertext and tag.
 const FORMAT: u8 = 1;
 
-/// What an authority's key is sealed for. Whose it is, its certificate shows.
+/// Associated data of a sealed CA key. The certificate identifies the CA.
 const AUTHORITY_PURPOSE: &[u8] = b"quorumfence authority key";
 
-/// A password or key. Its Debug says nothing, its memory is overwritten when it goes, and it compares in constant time.
+/// A password or key. It is redacted in `Debug`, zeroed on drop, and compared in constant time.
 #[derive(Clone, Zeroize, ZeroizeOnDrop)]
 pub struct Secret(Vec<u8>);
 
@@ -97,7 +97,7 @@ pub enum Error {
     /// The bytes were not written by this version.
     #[error("the sealed secret's format is unknown; it was written by another version, or damaged")]
     Format,
-    /// The tag does not fit.
+    /// Authentication failed.
     #[error(
         "the sealed secret does not open: it belongs to another cluster key, host, address or part, or it was changed"
     )]

@@ -1,4 +1,4 @@
-//! The alerts that come with the product rest on what its processes tell.
+//! Alert rules: the shipped alerts use metrics that the processes export.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

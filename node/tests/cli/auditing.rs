@@ -1,4 +1,4 @@
-//! The audit trail as an operator keeps it: exported again and again, and found out when somebody changes it.
+//! Audit trail: repeated exports and tamper detection.
 
 use std::fs;
 
@@ -63,7 +63,7 @@ fn a_changed_trail_is_found_out_and_never_written_to() {
     assert_eq!(lab.run(&["audit", "export", "letter"]).code, 7);
     assert_eq!(fs::read_to_string(lab.path("letter")).expect("it is there"), "a letter");
 
-    // Another cluster's trail fits itself, and only the controllers know better.
+    // Another cluster's trail is self-consistent, so only the controllers can reject it.
     let (other, _) = Lab::with_one_controller();
     other.must(&["audit", "export", "trail.jsonl"]);
     fs::copy(other.path("trail.jsonl"), lab.path("other.jsonl")).expect("it can be copied");

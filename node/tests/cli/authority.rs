@@ -1,4 +1,4 @@
-//! The authority is replaced under a cluster that runs, and with a cluster that is restored as a new one.
+//! CA rotation, in a running cluster and in one that is restored as a new cluster.
 
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -49,11 +49,11 @@ fn is_up(lab: &Lab) {
 
 /// Brings up host1, which can be fenced, and returns its agent and its BMC.
 fn fenceable_host(lab: &mut Lab, known: &str) -> (u32, Bmc) {
-    // A busy machine is no dead host.
+    // A busy test machine must not look like a dead host.
     lab.must(&["settings", "set", "--suspect-after", "3s"]);
     join_agent(lab, known, "host1");
     write(&lab.path("uuid"), MACHINE);
-    // No controller condemns the boot that it runs in itself.
+    // A controller never votes to fence a host with its own boot id.
     write(&lab.path("boot"), "11111111-2222-3333-4444-555555555555");
     write(&lab.path("password"), "s3cret\n");
     let facts = "hypervisor = 'test:///default'\nsystem_uuid_file = 'uuid'\nboot_id_file = 'boot'\n";
@@ -123,7 +123,7 @@ fn the_authority_is_replaced_through_crashes_and_no_host_is_lost() {
     let refused = lab.run(&["authority", "retire", "--yes"]);
     assert!(refused.err.contains("stays: controller-3, agent host2, agent host3. "), "{refused:?}");
 
-    // The next quorum needs the controller that has heard of nothing.
+    // The next quorum needs the controller that missed the change.
     lab.kill(first);
     lab.start_controller("c3");
     lab.eventually(&["status"], |ran| ran.code == 0);

@@ -9,8 +9,8 @@ const EMULATION: &str = "mc_setbmc 0x20\n\
                          sel_enable 0x20 1000 0x0a\n\
                          mc_enable 0x20\n";
 
-/// Says on until there is a file `off` beside it, and takes every order. It carries out none until there is a file `obeys`, whose
-/// commands are what else goes off with the power.
+/// Reports on until a file `off` exists beside it, and accepts every order. It carries none out until a file `obeys`
+/// exists, whose commands run at power-off.
 const CHASSIS: &str = "#!/bin/sh\n\
                        cd \"$(dirname \"$0\")\" || exit 1\n\
                        case \"$*\" in\n\

@@ -1,4 +1,4 @@
-//! Certificates end, and nodes and people go on.
+//! Certificate expiry and renewal, for nodes and operators.
 
 use std::time::{Duration, SystemTime};
 
@@ -24,7 +24,7 @@ const LIFE: Duration = Duration::from_secs(30);
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Gives an agent that does not run a certificate that ended so long ago.
+/// Gives a stopped agent a certificate that expired this long ago.
 fn expire(lab: &Lab, host: &str, ago: Duration) -> Identity {
     let authority = ControllerDirectory::open(&lab.path("c1")).and_then(|directory| directory.authority());
     let directory = AgentDirectory::open(&lab.path(host)).expect("it has joined");
@@ -42,7 +42,7 @@ fn sign_briefly(lab: &Lab, config: &str) {
     write(&path, &format!("certificate_life_seconds = {}\n{text}", LIFE.as_secs()));
 }
 
-/// Lets an agent in, which does not run yet.
+/// Joins an agent without starting it.
 pub(crate) fn join_agent(lab: &Lab, known: &str, host: &str) -> Port {
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--controller", known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
@@ -77,7 +77,7 @@ fn nodes_renew_their_certificates_while_they_run_and_one_that_came_too_late_says
     eventually("the first certificates ended", || (SystemTime::now() > all_ended).then_some(()));
     host1.eventually("/readyz", |status, _| status == 200);
 
-    // Whoever connects anew is let in with the renewed certificate only.
+    // A new connection succeeds only with the renewed certificate.
     lab.kill(first);
     lab.start_controller("c1");
     lab.eventually(&["status"], |ran| ran.code == 0);
@@ -229,7 +229,7 @@ fn certificates_are_rotated_on_demand_and_used_operators_renew_theirs() {
     ]);
     let context = || std::fs::read_to_string(lab.path("bob.toml")).expect("a context");
     let before = context();
-    // Whoever goes on working renews on the way.
+    // An operator's commands renew the certificate as a side effect.
     lab.eventually(&["--context", "bob.toml", "status"], |ran| ran.code == 0 && context() != before);
 
     let founded = ends(&first_port);

@@ -1,4 +1,4 @@
-//! The doctor among several controllers, and what it keeps from being armed.
+//! `doctor` with several controllers, and the findings that block `arm`.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! A reader who asks too often.
+//! Rate limiting of a reader's requests.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ async fn a_flood_of_lists_is_refused_though_its_reader_hangs_up_between_them() {
         let tls = identity.client_tls(&Peer::Controller(ControllerId(1)));
         let channel = connect(&known, tls, Duration::from_secs(20)).await.expect("it listens");
         let list = async |_| ClusterClient::new(channel.clone()).host_list(pb::ReadRequest { local: true }).await;
-        // No more than its advance.
+        // No more than its burst allowance.
         refused = join_all((0..40).map(list)).await.into_iter().find_map(Result::err);
         if refused.is_some() {
             break;

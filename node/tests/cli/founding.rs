@@ -1,4 +1,4 @@
-//! Founding a cluster, and controllers that start or do not.
+//! Cluster creation and controller start-up.
 
 use std::fs::{Permissions, set_permissions};
 use std::os::unix::fs::PermissionsExt;

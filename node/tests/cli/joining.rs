@@ -1,4 +1,4 @@
-//! Who is let in, and who is not.
+//! Joining a cluster: tokens, and the joins that are refused.
 
 use std::time::Duration;
 
@@ -320,7 +320,7 @@ async fn a_join_that_is_sent_again_gets_its_first_answer_although_its_token_is_u
         joiner: Some(pb::Joiner { kind: Some(pb::joiner::Kind::Agent("host1".into())) }),
     };
     let first = send(&known, &token, request.clone()).await.expect("it is let in");
-    // Whoever creates a token sweeps out those that are used up.
+    // Creating a token removes the spent ones.
     lab.must(&["token", "create", "--role", "agent"]);
     let again = send(&known, &token, request.clone()).await.expect("it was let in");
     assert_eq!((again.peers, again.cluster), (first.peers, first.cluster));

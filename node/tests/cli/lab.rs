@@ -1,4 +1,4 @@
-//! Controllers as processes on loopback, in a directory of their own.
+//! Test harness: controllers as processes on loopback, in a temporary directory.
 
 #[path = "port.rs"]
 mod port;
@@ -22,7 +22,7 @@ const LOG_LINES: usize = 40;
 /// The program.
 pub(crate) const BINARY: &str = env!("CARGO_BIN_EXE_quorumfence");
 
-/// What a command wrote and how it ended.
+/// A command's output and exit code.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ran {
     pub(crate) code: i32,
@@ -82,7 +82,7 @@ impl Lab {
         address
     }
 
-    /// Lets a controller, from its next start on, stand still where a file in its folder `stalls` says so.
+    /// Enables failpoints from a controller's next start. Files in its `stalls` folder activate them.
     pub(crate) fn allow_stalls(&self, place: &str) {
         for folder in ["controller.d", "stalls"] {
             std::fs::create_dir_all(self.path(place).join(folder)).expect("a folder");
@@ -96,12 +96,12 @@ impl Lab {
         self.start(&["controller", "run", "--config", &config], data_dir)
     }
 
-    /// Starts a process that goes on, and returns its id.
+    /// Starts a background process, and returns its id.
     pub(crate) fn start(&mut self, arguments: &[&str], log: &str) -> u32 {
         self.start_with(arguments, log, &[])
     }
 
-    /// Starts a process that goes on, with more in its environment, and returns its id.
+    /// The same, with extra environment variables.
     pub(crate) fn start_with(&mut self, arguments: &[&str], log: &str, variables: &[(&str, &str)]) -> u32 {
         self.start_program(&self.program.clone(), arguments, log, variables)
     }
@@ -129,7 +129,7 @@ impl Lab {
         id
     }
 
-    /// Starts a process that goes on and prints into a file.
+    /// Starts a background process that prints into a file.
     pub(crate) fn start_printing(&mut self, arguments: &[&str], file: &str) {
         let out = std::fs::File::create(self.path(file)).expect("a file");
         let log = std::fs::File::create(self.path(&format!("{file}.log"))).expect("a log");
@@ -289,7 +289,7 @@ pub(crate) fn write(path: &Path, text: &str) {
     std::fs::write(path, text).expect("it can be written");
 }
 
-/// Returns a failed command's whole appearance.
+/// Returns the expected output of a failed command.
 pub(crate) fn failed(code: i32, err: &str) -> Ran {
     Ran { code, out: String::new(), err: err.into() }
 }

@@ -1,4 +1,4 @@
-//! What one peer may hold at once, and how much it may say in one message: the last that fits is served, and the next is not.
+//! Per-peer connection, stream and message size limits, tested at their boundaries.
 
 use std::sync::Arc;
 
@@ -39,7 +39,7 @@ const CHECK: &str = "/grpc.health.v1.Health/Check";
 /// Requests over one connection at once.
 const STREAMS_MAX: u32 = 256;
 
-/// A controller that runs, and somebody of each kind to call it.
+/// A running controller, and a caller of each role.
 struct Callers {
     lab: Lab,
     address: String,
@@ -85,7 +85,7 @@ async fn a_connection_beyond_a_members_limit_ends_its_oldest_and_nobody_elses() 
     }
 }
 
-/// One stream, which ends with its connection. The channel itself would dial again and tell nobody.
+/// A stream that ends with its connection. The channel itself would reconnect silently.
 struct Talk {
     questions: mpsc::Sender<ServerReflectionRequest>,
     answers: Streaming<ServerReflectionResponse>,
@@ -170,7 +170,7 @@ async fn a_message_one_byte_beyond_its_services_limit_is_refused() {
     callers.lab.must(&["status"]);
 }
 
-/// An empty message of any kind, with a field that nobody knows.
+/// An empty message of any type, padded with an unknown field.
 #[derive(Clone, PartialEq, Message)]
 struct Padded {
     #[prost(bytes = "vec", tag = "1000")]

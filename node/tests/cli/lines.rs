@@ -1,4 +1,4 @@
-//! An agent's line, spoken by hand to a real controller.
+//! Agent protocol: hand-written messages to a real controller.
 
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl Line {
         Self(Frames::new(open_line(identity, &controller, LIMIT).await.expect("it runs")))
     }
 
-    /// Trusts what a member trusts, and shows nothing.
+    /// Trusts the cluster's CA, and presents no certificate.
     async fn of_a_stranger(member: &Identity, address: &str) -> Self {
         let mut roots = rustls::RootCertStore::empty();
         roots
@@ -48,7 +48,7 @@ impl Line {
         Self(Frames::new(stream.expect("who joins has no certificate either")))
     }
 
-    /// Says something, and returns what comes back.
+    /// Sends a message and returns the reply.
     async fn say(&mut self, kind: agent_frame::Kind) -> String {
         if self.0.send(pb::AgentFrame { kind: Some(kind) }).await.is_err() {
             return ENDED.into();
@@ -152,7 +152,7 @@ async fn a_line_is_cut_ten_seconds_after_its_next_heartbeat_was_due() {
     assert!(began.elapsed() >= Duration::from_secs(11), "{:?}", began.elapsed());
 }
 
-/// What an agent says beyond its share waits in its connection, as everything does at a controller that is starved.
+/// Messages past an agent's rate limit queue in its connection, as all do at an overloaded controller.
 #[tokio::test]
 async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_before_it_could_call_again() {
     let (lab, address, agent) = lab_with_an_agent();
@@ -160,7 +160,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
     lab.must(&["host", "enrol", "host1", "--segment", "default"]);
     let mut bytes = Vec::new();
     let mut frames = Frames::new(&mut bytes);
-    // Ten seconds of attention are given in advance, and the second half takes ten more.
+    // The burst allowance covers ten seconds, and the second half takes ten more.
     for kind in [Some(beat(1))].into_iter().chain(vec![None; 4000]).chain([Some(beat(2))]) {
         frames.send(pb::AgentFrame { kind }).await.expect("there is room");
     }
@@ -173,7 +173,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
     assert!(!log.contains(vote) && log.contains("may only be waiting for this controller"), "{log}");
     assert!(log.contains("votes: host1 cannot tell (this controller is cut off)"), "{log}");
     // As an agent does that got no answer, twice. Its next call would wait too.
-    // Whether the controller says farewell or not, it has seen the end by then.
+    // The controller has seen the close by then, whether or not it closes cleanly.
     drop(line.0.close().await);
     let mut line = Line::open(&agent, &address).await;
     assert_eq!(line.say(beat(1)).await, "heard 1");

@@ -1,4 +1,4 @@
-//! What a program reads in a controller's log.
+//! Machine-readable controller logs.
 
 use serde_json::{Value, json};
 

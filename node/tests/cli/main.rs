@@ -1,4 +1,4 @@
-//! The command line from outside: the real binary, real controllers on loopback, exact words and exit codes.
+//! End-to-end CLI tests: the real binary, real controllers on loopback, exact output and exit codes.
 
 mod alerts;
 mod auditing;

@@ -1,4 +1,4 @@
-//! What the binary tells about itself: completions, manual pages, and the configuration that is in force.
+//! Shell completions, manual pages and display of the effective configuration.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

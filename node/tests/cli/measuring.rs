@@ -1,4 +1,4 @@
-//! How fast a cluster is.
+//! Benchmark commands.
 
 use super::lab::{Lab, failed};
 

@@ -1,4 +1,4 @@
-//! Controllers that come and go.
+//! Membership changes: adding, removing and replacing controllers.
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -185,7 +185,7 @@ fn a_dead_controller_is_taken_out() {
 #[test]
 fn a_controller_that_was_taken_out_stays_out() {
     let (mut lab, _, [second, third]) = three();
-    // One was away and believes that it votes; the other one heard everything but the end.
+    // One was down and still believes that it votes; the other received all but the last step.
     lab.kill(third);
     until_silent(&lab, 3);
     for id in ["3", "2"] {
@@ -279,7 +279,7 @@ fn the_list_tells_how_far_the_others_are() {
     assert_eq!(local["name"], "controller-2");
 }
 
-/// Replaces a controller, which must succeed, and returns what was told without the places in the log.
+/// Replaces a controller, which must succeed, and returns the output without log indexes.
 fn replace(lab: &Lab, old: &str, new: &str) -> Vec<String> {
     let told = lab.must(&["member", "replace", old, new, "--yes"]);
     told.lines().map(|line| line.split(" (log #").next().expect("a line has a beginning").to_string()).collect()

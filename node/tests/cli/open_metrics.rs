@@ -1,4 +1,4 @@
-//! A strict reader of OpenMetrics text, as much of it as is written here.
+//! Strict parser for the subset of OpenMetrics text that the product writes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! What operators do every day.
+//! Everyday operator commands.
 
 use serde_json::json;
 

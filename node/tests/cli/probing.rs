@@ -1,4 +1,4 @@
-//! The services that gRPC's own tools ask for, behind the same door as everything on that port.
+//! gRPC health and reflection services, which are authenticated like the rest of the port.
 
 use std::time::Duration;
 

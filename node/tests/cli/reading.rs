@@ -1,4 +1,4 @@
-//! What a linearizable read says of how far it has seen (S7).
+//! Linearizable reads: the applied index that they report (S7).
 
 use quorumfence_node_client::client::Client;
 use quorumfence_node_pki::operator::Context;
@@ -7,7 +7,7 @@ use quorumfence_proto::pb;
 use super::lab::{Lab, write};
 use super::service::PATIENCE;
 
-/// Another controller may have told of that entry already (found by the world of processes).
+/// Another controller may have reported that entry already.
 #[tokio::test]
 async fn a_status_counts_a_leaders_first_entry_before_consensus_hears_that_it_is_applied() {
     quorumfence_node_pki::install_crypto();

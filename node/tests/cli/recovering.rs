@@ -1,4 +1,4 @@
-//! A quorum that is lost for ever: the cluster goes on with the controller that is left.
+//! Recovery from permanent quorum loss, using the surviving controller.
 
 use serde_json::{Value, json};
 

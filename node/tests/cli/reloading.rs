@@ -1,4 +1,4 @@
-//! SIGHUP: what a node that runs takes of its configuration, and what it keeps.
+//! Configuration reload on SIGHUP: which keys take effect.
 
 use std::cell::Cell;
 use std::fs::{self, Permissions};

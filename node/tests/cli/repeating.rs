@@ -1,4 +1,4 @@
-//! Requests that come twice, of those verbs that are more or less than one command of the log.
+//! Idempotency of requests that do not map to exactly one log command.
 
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::dial::connect;

@@ -1,6 +1,6 @@
-//! Every method of every service, asked by everybody: each may call exactly what stands here.
+//! Authorization matrix: every role calls every method of every service.
 //!
-//! Agents name no host and people name no author: who it is about stands in the certificate, so nobody speaks for another.
+//! Requests name no host or author. The identity comes from the certificate, so a caller cannot act as another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -24,7 +24,7 @@ use super::lab::{Lab, failed};
 
 const LIMIT: Duration = Duration::from_secs(20);
 
-/// Who may call what. A method that stands nowhere fails the test.
+/// The roles that may call each method. An unlisted method fails the test.
 const MAY: [(&[&str], &[&str]); 6] = [
     (
         &["stranger", "controller", "agent", "operator", "reader"],

@@ -1,4 +1,4 @@
-//! What a person sees: one cluster on loopback, and the whole command line run against it, word by word.
+//! CLI snapshot tests: runs the whole command line against one cluster on loopback.
 //!
 //! `seen.txt` is script and expectation at once. `$` runs a command as an operator types it; `~` runs it until it prints the
 //! words after `~>`, and shows nothing; `##` is a heading. `QUORUMFENCE_BLESS=1` writes what the commands printed; reading the
@@ -73,7 +73,7 @@ fn a_person_sees_what_the_page_shows() {
     let join = ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
     write(&lab.path("uuid"), MACHINE);
-    // A controller condemns no host that has its own boot.
+    // A controller never votes to fence a host with its own boot id.
     write(&lab.path("boot"), "11111111-1111-1111-1111-111111111111");
     write(&lab.path("password"), "s3cret\n");
     write(&lab.path("hasty.toml"), "late_delivery = \"2s\"\n");
@@ -207,7 +207,7 @@ fn shown(ran: &Ran, names: &BTreeMap<&str, String>) -> String {
     text
 }
 
-/// Puts aside what differs from run to run, and the padding that goes with it.
+/// Masks the values that differ between runs, and their padding.
 fn plain(text: &str, names: &BTreeMap<&str, String>) -> String {
     let mut text = text.to_string();
     for (name, value) in names {

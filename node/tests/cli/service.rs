@@ -1,4 +1,4 @@
-//! A node under a service manager: what it says there, and what its units leave open.
+//! systemd integration: notifications, and hardening of the units.
 
 use std::fs::Permissions;
 use std::io::ErrorKind;
@@ -15,7 +15,7 @@ use super::watching::{eventually, join};
 /// Everything here takes far less, also on a busy machine.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Returns what is said until `wanted` is, without the times that systemd wants beside some of it.
+/// Returns the notifications up to `wanted`, without their timestamps.
 pub(crate) fn until(manager: &UnixDatagram, wanted: &str) -> Vec<String> {
     let mut said = Vec::new();
     while said.last().is_none_or(|last| last != wanted) {
@@ -85,7 +85,7 @@ fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothin
         let (_, stalled) = log.split_once("the laboratory holds this node at a stall point").unwrap_or_default();
         stalled.matches("the service manager may start it again").count()
     };
-    // A sign that was under way when the loop stopped comes before the first that is missed.
+    // A watchdog ping that was in flight when the loop stopped arrives before the first missed one.
     eventually("a sign is missed", || {
         let missed = signs_missed();
         while hear().is_ok() {}

@@ -1,4 +1,4 @@
-//! A stopped controller's files: read, damaged, read again, and written anew.
+//! Offline `store` commands, on intact and damaged controller files.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -93,7 +93,7 @@ fn entries_are_shown_in_operators_words() {
     assert_eq!(lab.must(&["store", "inspect", "--data-dir", "c1", "--entries", "100000.."]), none);
 }
 
-/// Copies the controller's directory and spoils one file of the copy.
+/// Copies the controller's directory and corrupts one file of the copy.
 fn spoilt(lab: &Lab, folder: &str, suffix: &str, spoil: impl Fn(&mut Vec<u8>)) -> (String, PathBuf) {
     let copy = format!("{}-copy", suffix.trim_start_matches('.'));
     let copied = Command::new("cp").arg("-a").arg(lab.path("c1")).arg(lab.path(&copy)).status().expect("cp runs");

@@ -1,4 +1,4 @@
-//! A person at a terminal: who types a name, waits, and watches.
+//! Terminal interaction: confirmation prompts, progress and watch mode.
 
 use std::io::Write;
 

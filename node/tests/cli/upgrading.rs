@@ -1,4 +1,4 @@
-//! A new release, installed on one controller after the other, while the cluster works.
+//! Rolling upgrade of the controllers under load.
 //!
 //! The older release here is `examples/older-release.rs`, which speaks cluster version 1 only and so shows what a lower
 //! version refuses. `released/live.rs` upgrades from the real 0.1.0.
@@ -117,7 +117,7 @@ fn host(lab: &mut Lab, known: &str, host: &str, machine: &str) -> (Bmc, u32) {
     let join = ["--controller", known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
     write(&lab.path(host).join("uuid"), machine);
-    // Controllers do not condemn the machine that they run on, and here that is one for all.
+    // Controllers never vote to fence their own machine, which all processes here share.
     write(&lab.path(host).join("boot"), machine);
     let path = lab.path(host).join("agent.toml");
     let config = std::fs::read_to_string(&path).expect("join wrote it");
@@ -167,7 +167,7 @@ fn a_release_is_installed_under_load_while_a_host_is_fenced() {
     assert_eq!(lab.run(&upgrade), failed(4, held));
     let dry_run = ["cluster", "upgrade", "--dry-run"];
     assert_eq!(lab.run(&dry_run), failed(4, held));
-    // Until the upgrade the way back is open.
+    // Rollback is possible until the cluster version is raised.
     install(&mut lab, &mut processes, 0, Release::Older);
     install(&mut lab, &mut processes, 0, Release::Newest);
     lab.stop(processes[2]);

@@ -1,4 +1,4 @@
-//! What monitoring reads of real controllers and agents.
+//! Metrics and health endpoints of real controllers and agents.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -10,7 +10,7 @@ use super::open_metrics;
 /// Everything here takes far less, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a controller tells. Alerts and dashboards of other people rest on these names.
+/// A controller's metrics. Users' alerts and dashboards depend on these names.
 pub(crate) const CONTROLLER: [&str; 50] = [
     "quorumfence_build_info",
     "quorumfence_laboratory",
@@ -64,7 +64,7 @@ pub(crate) const CONTROLLER: [&str; 50] = [
     "quorumfence_cloud_api_request_duration_seconds",
 ];
 
-/// What an agent tells.
+/// An agent's metrics.
 pub(crate) const AGENT: [&str; 8] = [
     "quorumfence_build_info",
     "quorumfence_certificate_expiry_timestamp_seconds",
@@ -91,7 +91,7 @@ pub(crate) fn watched(lab: &Lab, config: &str) -> Port {
 pub(crate) struct Port(pub(crate) String);
 
 impl Port {
-    /// Asks once; `None` while nobody answers.
+    /// Sends one request; `None` if the port does not answer.
     pub(crate) fn ask(&self, path: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.0).ok()?;
         stream.set_read_timeout(Some(PATIENCE)).expect("a time");
@@ -164,7 +164,7 @@ fn a_controller_is_ready_while_a_quorum_answers_and_lives_without_one() {
         port.eventually("/readyz?verbose", |status, body| (status, body) == (200, READY));
         assert_eq!(port.scrape().names, CONTROLLER);
     }
-    // Whoever leads tells of the others.
+    // The leader exports metrics about its followers.
     let leads = |body: &str| {
         let lag = body.lines().filter(|line| line.starts_with("quorumfence_raft_follower_lag_entries{"));
         let caught_up = lag.filter(|line| line.ends_with(" 0")).count() == 2;

@@ -1,4 +1,4 @@
-//! Runs the demo as a program would, and looks at its timeline. No time is asserted.
+//! Demo harness: runs the demo and checks its timeline. No duration is asserted.
 
 use std::collections::BTreeSet;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Tags as people write them, the limits of a host, and the `instance` commands.
+//! Hand-written guest tags, host limits and the `instance` commands.
 
 use serde_json::json;
 

@@ -1,4 +1,4 @@
-//! A guest never runs twice: the start guard, and what happens without it.
+//! Start guard: a guest never runs twice. Also covers hosts without the guard.
 
 use crate::site::{LIBVIRT_GUESTS, PROGRAM, Site, guest, has, until};
 

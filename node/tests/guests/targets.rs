@@ -1,4 +1,4 @@
-//! A guest goes to a host that can run it, and never onto another disk.
+//! Placement: a guest goes to a host that can run it, and never onto another disk.
 
 use crate::site::{Site, disk, guest, has};
 

@@ -1,4 +1,4 @@
-//! Segments and hosts: made, listed, changed and deleted, and the same for the command line.
+//! Segments and hosts: create, list, update and delete, checked against the CLI.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! A client that sees everything: status, headers and body.
+//! HTTP test client that exposes status, headers and body.
 
 use std::collections::BTreeMap;
 use std::io::{Read, Write};
@@ -12,7 +12,7 @@ use super::lab::{Lab, free_address, write};
 /// Everything here takes far less, also on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// What a request was answered.
+/// A response.
 #[derive(Debug)]
 pub(crate) struct Answer {
     pub(crate) status: u16,
@@ -37,19 +37,19 @@ impl Api {
         Self { address, headers: Vec::new() }
     }
 
-    /// Returns the API that somebody else opened.
+    /// Returns a client for an API that is already running.
     pub(crate) fn at(address: &str) -> Self {
         Self { address: address.into(), headers: Vec::new() }
     }
 
-    /// Returns the same API, asked with one header more.
+    /// Returns the same client with one more header.
     pub(crate) fn with(&self, name: &str, value: &str) -> Self {
         let mut api = self.clone();
         api.headers.push((name.into(), value.into()));
         api
     }
 
-    /// Asks once.
+    /// Sends one request.
     pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
         let mut stream = TcpStream::connect(&self.address).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a time");
@@ -160,7 +160,7 @@ pub(crate) fn join_host(lab: &Lab, known: &str, host: &str) {
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--controller", known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
-    // Controllers do not condemn the machine that they run on, and here that is one for all.
+    // Controllers never vote to fence their own machine, which all processes here share.
     let (config, boot) = (lab.path(&format!("{host}/agent.toml")), lab.path(&format!("{host}/boot")));
     write(&boot, &std::fs::read_to_string("/proc/sys/kernel/random/uuid").expect("a new one"));
     let text = std::fs::read_to_string(&config).expect("it was written");

@@ -124,7 +124,7 @@ fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
     office.script("sdk.py");
 }
 
-/// Every answer to whatever may be asked is one that the document has, and none is a failure of the server.
+/// Every response to a generated request matches the OpenAPI document, and none is a server error.
 #[test]
 fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     const CHECKS: &str =
@@ -145,7 +145,7 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     write(&file, &document.to_string());
     let (file, token) = (file.display().to_string(), format!("X-Auth-Token: {TOKEN}"));
     let url = office.endpoint.trim_end_matches("/v1");
-    // The same questions in each run: what fails here can be asked again. How fast they are thought of says nothing of the API.
+    // Each run generates the same requests, so failures reproduce. Generation speed says nothing about the API.
     let limits = ["--max-examples", "15", "--seed", "7", "--suppress-health-check", "too_slow", "--checks", CHECKS];
     let run = ["run", &file, "--url", url, "--header", &token, "--report-har-path", "asked.har"];
     let said = office.run("schemathesis", &[&run[..], &limits].concat());

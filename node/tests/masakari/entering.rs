@@ -1,4 +1,4 @@
-//! Tokens of Keystone at the door, where Keystone is what a real one cannot be made to be.
+//! Keystone token authentication, against a mock Keystone that can fail on demand.
 
 use std::fs::Permissions;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -31,7 +31,7 @@ enum Health {
     Alone,
 }
 
-/// What Keystone does, and what it was asked. A token is good where it begins with "admin", or is "reader" or "brief".
+/// The mock's state and request counts. A token is valid if it begins with "admin", or is "reader" or "brief".
 #[derive(Default)]
 struct Books {
     health: Health,

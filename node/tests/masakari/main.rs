@@ -1,4 +1,4 @@
-//! Masakari's API from outside: real controllers on loopback, asked as its clients and its monitors ask.
+//! End-to-end tests of the Masakari API, with real controllers on loopback.
 
 mod arranging;
 mod asking;

@@ -1,4 +1,4 @@
-//! Notifications: evidence, and never more.
+//! Notifications, which count only as evidence.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,4 @@
-//! What the API refuses, in Masakari's own form, and whom.
+//! Rejected requests and callers, in Masakari's error format.
 
 use std::collections::BTreeSet;
 use std::fs::Permissions;

@@ -17,7 +17,7 @@ use rustls::{ClientConfig, ClientConnection, ConfigBuilder, RootCertStore, Strea
 use super::asking::Api;
 use super::lab::{Lab, write};
 
-/// Writes a new certificate for this machine, the key as it should be, and returns who trusts nothing else.
+/// Writes a new server certificate and a private key file, and returns a client that trusts only that certificate.
 fn certify(lab: &Lab) -> Arc<ClientConfig> {
     certify_as(lab, "localhost")
 }
@@ -30,7 +30,7 @@ fn certify_as(lab: &Lab, name: &str) -> Arc<ClientConfig> {
     Arc::new(trusting(lab).with_no_client_auth())
 }
 
-/// Returns who trusts the certificate that was written last, and nothing else.
+/// Returns a client that trusts only the last certificate written.
 fn trusting(lab: &Lab) -> ConfigBuilder<ClientConfig, WantsClientCert> {
     let certificate = CertificateDer::from_pem_file(lab.path("api.pem")).expect("it was written");
     let mut roots = RootCertStore::empty();
@@ -71,7 +71,7 @@ impl Authority {
     }
 }
 
-/// Returns the first line and all of the answer to somebody who trusts what `client` trusts.
+/// Sends a request as `client`, and returns the status line and the whole response.
 fn ask(api: &Api, client: &Arc<ClientConfig>, path: &str) -> std::io::Result<(String, String)> {
     let name = ServerName::try_from("localhost").expect("a name");
     let connection = ClientConnection::new(Arc::clone(client), name).expect("a client");

@@ -1,4 +1,4 @@
-//! The cloud that the demo keeps for those who want to try a client.
+//! The demo's Masakari endpoint, for trying out clients.
 
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Stdio};
@@ -11,7 +11,7 @@ use super::asking::{Api, stopped, text};
 
 const ADDRESS: &str = "127.0.0.1:15868";
 
-/// A demo that is held, and ends with this.
+/// A running demo that is stopped on drop.
 struct Held(Child);
 
 impl Held {
@@ -50,7 +50,7 @@ fn a_demo_that_is_held_has_a_cloud_with_hosts_and_without_segments() {
     let hosts: Vec<String> = (1..=8).map(|number| api.host(&segment, &format!("compute{number:02}"))).collect();
     let listed = api.get(&format!("/v1/segments/{segment}/hosts")).body;
     assert_eq!(listed["hosts"].as_array().map(Vec::len), Some(hosts.len()), "{listed}");
-    // Until it is admitted nobody watches it. What was reported within three minutes is taken for the same report.
+    // A host is not monitored until it is admitted. Reports within three minutes count as duplicates.
     let hears = (0..60).step_by(3).any(|minute| {
         let sent = api.post("/v1/notifications", &stopped("compute01", minute));
         assert_eq!(sent.status, 202, "{sent:?}");

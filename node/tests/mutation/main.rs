@@ -1,7 +1,7 @@
-//! Texts of people and bytes of disks, changed by chance: each is understood or refused, and none ends the process.
+//! Mutation fuzzing of parsers: each input is accepted or rejected, and none causes a panic.
 //!
-//! What is changed lies in `corpus`, a folder for each reader, and in the frozen bytes of the log. A text that ever did harm is
-//! added there. The chance has a seed, so a failure is there again; `QUORUMFENCE_MUTANTS` asks for more than the usual number.
+//! Inputs come from `corpus`, one folder per parser, and from the log's frozen bytes. Add any input that causes a
+//! failure. Mutations are seeded, so failures reproduce; `QUORUMFENCE_MUTANTS` raises their number.
 
 mod mutant;
 
@@ -28,7 +28,7 @@ fn corpus(reader: &str) -> Vec<Vec<u8>> {
     paths.iter().map(|path| fs::read(path).expect("a file")).collect()
 }
 
-/// What is understood must be understood again from its own words.
+/// Accepted input must parse again after it is printed.
 fn configurations<T: Serialize + PartialEq + Debug>(reader: &str, load: fn(&Path) -> Result<T, config::Error>) {
     let place = tempfile::tempdir().expect("a directory");
     let file = place.path().join("node.toml");
@@ -82,7 +82,7 @@ fn definitions_are_understood_or_refused_and_sealed_ones_open_or_stay_shut() {
     }
 }
 
-/// A backup whose checksum is right and whose contents are anybody's.
+/// A backup with a valid checksum and arbitrary contents.
 #[test]
 fn forged_backups_are_understood_or_refused() {
     let frozen = |name: &str| {

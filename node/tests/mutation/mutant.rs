@@ -1,11 +1,11 @@
-//! Changes what somebody wrote, by a seed.
+//! Seeded input mutator.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
 /// Changed copies for each reader, unless the environment asks for more.
 const USUAL: usize = 3000;
 
-/// What readers often stumble over.
+/// Fragments that often break parsers.
 const WORDS: [&[u8]; 12] = [
     b"\"",
     b"'''",

@@ -1,4 +1,4 @@
-//! A real Nova and its Keystone on loopback, and the side door to the ground truth.
+//! Test cloud: a real Nova and Keystone on loopback, with a control endpoint that exposes the real state.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
@@ -74,7 +74,7 @@ impl Cloud {
         )
     }
 
-    /// Asks at the side door.
+    /// Calls the control endpoint.
     pub(crate) fn ask<T: DeserializeOwned>(&self, order: &str) -> T {
         let mut stream = TcpStream::connect(&self.nova).expect("it listens");
         stream.set_read_timeout(Some(PATIENCE)).expect("a time");

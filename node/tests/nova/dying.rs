@@ -1,4 +1,4 @@
-//! The controller dies at each step of an evacuation that Nova can see, and no server is asked for twice.
+//! Controller crashes at each step of an evacuation: no server is evacuated twice.
 //!
 //! A call that never reached Nova is made again when it cannot arrive any more, which is after five minutes. To see that too:
 //! `QUORUMFENCE_LATE_CALLS=1 ./deploy/cargo.sh test --workspace --test nova dying`.
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::site::Site;
 
-/// Requests that a leader needs to look at each of three servers three times; it would call after the first.
+/// Requests that a leader needs to poll three servers three times each; it would call after the first.
 const LOOKS: u32 = 18;
 
 /// Most of the wait for a call that may still arrive.

@@ -1,4 +1,4 @@
-//! Clients of the Masakari API log in at the cloud's Keystone, and find the API in its catalog.
+//! Keystone login and catalog discovery for clients of the Masakari API.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

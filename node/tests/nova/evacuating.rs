@@ -1,4 +1,4 @@
-//! A host fails: what becomes of the servers on it.
+//! Evacuation of a failed host's servers.
 
 use std::collections::BTreeSet;
 use std::time::SystemTime;
@@ -11,7 +11,7 @@ use super::site::{HOSTS, Site};
 /// Requests for a host, however many servers it has: taking its service down, the survey, and the first list of evacuations.
 const REQUESTS_PER_HOST: usize = 12;
 
-/// A look at the server, the call, and a list that tells how it ended.
+/// One read of the server, the call, and one list that shows the result.
 const REQUESTS_PER_SERVER: usize = 3;
 
 /// While evacuations take their time, they are listed so often.

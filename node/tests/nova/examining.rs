@@ -1,4 +1,4 @@
-//! What a login may do, and what would stay on a dead host, is found out before one dies.
+//! OpenStack diagnostics: the login's permissions, and the servers that would not be recovered.
 
 use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;

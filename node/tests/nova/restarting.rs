@@ -1,4 +1,4 @@
-//! A guest crashes on a host that lives.
+//! Restart of a guest that crashes on a healthy host.
 
 use quorumfence_drivers::calendar::instant;
 use quorumfence_raft::{Clock, SystemClock};
@@ -6,7 +6,7 @@ use quorumfence_raft::{Clock, SystemClock};
 use super::entering::openstack;
 use super::site::Site;
 
-/// Tells of a crash as masakari-instancemonitor does, and returns the notification.
+/// Reports a crash as masakari-instancemonitor does, and returns the notification.
 fn report(site: &Site, server: &str, generated: &str) -> Result<String, String> {
     let payload =
         format!(r#"{{"event": "LIFECYCLE", "instance_uuid": "{server}", "vir_domain_event": "STOPPED_FAILED"}}"#);

@@ -1,4 +1,4 @@
-//! Which servers move and where to, and what becomes of compute services.
+//! Selection of servers and targets, and management of compute services.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -51,7 +51,7 @@ impl Site {
             let token = lab.must(&["token", "create", "--role", "agent"]);
             let join = ["--controller", &known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
             lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
-            // Controllers do not condemn the machine that they run on, and here that is one for all.
+            // Controllers never vote to fence their own machine, which all processes here share.
             let (config, boot) = (lab.path(&format!("{host}/agent.toml")), lab.path(&format!("{host}/boot")));
             write(&boot, &new_boot());
             let text = std::fs::read_to_string(&config).expect("it was written");
@@ -143,7 +143,7 @@ impl Site {
         self.controller = self.lab.start_controller("c1");
     }
 
-    /// Waits until the recovery of the first host is finished, and checks at each look that no guest is on two hosts.
+    /// Waits until the first host's recovery is finished, and checks at each poll that no guest is on two hosts.
     pub(crate) fn recovered(&self) -> Guests {
         for _ in 0..PATIENCE.as_millis() / 500 {
             self.each_on_one_host();

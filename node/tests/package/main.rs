@@ -254,7 +254,7 @@ fn an_agent_is_heard_and_admitted_from_within_its_unit() {
     assert_eq!(unit, "NRestarts=0\nUser=quorumfence-agent\n");
 }
 
-/// As deploy/docs/operations.md has it.
+/// Follows the manual's instructions.
 #[test]
 fn a_controller_runs_and_is_recovered_with_a_cluster_key_that_systemd_decrypts() {
     let built = tempfile::tempdir().expect("a temporary directory");

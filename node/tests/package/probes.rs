@@ -1,4 +1,4 @@
-//! What the controller can see from within its unit: pings, health endpoints and its boot id.
+//! Probes from inside the controller's systemd sandbox: pings, health endpoints and its boot id.
 
 use crate::site::{HOST, Site};
 use crate::{Machine, package};

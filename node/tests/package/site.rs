@@ -44,7 +44,7 @@ impl Site {
         controller.must(&format!(
             "echo s3cret | quorumfence host enrol host1 --segment default --bmc 127.0.0.1 --user admin --password-file - --wait {probes}"
         ));
-        // A controller that hears no host at all takes itself for cut off, and fences nothing.
+        // A controller without heartbeats from any host assumes that it is isolated, and fences nothing.
         controller.must("echo '<node/>' >/empty.xml");
         controller.start_agent("host2", controller, CONTROLLER, "test:///empty.xml");
         controller.must("quorumfence host enrol host2 --segment default --wait");

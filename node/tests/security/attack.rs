@@ -1,4 +1,4 @@
-//! What hostile and broken clients do to a cluster's ports.
+//! Load generators that act as hostile or broken clients of the test cluster.
 
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -33,7 +33,7 @@ const AT_ONCE: usize = 32;
 /// More than any service takes but that of the controllers.
 const HUGE: usize = 5 << 20;
 
-/// An attack rages after so many blows: by then it holds more than a controller gives.
+/// Attempts after which an attack exceeds a controller's limits.
 const RAGES: u64 = 2000;
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,7 +41,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Time for one connection.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Where the enemy strikes, and what it has got hold of.
+/// The test cluster's addresses, and the credentials that the attacker holds.
 #[derive(Clone)]
 pub(crate) struct Target {
     pub(crate) controllers: Vec<(ControllerId, String)>,
@@ -57,19 +57,19 @@ pub(crate) enum Attack {
     HalfOpenHandshakes,
     /// Connections without a certificate that are alive and say nothing, from the address of the members.
     IdleStrangers,
-    /// Requests without a certificate: joins with wrong tokens, and what strangers may not ask.
+    /// Requests without a certificate: joins with wrong tokens, and methods that need authentication.
     StrangersRequests,
     /// Messages far beyond every limit, with and without a certificate.
     HugeMessages,
-    /// Messages of chance, with an operator's certificate.
+    /// Random messages, with an operator's certificate.
     Garbage,
     /// An operator's script that asks the quorum without end.
     OperatorsRequests,
-    /// An agent that never stops talking.
+    /// An agent that sends without pause.
     TalkativeAgent,
-    /// An agent whose frames are of chance, too long, or as long as may be and never finished.
+    /// An agent whose frames are random, too long, or of maximum length and never finished.
     GarbledLines,
-    /// Questions and silence at the port for monitoring.
+    /// Requests and idle connections on the monitoring port.
     Monitoring,
 }
 
@@ -97,7 +97,7 @@ impl Attack {
     }
 }
 
-/// An attack that goes on until it is lifted.
+/// An attack that runs until it is stopped.
 pub(crate) struct Siege {
     attack: Attack,
     blows: Arc<AtomicU64>,
@@ -272,7 +272,7 @@ impl Attacker {
         }
     }
 
-    /// A heartbeat, or one time in four a question for the quorum.
+    /// A heartbeat or, one time in four, a linearizable read.
     fn next_word(&self) -> pb::AgentFrame {
         let sequence = self.strikes();
         let kind = if sequence % 4 == 3 {

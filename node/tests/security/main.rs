@@ -1,4 +1,4 @@
-//! What strangers and thieves can do to a cluster of real processes.
+//! Security tests: unauthenticated peers and stolen credentials against a cluster of real processes.
 #![expect(clippy::print_stdout, reason = "figures for the one who runs it")]
 #![expect(clippy::disallowed_methods, reason = "processes live in real time")]
 

@@ -1,4 +1,4 @@
-//! Calls whose messages are any bytes.
+//! Raw gRPC calls with arbitrary bytes as messages.
 
 use prost::bytes::{Buf, BufMut};
 use tonic::client::Grpc;

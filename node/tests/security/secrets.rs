@@ -1,5 +1,4 @@
-//! Secrets that were planted in a cluster are looked for wherever they do not belong: in logs, the database, snapshots, a backup,
-//! arguments and environments, and in whatever the command line and the ports say.
+//! Secret leak scan: logs, database, snapshots, a backup, arguments, environments, CLI output and port responses.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -124,7 +123,7 @@ fn planted(town: &Town) -> Vec<Secret> {
     secrets
 }
 
-/// What people are told, errors included.
+/// Output that users see, errors included.
 fn said(town: &Town) -> Vec<Vec<u8>> {
     let token = town.tokens[0].trim();
     let used_up = ["agent", "join", "--token", token, "--controller", "127.0.0.1:1", "--host", "x", "--data-dir", "x"];

@@ -1,8 +1,6 @@
-//! Whoever reaches the ports of a cluster cannot stop it from fencing: each attack goes on while a host dies, and the host's
-//! instance runs elsewhere in little more time than in peace.
+//! Recovery under denial of service: a host dies during each attack, and its instance is recovered with little delay.
 //!
-//! The attacks and the cluster share one machine, so the attackers' threads are polite to its scheduler; their requests are
-//! not.
+//! The attacks and the cluster share one machine, so the attackers' threads run at low priority.
 //!
 //! With millions of requests: `QUORUMFENCE_BLOWS=1000000 ./deploy/cargo.sh test --workspace --test security siege -- --nocapture`.
 
@@ -11,7 +9,7 @@ use std::time::Duration;
 use super::attack::{Attack, Siege};
 use super::town::{Town, Words};
 
-/// How much longer than in peace a recovery may take. Most of it is for the machine that all share.
+/// Allowed extra recovery time under attack. Most of it covers contention on the shared machine.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
 #[test]

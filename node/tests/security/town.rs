@@ -18,13 +18,13 @@ use super::lab::{Lab, free_address, write};
 
 const CONTROLLERS: [&str; 3] = ["c1", "c2", "c3"];
 
-/// What a town's processes write when they are told to say everything that they know.
+/// The most verbose log filter.
 const EVERYTHING: &str = "debug,quorumfence_node=trace,quorumfence_raft=trace,quorumfence_drivers=trace,openraft=debug";
 
-/// Stands in the definition of every instance.
+/// Appears in every instance's definition.
 pub(crate) const CONSOLE_PASSWORD: &str = "c0nsole-passw0rd";
 
-/// How much processes say.
+/// Log verbosity of the processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Words {
     Usual,
@@ -40,7 +40,7 @@ pub(crate) struct Town {
     /// Those that can still be lost, and the last one that stays.
     hosts: VecDeque<Host>,
     pub(crate) monitoring: Vec<String>,
-    /// Every process that goes on.
+    /// Every background process.
     pub(crate) processes: Vec<u32>,
     /// Every join token that was created.
     pub(crate) tokens: Vec<String>,
@@ -69,7 +69,7 @@ impl Town {
         let checks = ["--check-interval", "250ms", "--minimum-healthy", "0"];
         lab.must(&[&["segment", "create", "town"][..], &checks].concat());
         write(&lab.path("password"), "s3cret");
-        // One more agent has a certificate and no host: it is the enemy's.
+        // One more agent has a certificate and no host, for the attacker.
         let token = lab.must(&["token", "create", "--role", "agent", "--uses", &(hosts + 1).to_string()]);
         let join = |lab: &Lab, host: &str| {
             let place = ["--host", host, "--data-dir", host, "--controller", &known];
@@ -145,7 +145,7 @@ impl Town {
         began.elapsed()
     }
 
-    /// Returns what an enemy knows: every address, a name of its own, and an operator's certificate.
+    /// Returns what the attacker has: every address, an agent identity and an operator's certificate.
     pub(crate) fn target(&self) -> Target {
         let context = Context::load(&self.lab.path("operator.toml")).expect("it was written");
         let mole = AgentDirectory::open(&self.lab.path("mole")).and_then(|place| place.identity());
@@ -159,7 +159,7 @@ impl Town {
         }
     }
 
-    /// Returns the last words of controllers that are gone.
+    /// Returns the last log lines of controllers that have exited.
     pub(crate) fn ended(&self) -> Vec<String> {
         let last = |name: &str| {
             let log = std::fs::read_to_string(self.lab.path(&format!("{name}.log"))).expect("a log");

@@ -1,7 +1,7 @@
-//! What every fencing driver must do, as functions that a driver's tests call. They panic where the driver does not.
+//! Conformance suite for fencing drivers. A driver's tests call these functions, which panic on a violation.
 //!
-//! They switch the machine of the [`Bench`] on and off: it must be a test bed. [`all`] needs the bench alone;
-//! [`all_in_bad_weather`] needs a network that can be spoilt.
+//! They switch the machine of the [`Bench`] on and off, so it must be a test machine. [`all_with_impairments`] also
+//! needs a network that can be impaired.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use crate::order::{FenceDevice, FenceSession};
 /// Time for an order on a healthy network.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Time for an order in bad weather, when most datagrams go twice.
+/// Time for an order on an impaired network, where most datagrams are sent twice.
 const PATIENCE_IN_BAD_WEATHER: Duration = Duration::from_secs(40);
 
 /// Time for an order that cannot succeed.
@@ -26,7 +26,7 @@ const SLACK: Duration = Duration::from_millis(500);
 /// More sessions than any device has slots for.
 const SESSIONS: usize = 100;
 
-/// A device, the machine behind it, and the truth about both.
+/// Test fixture: a device, its machine, and the real state of both.
 pub trait Bench: Send + Sync {
     /// The driver under test.
     type Device: FenceDevice;
@@ -40,7 +40,7 @@ pub trait Bench: Send + Sync {
     /// Returns the machine behind the device, as its firmware names it; `None` if the device names none.
     fn machine(&self) -> Option<SystemUuid>;
 
-    /// Switches the machine behind the device's back.
+    /// Switches the machine directly, bypassing the device.
     fn switch(&self, power: Power);
 
     /// Returns the machine's power, by looking at the machine.
@@ -53,12 +53,12 @@ pub trait Bench: Send + Sync {
     fn orders(&self) -> Vec<Order>;
 }
 
-/// A bench whose network can be spoilt.
+/// A bench whose network can be impaired.
 pub trait StormyBench: Bench {
     /// Changes what the network does to datagrams from then on.
     fn weather(&self, weather: Weather);
 
-    /// Returns how many times somebody tried to log in to the device, since the bench was set up.
+    /// Returns the number of login attempts since the bench was set up.
     fn logins(&self) -> usize;
 }
 
@@ -97,7 +97,7 @@ pub enum Weather {
     Shuffled,
 }
 
-/// Runs what needs no spoilt network.
+/// Runs the checks that need no network impairment.
 pub async fn all<B: Bench>(bench: &B) {
     readings_are_the_truth(bench).await;
     a_running_machine_is_switched_off_and_proven_off(bench).await;
@@ -190,7 +190,7 @@ pub async fn an_ended_permit_orders_nothing<B: Bench>(bench: &B) {
     assert_eq!(bench.truth(), Power::On);
 }
 
-/// A machine that stays on is not proven off, however politely the device answered.
+/// A machine that stays on is not proven off, even if the device accepted the order.
 pub async fn an_accepted_order_is_no_proof<B: Bench>(bench: &B) {
     bench.switch(Power::On);
     bench.obedience(Obedience::Ignores);
@@ -201,7 +201,7 @@ pub async fn an_accepted_order_is_no_proof<B: Bench>(bench: &B) {
     assert_eq!(bench.truth(), Power::On);
 }
 
-/// Evidence is what is read, and looking for it changes nothing.
+/// Collecting evidence only reads the device.
 pub async fn evidence_reads_and_orders_nothing<B: Bench>(bench: &B) {
     let before = bench.orders();
     for power in [Power::On, Power::Off] {
@@ -223,7 +223,7 @@ pub async fn closed_sessions_free_their_slots<B: Bench>(bench: &B) {
     assert_eq!(read(bench, PATIENCE).await, Outcome::Observed(Power::On));
 }
 
-/// A device that says nothing is neither off nor on, and nobody waits longer for it than was said.
+/// A silent device yields `Unknown` within the deadline.
 pub async fn silence_is_unknown_within_the_deadline<B: StormyBench>(bench: &B) {
     bench.switch(Power::Off);
     bench.weather(Weather::Silent);
@@ -236,7 +236,7 @@ pub async fn silence_is_unknown_within_the_deadline<B: StormyBench>(bench: &B) {
     assert!(took <= IMPATIENCE + SLACK, "took {took:?}");
 }
 
-/// One reading of Off is not two.
+/// A single reading of Off is no proof.
 pub async fn silence_after_the_first_reading_is_unknown<B: StormyBench>(bench: &B) {
     bench.switch(Power::On);
     let order = OffOrder { deadline: IMPATIENCE, ..order(bench) };
@@ -263,7 +263,7 @@ pub async fn a_wrong_password_is_tried_once<B: StormyBench>(bench: &B) {
     assert_eq!(bench.logins(), before + 1);
 }
 
-/// The machine was off, the answer was delayed, the machine is on: nobody may hear Off any more.
+/// A delayed Off answer must not be reported once the machine is on again.
 pub async fn a_late_answer_is_not_taken_for_a_fresh_one<B: StormyBench>(bench: &B) {
     let late = Duration::from_millis(900);
     bench.switch(Power::Off);
@@ -297,7 +297,7 @@ pub async fn bad_weather_changes_no_answer<B: StormyBench>(bench: &B, weather: W
     bench.weather(Weather::Clear);
     assert!(proof(outcome, &format!("a machine in {weather:?}")).ordered);
     assert_eq!(bench.truth(), Power::Off);
-    // A request whose answer was lost is sent again, and off may reach the machine twice. It never reaches it as more.
+    // A request whose answer was lost is resent, so the machine may get off twice, but never another order.
     let orders = &bench.orders()[before..];
     assert!(!orders.is_empty() && orders.iter().all(|order| *order == Order::Off), "{weather:?}: {orders:?}");
 }

@@ -1,4 +1,4 @@
-//! Which machine a device belongs to. The wrong host is the worst fault of a fencer.
+//! Machine identity check, which prevents fencing the wrong host.
 
 use quorumfence_machine::SystemUuid;
 
@@ -19,7 +19,7 @@ pub fn same_machine(reported: SystemUuid, expected: SystemUuid) -> bool {
     [expected.0, smbios_order(expected.0), ipmi_order(expected.0)].contains(&reported.0)
 }
 
-/// Returns an identity only if it is one: firmware that was never given a UUID reports all zeros or all ones.
+/// Filters out the all-zeros and all-ones UUIDs of firmware that was never given one.
 pub fn known(reported: SystemUuid) -> Option<SystemUuid> {
     let unset = reported.0.iter().all(|byte| *byte == 0x00) || reported.0.iter().all(|byte| *byte == 0xff);
     (!unset).then_some(reported)

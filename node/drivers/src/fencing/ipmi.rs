@@ -9,8 +9,8 @@
 //! that was on. Its `IpmiConnection` trait blocks a thread, so [`Session`] carries the same `Request` and `Response`
 //! over an asynchronous socket in its place.
 //!
-//! What this driver never does: speak IPMI 1.5 or cipher suite 0, go on with weaker algorithms than it asked for, try a
-//! refused password again, order anything but hard off and on, or take an answer for a question that it did not answer.
+//! This driver never uses IPMI 1.5 or cipher suite 0, accepts weaker algorithms than it proposed, retries a refused
+//! password, orders anything but hard off and on, or matches a response to the wrong request.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub struct Enrolment {
 }
 
 impl Bmc {
-    /// Takes a configured access, refusing what no BMC could accept.
+    /// Validates the access parameters against IPMI's limits.
     pub fn new(access: DeviceAccess) -> Result<Self, AccessError> {
         let suite = match access.suite {
             Some(number) => Some(Suite::from_number(number).ok_or(AccessError::Suite { number })?),
@@ -78,7 +78,7 @@ impl Bmc {
         Ok(Self { access, suite })
     }
 
-    /// Looks at a BMC for the first time: which cipher suite it speaks, whose power it switches, and what it is.
+    /// Discovers a BMC's cipher suite, the identity of its machine, and its model.
     pub async fn enrol(&self, deadline: Duration) -> Outcome<Enrolment> {
         let until = Instant::now() + deadline;
         let mut session = match self.log_in(until).await {
@@ -162,7 +162,7 @@ impl FenceSession for Session {
     }
 }
 
-/// Sorts an answer into the three that the rest of the product knows; the detail goes to the log, and holds no secret.
+/// Maps a result to an [`Outcome`] and logs the error, which holds no secret.
 fn told<T>(device: impl std::fmt::Display, answer: Result<T, Error>) -> Outcome<T> {
     match answer {
         Ok(seen) => Outcome::Observed(seen),

@@ -47,7 +47,7 @@ pub struct OffOrder {
 /// The machine that is meant, as its own firmware names it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Expected {
-    /// Nobody knows: there is nothing to compare with.
+    /// No identity is known, so there is nothing to compare.
     Unknown,
     /// The agent read it from SMBIOS; the device has never named one and need not.
     IfNamed(SystemUuid),
@@ -134,8 +134,8 @@ pub enum Moment {
 
 /// Makes sure that a host is off, and proves it.
 ///
-/// `permit` is asked right before each irreversible call, and MUST NOT wait after it has looked. `progress` hears each
-/// moment and its time since the start.
+/// `permit` is called right before each irreversible call, and MUST NOT wait after its check. `progress` receives each
+/// step and its time since the start.
 pub async fn ensure_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     device: &D,
     order: OffOrder,
@@ -200,7 +200,7 @@ pub struct Reading {
     pub power: Outcome<Power>,
 }
 
-/// Reads identity and power in one session, for people. Proves nothing and orders nothing.
+/// Reads identity and power in one session, for display. Proves nothing and orders nothing.
 pub async fn read_once<D: FenceDevice>(device: &D, order: OffOrder) -> Reading {
     let mut named = None;
     let power = match read_named(device, Run::start(order), &mut named).await {
@@ -298,7 +298,7 @@ async fn read_anew<D: FenceDevice>(device: &D, run: &Run) -> Result<(Power, Iden
 
 async fn open_checked<D: FenceDevice>(device: &D, run: &Run) -> Result<(D::Session, IdentityCheck), Stop> {
     if run.order.expected == Expected::Contradiction {
-        // Nothing that the device could say would help, and its silence must not turn a refusal into a doubt.
+        // No answer could change the result, and a silent device must not turn the refusal into `Unknown`.
         return Err(Stop::Refused(Refusal::WrongMachine));
     }
     let mut session = run.within(run.opening(), device.open(run.opening())).await?;
@@ -368,7 +368,7 @@ impl Run {
     }
 }
 
-/// Why a sequence ended without what it was for.
+/// Why a sequence ended early.
 enum Stop {
     Refused(Refusal),
     Unknown(Doubt),

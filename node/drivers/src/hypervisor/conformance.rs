@@ -1,4 +1,4 @@
-//! What every [`Hypervisor`] must do, as functions that a driver's tests call. They panic where the driver does not.
+//! Conformance suite for [`Hypervisor`] drivers. A driver's tests call these functions, which panic on a violation.
 //!
 //! They change the hypervisor that they are given: it must be a test bed.
 
@@ -34,7 +34,7 @@ pub async fn all<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     no_time_at_all_is_unknown(hypervisor, subject).await;
 }
 
-/// Stopping an instance that the hypervisor does not know is done already.
+/// Stopping an unknown instance succeeds.
 pub async fn stopping_what_is_not_there_is_stopped<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
     assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
@@ -51,7 +51,7 @@ pub async fn a_start_is_seen_in_the_inventory<H: Hypervisor>(hypervisor: &H, sub
     assert_eq!((domain.name, domain.memory_mib), (ordered.name, ordered.memory_mib));
 }
 
-/// Starting what runs is done already.
+/// Starting a running instance succeeds and changes nothing.
 pub async fn a_second_start_changes_nothing<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
     let before = find(hypervisor, subject).await;
@@ -104,7 +104,7 @@ pub async fn starts_and_stops_wake_the_agent<H: Hypervisor>(hypervisor: &H, subj
     woken(hypervisor, "a stop").await;
 }
 
-/// A deadline of nothing is a timeout, and the order is not carried out behind the caller's back.
+/// A zero deadline times out, and the order is not carried out later.
 pub async fn no_time_at_all_is_unknown<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     let outcome = hypervisor.start(order(subject), Duration::ZERO).await;
     assert!(matches!(outcome, Outcome::Unknown(_)), "{outcome:?}");
@@ -129,7 +129,7 @@ async fn find<H: Hypervisor>(hypervisor: &H, subject: &Subject) -> Option<Domain
     }
 }
 
-/// Drains what earlier steps may still wake, so that the next wake-up is the next step's.
+/// Drains the wake-ups of earlier steps.
 async fn quiet<H: Hypervisor>(hypervisor: &H) {
     while tokio::time::timeout(Duration::from_millis(300), hypervisor.changed()).await.is_ok() {}
 }

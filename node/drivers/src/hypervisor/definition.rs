@@ -1,7 +1,6 @@
-//! What a libvirt domain definition says: who it is, how much memory it needs, and whether it opted in.
+//! Parser for libvirt domain definitions: identity, memory and the opt-in tag.
 //!
-//! Pure: text in, facts out. Definitions come from operators and from other hosts, so every text must end in facts or in
-//! an [`Error`], never in a panic.
+//! Definitions come from operators and other hosts, so any bad input must yield an [`Error`], never a panic.
 
 use quorumfence_machine::InstanceId;
 use roxmltree::{Document, Node, ParsingOptions};
@@ -24,7 +23,7 @@ pub const DEFINITION_BYTES_MAX: usize = 1 << 20;
 /// Most XML nodes in one definition. The parser itself does not recurse.
 const NODES_MAX: u32 = 1_000_000;
 
-/// What a definition says.
+/// A parsed definition.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// The domain's UUID.
@@ -37,7 +36,7 @@ pub struct Definition {
     pub tag: Result<Tag, TagError>,
 }
 
-/// The operator's wish for one instance.
+/// The operator's recovery settings for one instance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Tag {
     /// Restart it elsewhere when its host is fenced. Off unless asked for.
@@ -73,13 +72,13 @@ pub enum Error {
     /// The UUID is not one.
     #[error("the definition's <uuid> '{text}' is not a UUID")]
     Uuid {
-        /// What stands there.
+        /// The invalid value.
         text: String,
     },
     /// The memory cannot be counted.
     #[error("the definition's <memory> '{text}' in '{unit}' is not an amount of memory")]
     Memory {
-        /// The number that stands there.
+        /// The amount as written.
         text: String,
         /// Its unit.
         unit: String,
@@ -92,13 +91,13 @@ pub enum TagError {
     /// `enabled` is neither true nor false.
     #[error("the tag's enabled=\"{text}\" is neither \"true\" nor \"false\"")]
     Enabled {
-        /// What stands there.
+        /// The invalid value.
         text: String,
     },
     /// `priority` is not a number in range.
     #[error("the tag's priority=\"{text}\" is not a number from 0 to {PRIORITY_MAX}")]
     Priority {
-        /// What stands there.
+        /// The invalid value.
         text: String,
     },
 }
@@ -135,14 +134,14 @@ pub(super) fn document_of_any_length(xml: &str) -> Result<Document<'_>, Error> {
     if root == "domain" { Ok(document) } else { Err(Error::NotADomain { root: root.into() }) }
 }
 
-/// Returns a definition with the passwords of its consoles blanked: what libvirt shows to those who may only look.
+/// Returns a definition with its console passwords blanked, as libvirt shows it to read-only clients.
 pub fn without_passwords(xml: &str) -> Result<String, Error> {
     let document = document(xml)?;
     let attributes = document.descendants().flat_map(|node| node.attributes());
     let passwords =
         attributes.filter(|attribute| attribute.name() == "passwd").map(|attribute| attribute.range_value());
     let mut shown = xml.to_string();
-    // From the end, so that the places before stay where they are.
+    // From the end, so that earlier offsets stay valid.
     for place in passwords.collect::<Vec<_>>().into_iter().rev() {
         shown.replace_range(place, "");
     }

@@ -1,4 +1,4 @@
-//! What ties an instance to its host, as its definition says: another host may not have it.
+//! Host dependencies: the resources in an instance's definition that another host may lack.
 //!
 //! Pure: text in, facts out.
 
@@ -8,10 +8,10 @@ use roxmltree::Node;
 
 use super::definition::{Error, document};
 
-/// Something of its host that an instance needs.
+/// A host resource that an instance needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Tie {
-    /// A TPM whose memory lies on the host: its keys are missing elsewhere.
+    /// A TPM whose state is stored on the host: its keys are missing elsewhere.
     Tpm,
     /// A device that is passed through.
     Device,
@@ -21,7 +21,7 @@ pub enum Tie {
     File(String),
 }
 
-/// Returns everything that ties an instance to its host.
+/// Returns all host dependencies of a definition.
 pub fn ties(xml: &str) -> Result<BTreeSet<Tie>, Error> {
     let document = document(xml)?;
     let devices = document.root_element().children().filter(|child| child.has_tag_name("devices"));

@@ -1,4 +1,4 @@
-//! libvirt on this host.
+//! Hypervisor driver for the local libvirt.
 //!
 //! ```text
 //!  agent ──order──▶ Libvirt::call ──▶ a thread of its own ──▶ Session (one connection) ──▶ libvirtd
@@ -6,10 +6,9 @@
 //!             └── changed() ◀──┴── events (lifecycle, metadata, devices, block jobs, connection closed)
 //! ```
 //!
-//! Every libvirt call blocks and none can be cancelled. Each order therefore runs on a thread of its own, of which there
-//! are at most [`CALLS_MAX`]; a hung one is given up with its connection and keeps its place until libvirt lets it go.
-//! A thread that was given up before its order reached libvirt never sends it, nor does one that waited for longer than the
-//! order stands: see [`Session::still_wanted`].
+//! Every libvirt call blocks and none can be cancelled, so each order runs on its own thread, at most [`CALLS_MAX`] at
+//! a time. A hung thread is abandoned with its connection and holds its slot until libvirt returns. A thread never
+//! sends an order that was abandoned or has expired: see [`Session::before_deadline`].
 //!
 //! Definitions come out of libvirt with their passwords (`VIR_DOMAIN_XML_SECURE`); nothing here logs one.
 
@@ -51,7 +50,7 @@ pub const CALLS_MAX: usize = 4;
 /// Most reasons of failures that are remembered. The agent reads each as soon as its call has returned.
 const FAILURES_MAX: usize = 1024;
 
-/// A requested start rests on a read of the log, which counts for so long.
+/// How long the log read that authorizes a requested start stays valid.
 const REQUEST_LIFE: Duration = Duration::from_secs(5);
 
 /// The hypervisor of a libvirt connection URI.
@@ -156,8 +155,8 @@ impl Libvirt {
         deadline: Duration,
         send_within: Duration,
     ) -> Outcome<InstanceState> {
-        // A start that was given up may still take effect in libvirt: until it came back nobody knows, and a second one
-        // that fails must not be taken for an answer.
+        // An abandoned start may still take effect. Until that call returns, the failure of a second start proves
+        // nothing.
         let Some(turn) = Turn::take(&self.starting, instance, plan.resumes) else {
             return Outcome::Unknown(Doubt::Busy);
         };
@@ -170,8 +169,8 @@ impl Libvirt {
         .await
     }
 
-    /// Runs `order` on a thread of its own and waits for it until the deadline. What changes the world is sent within
-    /// `send_within`, or not at all.
+    /// Runs `order` on its own thread and waits until the deadline. A change is sent within `send_within` or not at
+    /// all.
     async fn call<T: Send + 'static>(
         &self,
         call: Call,
@@ -234,7 +233,7 @@ impl Hypervisor for Libvirt {
             seen.autostarts.retain(|id| {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
-            // What left while the list was made has told so by now, or does soon, and is listed then.
+            // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
             self.memory.with_migrated(domains, &self.news.migrated())
         })
     }
@@ -321,7 +320,7 @@ impl GuestControl for Libvirt {
     }
 }
 
-/// One instance's start under way, from the order until libvirt came back, however late.
+/// Marks an instance's start as in flight until the libvirt call returns, however late.
 #[derive(Debug)]
 struct Turn {
     starting: Starts,
@@ -348,7 +347,7 @@ impl Drop for Turn {
 /// Why an order was not carried out.
 #[derive(Debug, thiserror::Error)]
 enum Failure {
-    /// libvirt, or the way to it, said so.
+    /// An error from libvirt or its transport.
     #[error("{}", .0.message())]
     Libvirt(#[from] virt::error::Error),
     /// The order cannot be carried out, and libvirt was asked: the instance does not run.

@@ -1,4 +1,4 @@
-//! What a domain definition needs of its host: files, devices, pools, networks, secrets and a CPU.
+//! Guest requirements: the files, devices, pools, networks, secrets and CPU that a definition needs on a host.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! OpenStack Nova, which moves its instances away from a fenced host itself.
+//! OpenStack Nova driver: has Nova evacuate the instances of a fenced host.
 //!
 //! Nova carries out every call to evacuate, also two for one instance, and then both fail. Nothing here calls twice:
 //! [`Evacuator::look`] reads back what became of a call whose answer was lost.
@@ -36,13 +36,13 @@ pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{Called, Evacuator, Leave, Sight};
 
-/// Rows that are asked for at once. Nova gives out fewer where it is set up so.
+/// Requested page size. Nova may be configured with a lower limit.
 const PAGE: usize = 1000;
 
-/// How the reasons begin that we give Nova for disabling a service.
+/// Prefix of the `disabled_reason` that we set on a service.
 const OUR_REASON: &str = "quorumfence: ";
 
-/// Pages of one list; more is a Nova that turns in a circle.
+/// Most pages of one list, in case pagination loops.
 const PAGES_MAX: usize = 100;
 
 /// One cloud's Nova.
@@ -51,14 +51,14 @@ pub struct Nova {
     departures: Departures,
 }
 
-/// A user of Keystone's.
+/// A Keystone user.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct User {
     /// Its name and its domain's, as `name@domain`.
     pub name: String,
     /// Whether it has the role `admin` where it logged in.
     pub is_admin: bool,
-    /// When its token ends, by Keystone's clock; `None` where that was not said in ISO 8601.
+    /// When its token expires, by Keystone's clock; `None` if that was not given in ISO 8601.
     pub expires: Option<WallMillis>,
 }
 
@@ -123,17 +123,17 @@ impl Evacuator for Nova {
 }
 
 impl Nova {
-    /// Returns the Nova of a cloud, which is described anew for each login. Logs in with the first order.
+    /// Returns a driver that reloads the cloud's configuration at each login. The first order logs in.
     pub fn new(source: Source) -> Self {
         Self { session: Session::new(source), departures: Departures::default() }
     }
 
-    /// Returns what Nova and its Keystone were asked so far.
+    /// Returns statistics of the requests to Nova and Keystone.
     pub fn traffic(&self) -> traffic::Traffic {
         self.session.meter.read()
     }
 
-    /// Returns who has a token of Keystone's; `None` where Keystone knows no such token.
+    /// Validates a Keystone token and returns its user; `None` for an unknown token.
     pub async fn whose(&self, token: &str, deadline: Duration) -> Outcome<Option<User>> {
         let found = match timeout(deadline, self.session.whose(token)).await {
             Ok(Ok(found)) => found,
@@ -160,7 +160,7 @@ impl Nova {
         self.session.change(to, None, &Evacuate { evacuate: target }, leave).await
     }
 
-    /// Nobody else's word is overwritten: a service that its operators disabled keeps their reason.
+    /// A service that operators have disabled keeps their reason.
     async fn try_take_down(&self, work: &SurveyWork, leave: &Leave) -> Result<(), Error> {
         let service = self.compute_host(&work.host).await?;
         let is_others = service.status == "disabled"
@@ -177,8 +177,8 @@ impl Nova {
     async fn try_survey(&self, work: &SurveyWork) -> Result<Vec<NovaInstance>, Error> {
         let service = self.compute_host(&work.host).await?;
         service.id.ok_or(Error::CellDown)?;
-        // Where Nova cannot ask a cell's database it leaves out what is there, and says nothing. So it is asked twice, and whether that
-        // cell answers before and after.
+        // Nova silently omits the servers of a cell whose database is unreachable. So list twice, and check the cell
+        // before and after.
         let mut servers = self.servers_on(&service.host).await?;
         let migrations = self.evacuations_from(&service.host).await?;
         let again = self.servers_on(&service.host).await?;
@@ -196,7 +196,7 @@ impl Nova {
             instances.push(self.with_its_past(NovaInstance { priority, ..instance }, server, &work.rules).await?);
         }
         for arriving in self.arriving(&service.host).await? {
-            // Nova has it on the host that it comes from, and says that it is here when that one gives up.
+            // Nova lists it on the source host, and assigns it to this one when the source gives up.
             let is_known = |server: &Server| server.id == arriving.id;
             let found =
                 instance(&arriving, &work.rules, None, std::iter::empty()).filter(|_| !servers.iter().any(is_known));
@@ -230,14 +230,14 @@ impl Nova {
         Ok(arriving)
     }
 
-    /// Returns an instance as its migrations show it, where it is broken.
+    /// Returns an instance's state, using its migration history if it is in ERROR.
     async fn with_its_past(
         &self,
         instance: NovaInstance,
         server: &Server,
         rules: &Rules,
     ) -> Result<NovaInstance, Error> {
-        // What is on a host whose name cannot be one of ours is never moved.
+        // A server on a host whose name is not a valid host id is never moved.
         let host = server.host.as_ref().and_then(|host| host.to_ascii_lowercase().parse::<HostId>().ok());
         let Some(host) = host.filter(|_| state(server) == NovaState::Broken) else {
             return Ok(instance);
@@ -248,7 +248,7 @@ impl Nova {
         Ok(if counts { NovaInstance { state, ..instance } } else { instance })
     }
 
-    /// Returns the compute service of a host. Nova keeps the letters' case of host names, and here there are none but small ones.
+    /// Returns the compute service of a host. Nova preserves the case of host names, whereas ours are lower case.
     async fn compute_host(&self, host: &HostId) -> Result<ComputeHost, Error> {
         let Services { services } = self.session.get("/os-services?binary=nova-compute").await?;
         let mut found: Vec<ComputeHost> =
@@ -291,7 +291,7 @@ impl Nova {
     }
 
     async fn try_look(&self, work: &EvacuateWork) -> Result<Sight, Error> {
-        // The migrations first: what ends between the two questions is then seen as under way, and looked at again.
+        // Read migrations first: one that ends between the two requests then appears in progress, and is polled again.
         let migrations = self.departures_of(work).await?;
         if let Some(sight) = plain(work, &migrations) {
             return Ok(sight);
@@ -308,7 +308,7 @@ impl Nova {
     }
 }
 
-/// Returns what came of an order, and says what it means for an operator.
+/// Maps the result of an order to an [`Outcome`], and logs a failure.
 fn told<T>(
     order: &'static str,
     host: &HostId,

@@ -20,7 +20,7 @@ impl LaboratoryBmc {
         Self { laboratory, host }
     }
 
-    /// Answers after the laboratory's pace, or not before the deadline when there is no answer.
+    /// Answers after the simulated latency, or waits out the deadline if there is no answer.
     async fn answer<T>(
         &self,
         deadline: Duration,

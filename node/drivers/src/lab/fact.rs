@@ -55,7 +55,7 @@ pub enum Happening {
     Corrupted {
         /// The instance.
         instance: InstanceId,
-        /// Who had it open, and who came then.
+        /// The host that had it open, and the second writer.
         writers: [HostId; 2],
     },
     /// Something was done to a defined guest.
@@ -119,7 +119,7 @@ pub enum Cause {
     Bmc,
     /// Somebody or something outside the product.
     Outside,
-    /// Its watchdog, which nobody fed.
+    /// Its watchdog expired.
     Watchdog,
 }
 

@@ -1,4 +1,4 @@
-//! How simulated parts behave, and misbehave.
+//! Fault modes of simulated BMCs and hypervisors.
 
 use std::time::Duration;
 
@@ -12,21 +12,21 @@ pub enum BmcMode {
     Silent,
     /// It accepts orders, says so, and does nothing.
     Ignores,
-    /// It refuses the account. Who is logged in stays so.
+    /// It refuses logins. Open sessions continue.
     RefusesLogin,
     /// It accepts an off order at once and obeys after this long, whatever happened meanwhile.
     Late(Duration),
-    /// It obeys, and every reading of the power tells what was true when the mode was set.
+    /// It obeys, but reports the power state from when the mode was set.
     Stale,
-    /// It has no session free. Who is logged in stays so.
+    /// It has no free session. Open sessions continue.
     Busy,
     /// It obeys, and this long after the power went it comes back by itself, in a new boot.
     PowersBackOn(Duration),
     /// It obeys an off order, and the answer to it is lost.
     LosesAnswer,
-    /// It starts anew where it is told to switch off: it forgets the order, says nothing for this long, and works then.
+    /// An off order makes it reboot: it drops the order, is silent for this long, and then works.
     Restarts(Duration),
-    /// It has too much to do: one request in four is answered with that.
+    /// It is overloaded, and answers one request in four with "busy".
     Falters,
 }
 
@@ -40,11 +40,11 @@ pub enum HypervisorMode {
     Fails,
     /// It answers nothing and does nothing.
     Hangs,
-    /// It starts and stops what it is told, and the answer is lost.
+    /// It obeys, but the answer is lost.
     LosesAnswer,
     /// A start or a stop takes effect this long after its order, whether or not somebody waits, unless the host's power went.
     Late(Duration),
-    /// It tries to start what it is told to, says after so long that it cannot, and lists it meanwhile. It stops at once.
+    /// A start fails after this long, and the instance is listed meanwhile. Stops take effect at once.
     RefusesLate(Duration),
     /// It obeys, and lists what was true when the mode was set; after a loss of power, nothing.
     Stale,

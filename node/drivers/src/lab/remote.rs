@@ -1,7 +1,7 @@
 //! A host's hypervisor over a Unix socket: how an agent in a process of its own reaches the laboratory.
 //!
-//! A connection carries one question and its answer, a line of JSON each. The one that watches carries a line for each
-//! change instead. Without a laboratory at the other end nothing is known: no answer is made up here.
+//! A connection carries one request and its response, a line of JSON each. A watch carries one line per change. If the
+//! laboratory is unreachable, the outcome is `Unknown`.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -19,13 +19,13 @@ use tokio::time::{sleep, timeout};
 use super::Laboratory;
 use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder, StartPlan};
 
-/// No question and no answer is longer: a definition has some kilobytes, and a host some dozens of instances.
+/// Longest request or response: a definition has a few kilobytes, and a host a few dozen instances.
 const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
-/// Questions about one host that are answered at once; an agent asks a few.
+/// Most concurrent requests for one host; an agent sends a few.
 const CONNECTIONS_MAX: usize = 64;
 
-/// Before a laboratory that went away is looked for again.
+/// Delay before reconnecting to the laboratory.
 const AGAIN: Duration = Duration::from_millis(100);
 
 /// The laboratory's hypervisor of one host, from outside the laboratory's process.
@@ -46,11 +46,11 @@ enum Question {
 }
 
 impl RemoteHypervisor {
-    /// Takes the place of the laboratory's socket.
+    /// Returns a client for the laboratory's socket.
     ///
     /// # Errors
     ///
-    /// Nobody listens there.
+    /// No process listens there.
     pub fn open(socket: &Path) -> io::Result<Self> {
         drop(std::os::unix::net::UnixStream::connect(socket)?);
         Ok(Self { socket: socket.into(), table: watch::Sender::default(), changes: Arc::default() })

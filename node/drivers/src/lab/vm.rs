@@ -17,7 +17,7 @@ use crate::order::{Domain, GuestControl, Hypervisor, Operation, StartOrder};
 pub struct LaboratoryHypervisor {
     laboratory: Laboratory,
     host: HostId,
-    /// The last change that was told, so that none between two calls of `changed` is missed.
+    /// The last reported change, so that none between two calls of `changed` is missed.
     told: Arc<AtomicU64>,
 }
 

@@ -13,7 +13,7 @@ use super::mode::{BmcMode, HypervisorMode};
 use super::storage::Storage;
 use crate::order::{Domain, StartPlan};
 
-/// How long a power cycle leaves a host dark: the least that IPMI 2.0 allows (section 28.3).
+/// How long a power cycle leaves a host off: the minimum of IPMI 2.0 (section 28.3).
 const CYCLE: Millis = Millis(1000);
 
 #[derive(Debug, Default)]
@@ -21,20 +21,20 @@ pub(super) struct World {
     now: Millis,
     hosts: BTreeMap<HostId, Machine>,
     storage: Storage,
-    /// What will happen, whether or not somebody still waits for it: by its moment, then in the order of the orders.
+    /// Scheduled events, by time and then by insertion. They run even if the caller has stopped waiting.
     due: BTreeMap<(Millis, u64), Due>,
     orders: u64,
     facts: Vec<Fact>,
     /// The number of facts.
     pub(super) news: watch::Sender<usize>,
-    /// The moment of what is due next.
+    /// The time of the next scheduled event.
     pub(super) next_due: watch::Sender<Option<Millis>>,
 }
 
-/// Something that will happen.
+/// A scheduled event.
 #[derive(Debug, PartialEq, Eq)]
 enum Due {
-    /// A BMC cuts the power. It does not look whether this is still what the sender wants.
+    /// A BMC cuts the power, even if the sender no longer wants that.
     Off(HostId),
     /// The power comes back by itself.
     On(HostId),
@@ -59,9 +59,9 @@ struct Machine {
     boot_time: Millis,
     is_booting: bool,
     bmc: BmcMode,
-    /// Until when it starts anew.
+    /// Until when the BMC is rebooting.
     bmc_away_until: Millis,
-    /// Requests that came while it faltered.
+    /// Requests received while overloaded.
     bmc_asked: u32,
     /// The power when the BMC's mode was set.
     power_then: Power,
@@ -71,7 +71,8 @@ struct Machine {
     running: BTreeMap<InstanceId, Domain>,
     /// Copies that live migrations are bringing here. They do not run, and are listed as moving.
     incoming: BTreeMap<InstanceId, Domain>,
-    /// What moves took away, until it is back. libvirt remembers it of a persistent domain, and tells it of the others.
+    /// Guests that migrated away and have not returned. libvirt stores this for persistent domains, and sends an event
+    /// for the others.
     departed: BTreeMap<InstanceId, Domain>,
     changes: watch::Sender<u64>,
     /// The guests whose start the guard has deferred in this boot.
@@ -160,7 +161,7 @@ impl World {
         self.hosts.get(host).map(|machine| machine.listed_then.clone()).unwrap_or_default()
     }
 
-    /// Returns the power as the host's BMC tells it.
+    /// Returns the power state that the host's BMC reports.
     pub(super) fn reading(&self, host: &HostId) -> Power {
         let Some(machine) = self.hosts.get(host) else { return Power::Off };
         match machine.bmc {
@@ -178,7 +179,7 @@ impl World {
         }
     }
 
-    /// Takes a request to a BMC that falters. Returns whether it has too much to do for this one.
+    /// Counts a request to an overloaded BMC, and returns whether it is rejected.
     pub(super) fn falters(&mut self, host: &HostId) -> bool {
         self.hosts.get_mut(host).is_some_and(|machine| {
             machine.bmc_asked += 1;
@@ -186,7 +187,7 @@ impl World {
         })
     }
 
-    /// Lets everything happen that was due by `now`, each at its moment.
+    /// Runs every event that is due by `now`, each at its own time.
     pub(super) fn advance(&mut self, now: Millis) {
         while let Some(next) = self.due.first_entry().filter(|next| next.key().0 <= now) {
             self.now = self.now.max(next.key().0);
@@ -311,7 +312,7 @@ impl World {
     pub(super) fn power_off(&mut self, host: &HostId, cause: Cause) {
         match cause {
             Cause::Bmc | Cause::Watchdog => {}
-            // Nothing comes back by itself once somebody pulled the plug.
+            // An external power cut cancels any automatic power-on.
             Cause::Outside => self.forget_return(host),
         }
         let Some(machine) = self.hosts.get_mut(host) else { return };
@@ -368,7 +369,7 @@ impl World {
         }
     }
 
-    /// Draws the consequences of an instance that runs on a host no more.
+    /// Cleans up after an instance has stopped on a host.
     fn end(&mut self, host: &HostId, instance: InstanceId) {
         self.drop_incoming(instance);
         self.storage.close(instance, host);
@@ -439,8 +440,8 @@ impl World {
         self.hosts.get(to).is_some_and(|machine| machine.incoming.contains_key(&instance))
     }
 
-    /// Returns what a host lists: what runs there, what is being started or moved there, and what moves took away. As libvirt
-    /// does, it lists what it starts like what comes: paused.
+    /// Returns a host's inventory: running, starting, incoming and migrated guests. As in libvirt, starting guests are
+    /// listed like incoming ones: paused.
     pub(super) fn listed(&self, host: &HostId) -> Vec<Domain> {
         let Some(machine) = self.hosts.get(host) else { return Vec::new() };
         let in_state = |state| move |domain: &Domain| Domain { state, ..domain.clone() };

@@ -1,4 +1,4 @@
-//! What is asked of whoever keeps the instances of a fenced host, and moves them itself.
+//! Cloud interfaces: evacuation, opt-in tags, compute services and restarts.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,11 +19,11 @@ use quorumfence_machine::{
 ///  heard      when the host's compute service spoke last                          any number of times
 /// ```
 ///
-/// Every method MUST return within its deadline. What needs a [`Leave`] MUST NOT be sent once that has ended, and MUST NOT be sent
-/// twice: every call is carried out, also two for one instance.
+/// Every method MUST return within its deadline. A request with a [`SendDeadline`] MUST NOT be sent after it, and MUST
+/// NOT be sent twice: the cloud carries out every call, even two for one instance.
 pub trait Evacuator: Send + Sync + 'static {
-    /// Has it take a host for down. The host MUST be proven dead, and whoever calls MUST have an intent in the log, which gives
-    /// `leave`.
+    /// Forces a host's compute service down. The host MUST be proven dead, and the caller MUST have an intent in the
+    /// log, which sets the send deadline.
     fn take_down(
         &self,
         work: &SurveyWork,
@@ -37,8 +37,8 @@ pub trait Evacuator: Send + Sync + 'static {
     /// Reads where an instance is. Changes nothing.
     fn look(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Sight>> + Send;
 
-    /// Has an instance moved. NOT idempotent: whoever calls MUST have an intent in the log, which gives `leave`, and have seen the
-    /// instance untouched since. It goes to the host `to`, or where the cloud likes.
+    /// Evacuates an instance to `to`, or to a host of the cloud's choice. NOT idempotent: the caller MUST have an
+    /// intent in the log, which sets the send deadline, and have seen the instance untouched since.
     fn evacuate(
         &self,
         work: &EvacuateWork,
@@ -47,19 +47,19 @@ pub trait Evacuator: Send + Sync + 'static {
         deadline: Duration,
     ) -> impl Future<Output = Called> + Send;
 
-    /// Reads what went wrong with an instance last, in the cloud's words. They are for people, and nothing is decided by them.
+    /// Reads the cloud's message about an instance's last fault. It is for display only.
     fn fault(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Option<String>>> + Send;
 
-    /// Returns when a host's compute service spoke last, in words that differ whenever the moment does.
+    /// Returns the time of a compute service's last heartbeat, as opaque text that changes with that time.
     fn heard(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
 }
 
-/// The same cloud, as far as owners say there which instances are to be moved.
+/// Reads the tags with which owners opt their instances in to evacuation.
 pub trait Consent: Send + Sync + 'static {
     /// Reads whether an instance's tags ask for its evacuation under these rules. Changes nothing.
     ///
-    /// It MUST return within the deadline, and MUST NOT say yes or no where the tag that decides could not be read. Nothing speaks
-    /// against one that was deleted or is elsewhere by now: a look tells that.
+    /// It MUST return within the deadline, and MUST NOT answer yes or no if the deciding tag could not be read. An
+    /// instance that was deleted or has moved counts as yes; the next poll detects that.
     fn takes_part(
         &self,
         work: &TagsWork,
@@ -68,12 +68,13 @@ pub trait Consent: Send + Sync + 'static {
     ) -> impl Future<Output = Outcome<bool>> + Send;
 }
 
-/// The same cloud, as far as it is told which living hosts take instances.
+/// Controls which live hosts the cloud schedules instances on.
 pub trait ComputeServices: Send + Sync + 'static {
-    /// Reads a compute service, changes what differs from its duty, and returns what it then is. Idempotent.
+    /// Brings a compute service to its desired state, and returns the result. Idempotent.
     ///
-    /// Whoever calls MUST have an intent in the log, which gives `leave`. It MUST NOT take a host for down, nor for up before what was
-    /// evacuated is removed there. It MUST return within the deadline, and `Unknown` if a change that it sent was not answered.
+    /// The caller MUST have an intent in the log, which sets the send deadline. It MUST NOT force a host down, nor mark
+    /// it up before the evacuated instances are removed there. It MUST return within the deadline, and `Unknown` if a
+    /// change that it sent was not answered.
     fn tend(
         &self,
         work: &ServiceWork,
@@ -82,17 +83,17 @@ pub trait ComputeServices: Send + Sync + 'static {
     ) -> impl Future<Output = Outcome<ServiceState>> + Send;
 }
 
-/// The same cloud, as far as it restarts what crashed on a living host. Every method MUST return within its deadline.
+/// Restarts instances that crashed on a live host. Every method MUST return within its deadline.
 pub trait Restarter: Send + Sync + 'static {
     /// Reads what an instance needs, and what was done to it since the restart's mark. Changes nothing.
     fn condition(&self, work: &RestartWork, deadline: Duration) -> impl Future<Output = Outcome<Condition>> + Send;
 
-    /// Asks for the restart's remedy. NOT idempotent: whoever calls MUST have seen the instance untouched, and have an intent in the
-    /// log, which gives `leave`.
+    /// Requests the restart's remedy. NOT idempotent: the caller MUST have seen the instance untouched, and have an
+    /// intent in the log, which sets the send deadline.
     fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> impl Future<Output = Called> + Send;
 }
 
-/// What is said of an instance that crashed. A mark names the last thing that was done to it.
+/// The status of a crashed instance. A mark identifies the last action on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
     /// It may have the remedy, and has not had it.
@@ -105,7 +106,7 @@ pub enum Condition {
     Ended(RestartEnding),
 }
 
-/// What is said of an instance that is to leave a host.
+/// The evacuation status of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Sight {
     /// Nothing was done for it since the host was fenced.
@@ -116,45 +117,45 @@ pub enum Sight {
     Ended(Ending),
 }
 
-/// What a call would do to the disks that an instance has on its host (rule 33).
+/// What an evacuation would do to an instance's local disks (rule 33 in deploy/docs/safety.md).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Disks {
     /// It has none, or is moved only with them.
     Kept,
-    /// They may begin anew, as its owner allows.
+    /// They may be recreated, which its owner allows.
     GivenUp,
-    /// They may begin anew, which its owner allowed when the host was listed and allows no more. It MUST NOT be moved.
+    /// They may be recreated, and its owner has withdrawn consent since the survey. It MUST NOT be moved.
     WantedBack,
 }
 
-/// What came of one call that must not be repeated.
+/// The outcome of a call that must not be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Called {
-    /// It was taken.
+    /// It was accepted.
     Taken,
-    /// The answer was no, and nothing was done.
+    /// It was rejected, and had no effect.
     Refused(Refusal),
-    /// It never got there, and will not.
+    /// It was not sent, and cannot arrive later.
     NotSent,
-    /// Nobody knows: it may have got there, or may yet.
+    /// It may have arrived, or may still arrive.
     Unknown,
 }
 
-/// Whether a request may be sent. It is asked once the connection stands, right before the first byte.
+/// Limits when a request may be sent. It is checked after connecting, right before the first byte.
 #[derive(Clone)]
 pub struct Leave {
     lasts: Arc<dyn Fn() -> bool + Send + Sync>,
-    /// The fence that the request rests on, where it does on one.
+    /// The fencing token that authorizes the request, if any.
     pub(crate) token: Option<Token>,
 }
 
 impl Leave {
-    /// Returns leave for as long as `lasts` says so.
+    /// Returns a deadline that expires when `lasts` returns false.
     pub fn new(lasts: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { lasts: Arc::new(lasts), token: None }
     }
 
-    /// Returns the same leave for a request that rests on this fence.
+    /// Returns the same deadline with a fencing token attached.
     pub(crate) fn under(&self, token: Token) -> Self {
         Self { token: Some(token), ..self.clone() }
     }

@@ -1,4 +1,4 @@
-//! What an agent asks of its hypervisor besides recovery: operators' requests, autostart and the start guard's table.
+//! Guest control interface: operators' requests, autostart and the start guard's table.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Definitions of instances, sealed: passwords of consoles stand in them, and whatever else people write there.
+//! Sealing of instance definitions, which can hold console passwords and other secrets.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
@@ -10,10 +10,10 @@ use sha2::Sha256;
 
 use super::{ClusterKey, Error, FORMAT, NONCE_BYTES, Secret};
 
-/// What a sealed definition begins with. No XML begins so: a definition that was kept in clear is told apart by it.
+/// Prefix of a sealed definition. No XML starts with it, so plaintext definitions can be recognised.
 const MARK: &str = "sealed:";
 
-/// What is sealed of a definition.
+/// The encoding of a definition before it is sealed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Form {
     /// Its text.
@@ -23,7 +23,7 @@ enum Form {
 }
 
 impl Form {
-    /// Returns the first byte of what is sealed so.
+    /// Returns the format byte.
     fn byte(self) -> u8 {
         match self {
             Self::Text => FORMAT,
@@ -47,16 +47,16 @@ impl Form {
 impl ClusterKey {
     /// Seals the definition of an instance, as text.
     ///
-    /// The same definition gives the same text at every controller, so that an agent's list which says what the log says is
-    /// no news. What is sealed tells no more than that and its length: whether two definitions of one instance are the same.
+    /// Sealing is deterministic across controllers, so an unchanged inventory matches the log. The result reveals only
+    /// the length, and whether two definitions of one instance are equal.
     pub fn seal_definition(&self, instance: InstanceId, definition: &str) -> String {
         self.seal_as(Form::Text, instance, definition.as_bytes())
     }
 
     /// The same, compressed first where that makes it shorter: what libvirt writes shrinks to less than half.
     ///
-    /// Not with a console's password in it: whoever may write a guest's title and sees how long that makes it could guess the password
-    /// letter by letter (as in CRIME, CVE-2012-4929).
+    /// A definition with a console password is not compressed: an attacker who can set the guest's title and see the
+    /// length could guess the password letter by letter (as in CRIME, CVE-2012-4929).
     pub fn compress_and_seal_definition(&self, instance: InstanceId, definition: &str) -> String {
         let compressed = Secret::new(lz4_flex::compress_prepend_size(definition.as_bytes()));
         if definition.contains("passwd=") || compressed.expose().len() >= definition.len() {
@@ -96,7 +96,7 @@ impl ClusterKey {
         })
     }
 
-    /// The nonce is made of what is sealed, so none serves for two messages, even where two releases compress differently.
+    /// The nonce is derived from the message, so it is never reused, even if two releases compress differently.
     fn seal_as(&self, form: Form, instance: InstanceId, message: &[u8]) -> String {
         let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(&self.0).expect("HMAC takes keys of any length");
         for part in [form.label().as_bytes(), b" nonce", &instance.0, message] {

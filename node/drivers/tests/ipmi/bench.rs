@@ -43,7 +43,7 @@ pub(crate) struct BmcBench {
     address: SocketAddr,
 }
 
-/// A bench behind a proxy that makes the weather.
+/// A bench behind a proxy that impairs the network.
 pub(crate) struct ProxiedBench {
     bench: BmcBench,
     proxy: Proxy,

@@ -1,4 +1,4 @@
-//! Which cipher suite is found at enrolment, and that it is not looked for again later.
+//! Cipher suite discovery: it happens at enrolment and never again.
 
 use std::time::Duration;
 

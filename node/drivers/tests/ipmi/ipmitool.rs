@@ -1,4 +1,4 @@
-//! A second opinion: what `ipmitool` reads and does, the driver sees alike, and the other way round.
+//! Cross-checks of the driver against `ipmitool`, in both directions.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! A BMC that is not there, and one that has no slot left.
+//! Unreachable BMCs and exhausted session slots.
 
 use std::time::Duration;
 

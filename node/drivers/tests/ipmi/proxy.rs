@@ -1,4 +1,4 @@
-//! A UDP proxy before a BMC: it counts what passes, and spoils what comes back as the weather says.
+//! UDP proxy in front of a BMC: counts requests and impairs responses.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,7 +16,7 @@ pub(crate) const RAKP_1: u8 = 0x12;
 pub(crate) const RAKP_3: u8 = 0x14;
 pub(crate) const SEALED: u8 = 0xc0;
 
-/// A session's answers come again, each right before the answer to the request that has its number again.
+/// Request numbers wrap after this many. A response is replayed just before the next one with its number.
 const REQUEST_NUMBERS: usize = 64;
 
 /// A proxy whose tasks end with it.
@@ -31,7 +31,7 @@ struct Sky {
     echo: bool,
     /// Datagrams towards the BMC, by payload type.
     requests: BTreeMap<u8, usize>,
-    /// Answers since the weather changed.
+    /// Responses since the impairment changed.
     answers: usize,
 }
 

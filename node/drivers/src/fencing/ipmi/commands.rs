@@ -1,4 +1,4 @@
-//! The commands that `ipmi-rs` lacks, in its terms.
+//! IPMI commands that `ipmi-rs` lacks, implemented with its traits.
 
 use ipmi_rs::connection::{CompletionErrorCode, IpmiCommand, Message, NetFn, NotEnoughData};
 use quorumfence_machine::{Power, SystemUuid};

@@ -1,4 +1,4 @@
-//! What can go wrong with a BMC, and which of it is a refusal and which a doubt.
+//! IPMI errors, and their classification as refused or unknown.
 
 use std::io;
 
@@ -14,7 +14,7 @@ pub enum AccessError {
         /// What was given.
         bytes: usize,
     },
-    /// Longer than IPMI carries. How long stays unsaid.
+    /// Longer than IPMI allows. The length is not disclosed.
     #[error("the password or the Kg is longer than the {} bytes that IPMI 2.0 has room for", super::KEY_BYTES_MAX)]
     KeyLength,
     /// Not one of the two suites that authenticate, protect and encrypt.
@@ -25,7 +25,7 @@ pub enum AccessError {
     },
 }
 
-/// Why a question to a BMC has no answer.
+/// Why a request to a BMC failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("no answer before the deadline")]
@@ -60,7 +60,7 @@ pub(super) enum Stage {
     Rakp4,
 }
 
-/// The two kinds of no.
+/// Whether an error is a definite refusal or leaves the outcome unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Verdict {
     Refused(Refusal),
@@ -68,7 +68,7 @@ pub(super) enum Verdict {
 }
 
 impl Error {
-    /// Returns whether to ask again may help, or must not be done.
+    /// Classifies the error, which decides whether a retry is allowed.
     pub(super) fn verdict(&self) -> Verdict {
         match self {
             Self::Timeout | Self::Over => Verdict::Unknown(Doubt::Timeout),
@@ -157,7 +157,7 @@ fn completion_verdict(code: u8) -> Verdict {
         0xc0 | 0xc4 | 0xce | 0xd0..=0xd2 => Verdict::Unknown(Doubt::Busy),
         0xc3 => Verdict::Unknown(Doubt::Timeout),
         0xd4 => Verdict::Refused(Refusal::Privilege),
-        // Not in the present state: among others, off for what went off a moment ago. Reading again tells.
+        // "Not supported in present state": for example, off for a machine that just went off. Another read settles it.
         0xd5 => Verdict::Unknown(Doubt::Ambiguous),
         0xcc => Verdict::Refused(Refusal::Unsupported),
         code if is_unknown_command(code) => Verdict::Refused(Refusal::Unsupported),

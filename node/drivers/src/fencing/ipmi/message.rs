@@ -37,7 +37,7 @@ pub(super) fn encode(request: &Request, question: Question) -> Vec<u8> {
     bytes
 }
 
-/// Returns the response to the question; `None` for anything else, whoever sent it.
+/// Parses the response to this request; `None` for any other message.
 pub(super) fn parse(bytes: &[u8], question: Question) -> Option<Response> {
     if bytes.len() < RESPONSE_BYTES_MIN || checksum(&bytes[..3]) != 0 || checksum(&bytes[3..]) != 0 {
         return None;
@@ -49,7 +49,7 @@ pub(super) fn parse(bytes: &[u8], question: Question) -> Option<Response> {
     Response::new(message, i64::from(question.sequence))
 }
 
-/// Two's complement of the sum: a stretch and its checksum sum up to zero.
+/// Two's complement of the sum, so the bytes and their checksum add up to zero.
 fn checksum(bytes: &[u8]) -> u8 {
     bytes.iter().fold(0u8, |sum, byte| sum.wrapping_sub(*byte))
 }

@@ -1,6 +1,6 @@
 //! RMCP+ packets (IPMI 2.0, section 13.6): plain ones of the handshake, sealed ones of a session, and the replay window.
 //!
-//! Pure functions of bytes. Whatever does not check out is `None`: it is not ours, and nobody learns why.
+//! Pure functions of bytes. A packet that fails any check yields `None`, without revealing which check.
 
 use aes::Aes128;
 use cbc::cipher::block_padding::NoPadding;
@@ -56,7 +56,7 @@ pub(super) fn parse_plain(bytes: &[u8], payload: Payload) -> Option<&[u8]> {
     expected.then(|| rest.get(..length)).flatten()
 }
 
-/// What seals one session's packets, both ways.
+/// Keys and ids that protect one session's packets in both directions.
 pub(super) struct Seal {
     pub(super) suite: Suite,
     /// K1 of RAKP: authenticates.

@@ -31,7 +31,7 @@ const KEY_CONSTANT_BYTES: usize = 20;
 /// Tag, status, two reserved bytes and our session come first in every answer but a refusal.
 const ANSWER_HEADER_BYTES: usize = 8;
 
-/// What one attempt drew by chance, and what the BMC named it.
+/// The cipher suite and random values of one handshake attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) suite: Suite,
@@ -43,7 +43,7 @@ pub(super) struct Attempt {
     pub(super) challenge: [u8; 16],
 }
 
-/// What RAKP 2 told, once its proof was checked.
+/// The BMC's parameters from a verified RAKP 2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Counterpart {
     /// The session as the BMC names it.
@@ -156,7 +156,7 @@ impl Attempt {
         body
     }
 
-    /// Returns the session's seal, if the BMC has the same session key.
+    /// Returns the session keys, if the BMC derived the same ones.
     pub(super) fn read_rakp4(
         &self,
         body: &[u8],

@@ -1,4 +1,4 @@
-//! One authenticated conversation with a BMC.
+//! Authenticated RMCP+ session with a BMC.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -15,23 +15,23 @@ use super::suite::Suite;
 use super::wire::Wire;
 use crate::order::DeviceAccess;
 
-/// How often a handshake is begun within one deadline: a lost or doubled datagram can spoil one. Each may take a slot.
+/// Most handshakes within one deadline: a lost or duplicated datagram can break one. Each may take a session slot.
 const HANDSHAKES_MAX: u32 = 4;
 
-/// First pause before a handshake's datagram is sent again, longer with each handshake. Patient, because a BMC that
-/// is asked twice draws two challenges, and old ones take most of a second to draw one.
+/// Initial resend interval of a handshake; it grows with each attempt. It is long because a BMC generates a new
+/// challenge for each duplicate, which takes old ones most of a second.
 const HANDSHAKE_RESEND: Duration = Duration::from_secs(1);
 
-/// First pause before a command is sent again. Shorter: a command that arrives twice is answered twice, and no harm.
+/// Initial resend interval of a command. It can be shorter because duplicates are harmless.
 const COMMAND_RESEND: Duration = Duration::from_millis(400);
 
-/// Longest wait for the answer to Close Session, which nobody needs.
+/// Longest wait for the response to Close Session, which is not needed.
 const CLOSE_MAX: Duration = Duration::from_millis(300);
 
 /// Six bits tell requests apart.
 const REQUEST_SEQUENCE_MASK: u8 = 0x3f;
 
-/// One authenticated conversation with a BMC. Dropped unclosed, it still asks the BMC to free its slot.
+/// An authenticated session with a BMC. Dropping it also asks the BMC to free its slot.
 #[derive(Debug)]
 pub struct Session {
     peer: SocketAddr,
@@ -143,7 +143,7 @@ impl Drop for Session {
     }
 }
 
-/// Agrees on keys. Begins again after a mishap, each time with half of the time that is left, the last time with all.
+/// Negotiates keys, retrying transient failures. Each attempt gets half of the remaining time, and the last all of it.
 async fn handshake(access: &DeviceAccess, suite: Suite, until: Instant) -> Result<(Wire, Seal), Error> {
     for number in 1..HANDSHAKES_MAX {
         let now = Instant::now();
@@ -206,7 +206,7 @@ impl<'a> Round<'a> {
         self.wire.ask(self.pause, self.until, || question.to_vec(), read).await
     }
 
-    /// Frees the slot of a half-open session at once, where the BMC takes the hint.
+    /// Frees the slot of a half-open session at once, on BMCs that support it.
     fn give_back(&self, theirs: u32) {
         let refusal = packet::plain(Payload::Rakp3, &self.attempt.rakp3_refusing(theirs));
         if let Err(error) = self.wire.tell(&refusal) {

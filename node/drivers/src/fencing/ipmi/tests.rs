@@ -1,4 +1,4 @@
-//! Packets, messages, the replay window, and what is told of each error.
+//! Tests of packets, messages, the replay window and error classification.
 
 use ipmi_rs::connection::{IpmiCommand, LogicalUnit, Message, Request, RequestTargetAddress};
 use proptest::prelude::*;

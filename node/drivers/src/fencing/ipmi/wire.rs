@@ -1,4 +1,4 @@
-//! Questions and answers over UDP: send, wait, send again, until the answer or the deadline comes.
+//! UDP transport: resends a request until its response arrives or the deadline passes.
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -9,13 +9,13 @@ use tokio::time::{Instant, timeout_at};
 
 use super::error::Error;
 
-/// Longer than any RMCP+ packet of ours; what is longer is cut, and then its code does not fit.
+/// Longer than any RMCP+ packet of ours. A longer datagram is truncated and fails authentication.
 const DATAGRAM_BYTES_MAX: usize = 1024;
 
-/// Longest pause between two sendings of one question.
+/// Longest resend interval.
 const RESEND_MAX: Duration = Duration::from_secs(4);
 
-/// A socket that hears one BMC and nobody else.
+/// A UDP socket connected to one BMC.
 #[derive(Debug)]
 pub(super) struct Wire {
     socket: UdpSocket,
@@ -32,8 +32,8 @@ impl Wire {
         Ok(Self { socket })
     }
 
-    /// Asks until `read` finds the answer. Each sending is written anew, because each carries a sequence number of its
-    /// own; the first pause is `resend_after`, and each further one is twice as long.
+    /// Resends until `read` accepts a response. Each datagram is encoded anew, since it has its own sequence number.
+    /// The interval starts at `resend_after` and doubles.
     pub(super) async fn ask<T>(
         &self,
         resend_after: Duration,

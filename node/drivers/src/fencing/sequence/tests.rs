@@ -1,4 +1,4 @@
-//! The sequence against a device that follows a script, in simulated time.
+//! Tests of the off sequence against a scripted device, in simulated time.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
@@ -103,7 +103,7 @@ fn order() -> OffOrder {
     OffOrder { expected: Expected::IfNamed(MACHINE), deadline, answer: deadline }
 }
 
-/// Runs the whole script, and returns the outcome and the moments.
+/// Runs the whole script, and returns the outcome and the reported steps.
 async fn run(script: &[Line], permit: bool) -> (Outcome<OffProof>, Vec<(Moment, Duration)>) {
     let device = Scripted::new(script);
     let mut moments = Vec::new();
@@ -238,7 +238,7 @@ async fn a_driver_that_overruns_is_held_to_the_deadline() {
     }
 }
 
-/// Runs the whole script with ten seconds for an answer; `permits` are the answers when leave is asked for.
+/// Runs the whole script with ten seconds for an answer; `permits` are the results of the permit checks.
 async fn run_with_silence(script: &[Line], permits: &[bool]) -> (Outcome<OffProof>, Vec<(Moment, u64)>) {
     let device = Scripted::new(script);
     let (mut moments, mut permits) = (Vec::new(), permits.iter().copied());

@@ -1,4 +1,4 @@
-//! The start guard's side inside libvirt: one call of the QEMU hook. It must not call libvirt, which waits for it.
+//! QEMU hook of the start guard. It must not call libvirt, which waits for it.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -74,7 +74,7 @@ impl<'a> Hook<'a> {
             Ok(GuardAnswer::Confirmed(ownership)) => Some(ownership),
             Ok(GuardAnswer::NoQuorum) | Err(_) => stored,
         };
-        // The log hears of a migration later than this host, or never while the agent is away.
+        // The log records a migration later than this host sees it, and not at all while the agent is down.
         if self.files.marker(Marker::Migrated, &self.uuid).exists()
             && let Some(known) = ownership.as_mut().filter(|known| known.location == Location::Here)
         {

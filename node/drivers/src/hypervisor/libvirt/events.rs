@@ -1,8 +1,8 @@
-//! libvirt's events, of which this driver wants two facts: that something changed, so that the inventory is read again, and
-//! which domains a live migration took away, which nothing says later of one that left no definition behind.
+//! libvirt event subscription. Signals that the inventory must be read again, and records outgoing live migrations, of
+//! which a transient domain leaves no other trace.
 //!
-//! It needs unsafe code: `virt` does not wrap event registration. A callback runs on the event loop's
-//! thread, touches nothing but [`News`], whose lock is only ever held for a moment, and so can neither block nor panic.
+//! It needs unsafe code: `virt` does not wrap event registration. A callback runs on the event loop's thread and
+//! touches only [`EventState`], whose lock is held briefly, so it can neither block nor panic.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ffi::{c_char, c_int, c_uchar, c_void};
@@ -16,10 +16,10 @@ use virt::connect::Connect;
 use virt::error::Error;
 use virt::sys;
 
-/// Most domains that are remembered as migrated, the last ones: of those before it was told long ago.
+/// Most migrated domains to remember. Older ones have long been reported.
 const MIGRATED_MAX: usize = 1024;
 
-/// What libvirt's events told.
+/// State that the event callbacks update.
 #[derive(Debug, Default)]
 pub(super) struct News {
     /// Something changed.
@@ -107,7 +107,7 @@ pub(super) struct Watched {
 }
 
 impl Watched {
-    /// Tells `news` of every lifecycle event, and wakes it at every change of metadata, devices or block jobs, and when the connection ends.
+    /// Subscribes to lifecycle, metadata, device, block job and connection close events.
     pub(super) fn register(connect: Connect, news: &Arc<News>) -> Result<Self, Error> {
         let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new() };
         watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), news)?;
@@ -247,7 +247,7 @@ unsafe extern "C" fn on_lifecycle(
 ) -> c_int {
     let mut uuid = InstanceId([0; 16]);
     // SAFETY: libvirt passes a domain that lives as long as the call, and writes VIR_UUID_BUFLEN bytes, which are 16. It
-    // reads them from the domain and asks nobody.
+    // reads them from the local handle, without a remote call.
     let is_known = unsafe { sys::virDomainGetUUID(domain, uuid.0.as_mut_ptr().cast::<c_uchar>()) } == 0;
     // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
     let news = unsafe { news(opaque) };

@@ -1,4 +1,4 @@
-//! What was listed before, to say of what is listed no more that a live migration took it away.
+//! Inventory cache: keeps vanished domains so that they can be reported as migrated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -7,7 +7,7 @@ use quorumfence_machine::{InstanceId, InstanceState};
 
 use crate::order::Domain;
 
-/// So many lists are waited for libvirt to tell why a domain is gone: its list may be ahead of its events.
+/// Number of inventories to wait for the event that explains a vanished domain: libvirt's list may be ahead of it.
 const LISTS_MAX: u32 = 8;
 
 /// The last inventory, and what vanished from it lately.
@@ -18,7 +18,7 @@ pub(super) struct Memory(Mutex<BTreeMap<InstanceId, Last>>);
 #[derive(Debug, Clone)]
 struct Last {
     domain: Domain,
-    /// Lists since.
+    /// Inventories taken since then.
     lists: u32,
 }
 

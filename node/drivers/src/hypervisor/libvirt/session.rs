@@ -1,4 +1,4 @@
-//! One connection to libvirt, and the place where the current one is kept.
+//! libvirt connection management and error classification.
 
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread;
@@ -11,16 +11,16 @@ use virt::error::{ErrorDomain, ErrorDomainEnum, ErrorNumber, ErrorNumberEnum};
 use super::Failure;
 use super::events::{self, News, Watched};
 
-/// libvirt is asked for a sign of life after so many silent seconds.
+/// Idle seconds before a keepalive probe.
 const KEEPALIVE_SECONDS: i32 = 5;
 
-/// So many unanswered signs close the connection: a hung call ends by itself after about 20 s.
+/// Unanswered probes that close the connection, so a hung call ends after about 20 s.
 const KEEPALIVE_COUNT: u32 = 3;
 
-/// What a call is for, which decides what its failure may be taken for.
+/// The kind of a call, which decides how its failure is classified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Call {
-    /// It reads. A refusal tells people why nothing was seen, and nothing is built on it.
+    /// A read. Its refusal is only shown to operators; no decision depends on it.
     Read,
     /// It starts or stops an instance. A refusal would say that the instance does not run here.
     Change,
@@ -29,15 +29,15 @@ pub(super) enum Call {
 /// What a libvirt error is about.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
-    /// libvirt did not accept the one who asks.
+    /// Authentication failed.
     Login,
-    /// libvirt does not let the one who asks do this.
+    /// The caller is not authorized.
     Permission,
-    /// libvirt did not get to it in time.
+    /// libvirt timed out.
     Late,
-    /// There is no way to libvirt, or it broke.
+    /// The connection failed or broke.
     Connection,
-    /// libvirt took the call up, and this is its answer.
+    /// libvirt processed the call and returned an error.
     Answer,
 }
 
@@ -67,10 +67,10 @@ impl Session {
         self.connection.cpus.get_or_init(|| super::host::cpus(self.connect()).unwrap_or_default()).clone()
     }
 
-    /// Returns the connection for a call that changes the world, unless the order was given up already.
+    /// Returns the connection for a mutating call, unless the order's send deadline has passed.
     ///
-    /// A thread can wait for its turn or hang while it connects, long before it sends anything. Its caller has said `Unknown` by
-    /// then, or the instance is elsewhere: what was not sent yet must not be sent.
+    /// A thread can queue, or hang while connecting, long before it sends anything. By then its caller may have
+    /// reported `Unknown`, or the instance may be elsewhere, so the order must not be sent.
     pub(super) fn still_wanted(&self) -> Result<&Connect, Failure> {
         if Instant::now() < self.send_until { Ok(self.connect()) } else { Err(Failure::Late) }
     }
@@ -124,8 +124,7 @@ impl Link {
 
     /// Gives the current connection up; the next order opens another.
     ///
-    /// Closing a connection is a call of its own and can hang, so it happens on a thread that nobody waits for. It ends
-    /// at the latest when the keepalive does.
+    /// Closing a connection can hang too, so it runs on a detached thread, which ends with the keepalive at the latest.
     pub(super) fn discard(&self) {
         let Some(connection) = self.lock().take() else { return };
         if let Err(error) = thread::Builder::new().name("libvirt-close".into()).spawn(move || drop(connection)) {
@@ -178,8 +177,7 @@ impl Fault {
         } else if is(&[ErrorNumber::OperationTimeout]) {
             Self::Late
         } else if is(&[ErrorNumber::NoConnect, ErrorNumber::InvalidConn, ErrorNumber::Rpc])
-            // A failed system call is about the way to libvirt only if the transport made it: elsewhere it is a disk that
-            // is not there.
+            // A failed system call is a connection fault only in the transport. Elsewhere it means a missing disk.
             || is_from(&[ErrorDomain::Rpc, ErrorDomain::Remote])
         {
             Self::Connection
@@ -191,9 +189,9 @@ impl Fault {
 
 /// Returns what a failed call means.
 ///
-/// Who is not let in or not allowed knows nothing of the instance, and an earlier order whose answer was lost may have
-/// taken effect. A call that changes something is therefore never refused here: only [`super::start::Start::run`] refuses,
-/// after it saw that the instance is not there.
+/// A rejected login or permission says nothing about the instance, and an earlier order whose answer was lost may have
+/// taken effect. So a mutating call is never refused here: only [`super::start::Start::run`] refuses, after it has seen
+/// that the instance is absent.
 fn outcome<T>(call: Call, fault: Fault) -> Outcome<T> {
     match (call, fault) {
         (Call::Read, Fault::Login) => Outcome::Refused(Refusal::Credentials),

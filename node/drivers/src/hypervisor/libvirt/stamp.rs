@@ -5,7 +5,7 @@
 
 use std::time::{Duration, SystemTime};
 
-/// How often the directories are looked at. A host that dies sooner after a snapshot leaves the definition from before it.
+/// Poll interval. A host that dies sooner than this after a snapshot leaves the definition from before it.
 pub(super) const POLL: Duration = Duration::from_millis(100);
 
 const DIRECTORIES: [&str; 4] =

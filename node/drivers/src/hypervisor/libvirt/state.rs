@@ -19,7 +19,7 @@ pub(super) fn find(connect: &Connect, instance: InstanceId) -> Result<Option<Gue
     }
 }
 
-/// Tells whether the domain has a process. One that ended meanwhile and left nothing does not.
+/// Returns whether the domain has a process; false if it has vanished meanwhile.
 pub(super) fn runs(guest: &Guest) -> Result<bool, Failure> {
     match guest.is_active() {
         Ok(active) => Ok(active),
@@ -28,12 +28,12 @@ pub(super) fn runs(guest: &Guest) -> Result<bool, Failure> {
     }
 }
 
-/// How an instance is there, for an order to start it.
+/// The state of an instance's process, as a start order sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
     /// It has no process.
     Absent,
-    /// It has a process that may end by itself before the instance ever runs: somebody has to look again.
+    /// It has a process that may exit before the instance ever runs, so it must be checked again.
     Unsettled,
     /// It runs, or is paused with its memory in place.
     Settled,
@@ -51,7 +51,7 @@ pub(super) fn presence(guest: &Guest) -> Result<Presence, Failure> {
 }
 
 impl Presence {
-    /// Sorts the state of a domain that has a process.
+    /// Classifies the state of a domain that has a process.
     ///
     /// A copy that a live migration brings is paused, or runs on memory that is still elsewhere, until its source lets
     /// go; when the source was fenced first, it vanishes. libvirt does not say on which side of a migration a domain is,

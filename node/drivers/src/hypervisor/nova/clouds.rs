@@ -1,4 +1,4 @@
-//! `clouds.yaml`, as every client of OpenStack reads it.
+//! Parser for OpenStack's `clouds.yaml`.
 
 use std::io;
 use std::path::PathBuf;
@@ -14,19 +14,19 @@ use crate::secret::Secret;
 pub struct Cloud {
     /// Keystone's URL, with its version.
     pub auth_url: String,
-    /// Who logs in.
+    /// The Keystone credentials.
     pub login: Login,
-    /// The region; `None` where there is one.
+    /// The region; `None` if there is only one.
     pub region: Option<String>,
     /// Which of Nova's endpoints is used; `None` prefers the internal one.
     pub interface: Option<String>,
     /// Nova's URL, where it is not the catalog's.
     pub compute: Option<String>,
-    /// The authorities that signed the certificates of OpenStack; `None` for those of the system.
+    /// The CA file for OpenStack's endpoints; `None` for the system's bundle.
     pub authorities: Option<PathBuf>,
 }
 
-/// Who logs in to Keystone.
+/// Keystone credentials.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Login {
     /// An application credential. It has its project.
@@ -56,7 +56,7 @@ pub enum Named {
     Name {
         /// The name.
         name: String,
-        /// Its domain's id, where it is said.
+        /// Its domain's id, if given.
         domain_id: Option<String>,
         /// Its domain's name.
         domain: String,
@@ -74,10 +74,10 @@ pub enum Error {
     Unknown {
         /// The name.
         cloud: String,
-        /// What there is.
+        /// The clouds in the file.
         known: Vec<String>,
     },
-    /// Something is not said.
+    /// A required key is missing.
     #[error("cloud '{cloud}' has no {key}")]
     Missing {
         /// The cloud.
@@ -85,7 +85,7 @@ pub enum Error {
         /// What is missing.
         key: &'static str,
     },
-    /// Anybody could pretend to be OpenStack.
+    /// Certificate verification is off, so the endpoints could be impersonated.
     #[error(
         "cloud '{cloud}' says 'verify: false', and whoever answered then would get the password; name the authority with cacert"
     )]
@@ -129,7 +129,7 @@ impl Cloud {
 
     /// Returns a `clouds.yaml` of this cloud alone, where a credential logs in. It holds the secret in the clear.
     pub fn described_with(&self, credential: &Credential, name: &str) -> String {
-        // What is a text in JSON is the same in YAML, whatever stands in it.
+        // Every JSON string is also a YAML string.
         let text = |value: &str| serde_json::Value::from(value).to_string();
         let authorities = self.authorities.as_ref().map(|path| path.to_string_lossy());
         let secret = String::from_utf8_lossy(credential.secret.expose());
@@ -150,7 +150,7 @@ impl Cloud {
         format!("clouds:\n  {}:\n    auth_type: v3applicationcredential\n    auth:\n{auth}{others}", text(name))
     }
 
-    /// Reads the authorities, as a login does.
+    /// Loads the CA file, as a login does.
     pub fn check_authorities(&self) -> io::Result<()> {
         Wire::new(self.authorities.as_deref()).map(drop)
     }

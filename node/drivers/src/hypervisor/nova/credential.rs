@@ -1,4 +1,4 @@
-//! A credential for controllers, which Nova takes only on the paths that they call.
+//! Creates a Keystone application credential that is restricted to the Nova paths that controllers call.
 
 use serde::{Deserialize, Serialize};
 
@@ -6,7 +6,7 @@ use super::Nova;
 use super::session::Error;
 use crate::secret::Secret;
 
-/// Everything that a controller asks of Nova, below its path in the catalog. A star is one part of a path.
+/// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
 const RULES: [(&str, &str); 11] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
@@ -21,7 +21,7 @@ const RULES: [(&str, &str); 11] = [
     ("GET", "/images/*"),
 ];
 
-/// Nova lets nobody else list the servers of all projects, or evacuate them.
+/// Only this role may list and evacuate the servers of all projects.
 const ROLE: &str = "admin";
 
 /// An application credential of Keystone's.
@@ -29,11 +29,11 @@ const ROLE: &str = "admin";
 pub struct Credential {
     /// Its id.
     pub id: String,
-    /// Its secret, which Keystone tells once.
+    /// Its secret, which Keystone returns only once.
     pub secret: Secret,
 }
 
-/// Why there is none.
+/// Why the credential could not be created.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct NotMade(#[from] Error);
@@ -75,7 +75,7 @@ struct MadeCredential {
 }
 
 impl Nova {
-    /// Has Keystone make a credential of that name for whoever logs in here.
+    /// Creates an application credential of that name for the logged-in user.
     ///
     /// # Errors
     /// Keystone refuses: it has one of that name, or the login is itself a credential, which may not make others.

@@ -1,6 +1,6 @@
-//! The evacuations away from one host: one list answers everybody who asks for one of them at about the same time.
+//! Batched evacuation polling: concurrent polls for one host's instances share one list request.
 //!
-//! Nobody is given a list that was asked for before its own question. A call to evacuate rests on such an answer.
+//! A caller never gets a list that was requested before its own call, because the decision to evacuate depends on it.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,32 +14,32 @@ use super::Nova;
 use super::messages::{Migration, Migrations};
 use super::session::Error;
 
-/// Between two lists for the sake of an evacuation that was under way in the last one. One takes seconds to minutes.
+/// Poll interval for an evacuation in progress, which takes seconds to minutes.
 const POLL: Duration = Duration::from_secs(2);
 
-/// Who asks waits so long for the others whose intents were committed with its own.
+/// How long a caller waits for the others whose intents were committed with its own.
 const GATHER: Duration = Duration::from_millis(2);
 
-/// Who has no list by then asks for its own instance, and so does everybody for a while. A list is asked for by whoever has waited
-/// longest and is dropped at that one's deadline: where Nova is slow, none would ever arrive.
+/// After this wait a caller polls its own instance, and batching is suspended for a while. The oldest caller requests
+/// the list and drops it at its own deadline, so with a slow Nova none would ever arrive.
 const PATIENCE: Duration = Duration::from_secs(2);
 const ALONE: Duration = Duration::from_secs(60);
 
-/// What nobody has asked for since so long is dropped.
+/// Entries that are unused for this long are dropped.
 const KEPT: Duration = Duration::from_secs(600);
 
 /// The last list for each fence.
 #[derive(Default)]
 pub(super) struct Departures(Mutex<BTreeMap<(HostId, Token), Kept>>);
 
-/// A board, and when it was used last.
+/// A shared list and when it was last used.
 type Kept = (Instant, Arc<Board>);
 
 #[derive(Default)]
 struct Board {
-    /// Lists that were asked for.
+    /// Number of lists requested.
     asked: AtomicU64,
-    /// Held while Nova is asked.
+    /// Held during the request.
     last: tokio::sync::Mutex<Option<List>>,
     slow_until: Mutex<Option<Instant>>,
 }
@@ -82,14 +82,14 @@ impl Nova {
         let (board, instance) = (self.departures.board(work), work.instance.to_string());
         if board.slow_until().is_none_or(|until| until <= Instant::now()) {
             let is_under_way = |list: &&List| list.of(&instance).any(|row| !row.has_ended());
-            // While the board is held a list is on its way, which is no reason to wait longer.
+            // While the lock is held a list is being fetched, which is no reason to wait longer.
             let due = board.last.try_lock().ok().and_then(|last| Some(last.as_ref().filter(is_under_way)?.at + POLL));
             if let Some(due) = due {
                 sleep_until(due).await;
             }
             let why = match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
                 Ok(Ok(rows)) => return Ok(rows),
-                // It may be about the host alone, such as that its service was deleted. If not, the next question fails as well.
+                // The error may concern only the host, such as a deleted service. If not, the next request fails too.
                 Ok(Err(error)) => error.in_full(),
                 Err(_) => format!("none came within {} s", PATIENCE.as_secs()),
             };

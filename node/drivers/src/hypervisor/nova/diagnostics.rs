@@ -1,4 +1,4 @@
-//! What a login may do, and what Nova has on each host: found out before a host dies, and without changing anything.
+//! Nova diagnostics: checks the login's permissions and lists each host's servers, without changing anything.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::session::Error;
 use super::{Nova, User, instance, tags};
 use crate::order::Leave;
 
-/// A service and a server that no cloud has. Nova asks whether a request may be made before it looks for what it names.
+/// The id of no service or server. Nova authorizes a request before it looks the resource up.
 const NOBODY: &str = "00000000-0000-0000-0000-000000000000";
 
 /// A list of a large cloud takes seconds.
@@ -26,12 +26,12 @@ pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
 /// What a server loses whose owner gave up its disks.
 pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach begins anew and its data is lost, by metadata quorumfence:local-disk=rebuild";
 
-/// What was found out.
+/// The result of the diagnostics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Examination {
-    /// Who logged in; `None` where nobody could.
+    /// The logged-in user; `None` if the login failed.
     pub user: Option<User>,
-    /// Everything that a controller asks when a host is dead.
+    /// One check for each request that a recovery makes.
     pub trials: Vec<Trial>,
     /// The hosts with a compute service, as far as Nova lists them.
     pub hosts: Vec<ComputeHost>,
@@ -41,14 +41,14 @@ pub struct Examination {
     pub giving_up_disks: BTreeSet<InstanceId>,
 }
 
-/// One question, and whether it would be answered.
+/// The result of checking one kind of request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Trial {
-    /// What is asked for.
+    /// The request.
     pub what: &'static str,
-    /// Why it would not be done; `None` where it would.
+    /// Why it would fail; `None` if it would succeed.
     pub why_not: Option<String>,
-    /// The rule of a segment without which it is never asked; `None` for what every recovery asks.
+    /// The segment rule that makes it necessary; `None` if every recovery needs it.
     pub only_for: Option<&'static str>,
 }
 
@@ -84,10 +84,10 @@ impl Found {
     }
 }
 
-/// What a survey would say of a server, and why.
+/// How a survey would classify a server, and why.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Explanation {
-    /// What it would say.
+    /// The classification.
     pub instance: NovaInstance,
     /// The tag or rule that decides whether it takes part.
     pub part_by: String,
@@ -95,7 +95,7 @@ pub struct Explanation {
     pub priority_by: String,
 }
 
-/// Why Nova did not tell of a server.
+/// Why a server could not be read.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct NotTold(#[from] Error);
@@ -129,8 +129,7 @@ impl Nova {
         })
     }
 
-    /// Asks everything that a controller asks when a host is dead. What changes something is asked of a service and a server that do
-    /// not exist.
+    /// Tries every request that a recovery makes. Mutating ones name a service and a server that do not exist.
     pub async fn examine(&self, rules: &Rules) -> Examination {
         let mut trials = Vec::new();
         let login = self.session.own();
@@ -153,7 +152,7 @@ impl Nova {
 
         servers.sort_by(|one, other| one.host.cmp(&other.host));
         if rules.ask_images_and_aggregates {
-            // Host by host, as a recovery would: the time for images is each one's own.
+            // Host by host, as in a recovery: each has its own timeout for images.
             let mut why_not = None;
             for of_host in servers.chunk_by_mut(|one, other| one.host == other.host) {
                 why_not = why_not.or(self.ask_surroundings(of_host, rules).await);
@@ -165,7 +164,7 @@ impl Nova {
         for server in &servers {
             let known = server.host.as_ref().zip(instance(server, rules, None, std::iter::empty()));
             if let Some((host, instance)) = known {
-                // Where its past cannot be read it stays broken, and the trials say why.
+                // If its migrations cannot be read it stays broken, and the checks show why.
                 let looked = timeout(PATIENCE, self.with_its_past(instance.clone(), server, rules)).await;
                 on.entry(host.clone()).or_default().push(looked.ok().and_then(Result::ok).unwrap_or(instance));
             }
@@ -183,7 +182,7 @@ impl Nova {
         Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm, giving_up_disks }
     }
 
-    /// Asks what a controller asks under some rules only.
+    /// Tries the requests that only some segment rules need.
     async fn trials_of_rules(&self) -> Vec<Trial> {
         let (mut of_aggregates, mut of_restarts) = (Vec::new(), Vec::new());
         judged(&mut of_aggregates, "list aggregates", self.session.get::<IgnoredAny>("/os-aggregates")).await;
@@ -217,7 +216,7 @@ impl Nova {
     }
 }
 
-/// Takes for an answer that there is no such thing.
+/// Treats "not found" as success.
 fn about_nobody<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Ok(_) => Ok(()),
@@ -226,7 +225,7 @@ fn about_nobody<T>(answer: Result<T, Error>) -> Result<(), Error> {
     }
 }
 
-/// Waits for an answer, and writes down whether there was one.
+/// Awaits a request and records its result as a check.
 async fn judged<T>(
     trials: &mut Vec<Trial>,
     what: &'static str,

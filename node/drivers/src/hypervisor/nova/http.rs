@@ -1,4 +1,4 @@
-//! One request over HTTP/1.1, on a connection of its own. Nothing outlives the future that sends it.
+//! HTTP/1.1 client with one connection per request. Nothing outlives the future that sends it.
 
 use std::io;
 use std::path::Path;
@@ -22,7 +22,7 @@ use crate::order::Leave;
 /// A page of a thousand servers is a few megabytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Where systems keep the authorities that they trust.
+/// Locations of the system's CA bundle.
 const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
 
 /// Reaches servers over HTTP and HTTPS.
@@ -31,7 +31,7 @@ pub(super) struct Wire {
     tls: TlsConnector,
 }
 
-/// Why there is no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("it has no host, or is not http or https")]
@@ -65,7 +65,7 @@ impl Wire {
         Ok(Self { tls: TlsConnector::from(Arc::new(config)) })
     }
 
-    /// Sends a request whose URI is whole, and returns the answer. One that carries a [`Leave`] is sent while that lasts.
+    /// Sends a request with an absolute URI. One that carries a [`SendDeadline`] is sent only before it expires.
     pub(super) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
         let uri = request.uri().clone();
         let (Some(authority), Some(host)) = (uri.authority(), uri.host()) else { return Err(Error::Address) };
@@ -100,7 +100,7 @@ where
         let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(Error::Body)?;
         Ok(Response::from_parts(head, body.to_bytes()))
     };
-    // The connection ends with the sender, which the answer takes along.
+    // The connection ends when the response future drops the sender.
     let (answer, ended) = tokio::join!(answer, connection);
     if let Err(error) = ended {
         tracing::debug!(%error, "a connection to OpenStack did not end in order");

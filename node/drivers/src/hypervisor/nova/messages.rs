@@ -1,4 +1,4 @@
-//! What Keystone and Nova are sent, and as much of what they answer as counts.
+//! Request and response bodies of Keystone and Nova, with only the fields that the driver uses.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::clouds::{Login, Named};
 use super::tags::Decided;
 
-/// A login. It holds a secret in the clear, so it is made when it is sent, and is not shown.
+/// A login request. It holds a plaintext secret, so it is built just before sending and never logged.
 #[derive(Serialize)]
 pub(super) struct LoginRequest {
     auth: Auth,
@@ -54,7 +54,7 @@ struct Scope {
     project: Reference,
 }
 
-/// A user or a project, in Keystone's words.
+/// Keystone's reference to a user or a project.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Reference {
@@ -105,7 +105,7 @@ pub(super) struct Tokened<T> {
     pub(super) token: T,
 }
 
-/// Whose token it is that somebody showed.
+/// The owner, roles and expiry of a token.
 #[derive(Deserialize)]
 pub(super) struct Whose {
     pub(super) user: NamedOnly,
@@ -167,7 +167,7 @@ impl VersionBody {
     }
 }
 
-/// Why Nova or Keystone said no, under a name that differs from error to error.
+/// An error body of Nova or Keystone. Its top-level key differs from error to error.
 #[derive(Debug, Default)]
 pub(super) struct Explained {
     pub(super) name: String,
@@ -187,13 +187,13 @@ impl Explained {
     }
 }
 
-/// A page of a list. Each kind stands under a key of its own.
+/// A page of a list. Each resource uses its own key.
 pub(super) trait Listed: for<'de> Deserialize<'de> {
     type Row;
     /// Returns whether there is another page behind this one.
     fn has_next(&self) -> bool;
     fn rows(self) -> Vec<Self::Row>;
-    /// Returns what the next page begins behind.
+    /// Returns the pagination marker of a row.
     fn marker(row: &Self::Row) -> &str;
 }
 
@@ -202,7 +202,7 @@ pub(super) struct Services {
     pub(super) services: Vec<ComputeHost>,
 }
 
-/// A `nova-compute`. Of a cell that is down Nova knows its name.
+/// A `nova-compute` service. If its cell is down, Nova returns only its name.
 #[derive(Deserialize)]
 pub(super) struct ComputeHost {
     pub(super) id: Option<String>,
@@ -211,7 +211,7 @@ pub(super) struct ComputeHost {
     pub(super) status: String,
     #[serde(default)]
     pub(super) disabled_reason: Option<String>,
-    /// When it spoke last.
+    /// Its last heartbeat.
     #[serde(default)]
     pub(super) updated_at: Option<String>,
     /// Whether Nova takes it for `up` or `down`.
@@ -242,7 +242,7 @@ pub(super) struct OneServer {
     pub(super) server: Server,
 }
 
-/// A server. Of a cell that is down Nova knows next to nothing, and leaves the rest out.
+/// A server. If its cell is down, Nova omits most fields.
 #[derive(Debug, Clone, Deserialize)]
 pub(super) struct Server {
     pub(super) id: String,
@@ -265,13 +265,13 @@ pub(super) struct Server {
     pub(super) task_state: Option<String>,
     #[serde(rename = "OS-EXT-STS:power_state")]
     pub(super) power_state: Option<u32>,
-    /// What broke it last; said only while it is broken.
+    /// Its last fault; present only in ERROR.
     #[serde(default)]
     pub(super) fault: Option<Fault>,
-    /// What its image and its host's aggregates say of it, where they were asked.
+    /// The decision from the tags of its image and its host's aggregates, if those were read.
     #[serde(skip)]
     pub(super) surroundings: Option<Decided<Option<NovaState>>>,
-    /// Whether they were asked in vain, where they decide.
+    /// Whether those tags would decide but could not be read.
     #[serde(skip)]
     pub(super) tags_unread: bool,
 }
@@ -400,7 +400,7 @@ pub(super) struct Tagged {
     pub(super) metadata: Evacuable,
 }
 
-/// The one key that counts. Others of an image may hold more than text.
+/// The only key that is read. An image's other properties need not be strings.
 #[derive(Default, Deserialize)]
 pub(super) struct Evacuable {
     pub(super) evacuable: Option<String>,
@@ -411,8 +411,8 @@ pub(super) struct Evacuate {
     pub(super) evacuate: Target,
 }
 
-/// The same in the words of API 2.13, the last one that lets its caller say where the disk is. Later ones look for it on the new host,
-/// and make another one where there is none.
+/// The same for API 2.13, the last in which the caller states that the disk is shared. Later versions look for it on
+/// the new host, and recreate it if it is missing.
 #[derive(Serialize)]
 pub(super) struct EvacuateWithDisk {
     pub(super) evacuate: OnSharedStorage,

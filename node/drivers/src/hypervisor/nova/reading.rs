@@ -1,4 +1,4 @@
-//! What Nova's words about a server and its migrations mean. Nothing here asks anybody.
+//! Classification of Nova's server and migration states. Pure functions.
 
 use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Rules};
 
@@ -33,8 +33,8 @@ pub(super) fn instance<'a>(
     })
 }
 
-/// Returns what a server does. No state is ever reset to have Nova move it. A lock changes nothing: it does not bind an evacuation,
-/// and goes along.
+/// Classifies a server. Its state is never reset to make Nova move it. A lock does not block an evacuation, and is
+/// preserved.
 pub(super) fn state(server: &Server) -> NovaState {
     match server.vm_state.as_deref() {
         _ if server.is_on_its_way() => NovaState::Moving,
@@ -49,8 +49,8 @@ pub(super) fn state(server: &Server) -> NovaState {
     }
 }
 
-/// Returns what a broken server that ran is taken for. A migration that went wrong is the usual way to break one, and leaves its guest
-/// anywhere: it is moved only if its last one is known to have left it here.
+/// Classifies a server in ERROR that was running. The usual cause is a failed migration, which can leave the guest
+/// anywhere, so it is moved only if its last migration is known to have left it here.
 pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migration], rules: &Rules) -> NovaState {
     let lacked_a_host = |row: &Migration| row.kind == "evacuation" && row.status == "error" && row.leaves(host);
     let left_it_here = |row: &Migration| match row.status.as_str() {
@@ -62,7 +62,7 @@ pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migr
     };
     let last = migrations.iter().max_by_key(|row| row.id);
     if last.is_some_and(lacked_a_host) && !may_run_elsewhere(server, host, 0, migrations) {
-        // Nothing is wrong with it but that nobody had room.
+        // Its only fault is that no host had room.
         return NovaState::Running;
     }
     match last {
@@ -138,7 +138,7 @@ fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migrat
     migrations.iter().filter(|migration| migration.id > work.last_migration && migration.leaves(&work.host)).collect()
 }
 
-/// Returns what became of an instance, where its evacuations alone tell.
+/// Returns an instance's evacuation status, if its migration records alone determine it.
 ///
 /// `done` is the last thing that Nova writes: the server is on the other host by then, and stopped again if it was
 /// (`finish_evacuation`). Not so `completed`, which a source that starts again also writes over what never ended.
@@ -177,7 +177,7 @@ pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migratio
     let ended = |status: &str| later.iter().any(|migration| migration.status == status);
     match later.iter().map(|migration| migration.id).max() {
         Some(_) if ended("done") || ended("completed") => Sight::Moving,
-        // The other host did nothing yet: it had no room, or a member of the same group. A moment later it may be another story.
+        // The target did nothing yet: it had no room, or a member of the same group. A retry may succeed.
         Some(last) if ended("failed") => Sight::Ended(Ending::Failed(last)),
         Some(last) => Sight::Ended(Ending::NoHost(last)),
         None if work.was_stopped && server.is_broken() => Sight::Ended(Ending::NoHost(work.last_migration)),

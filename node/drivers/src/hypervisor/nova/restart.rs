@@ -1,4 +1,4 @@
-//! A server that crashed on a living host. The list of its actions tells what was done to it since, by us or by its owner.
+//! Restart of a server that crashed on a healthy host. Its action list shows what we or its owner have done since.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ struct Action {
     request_id: String,
     /// None where Nova did it by itself, as it stops a server that it finds off.
     user_id: Option<String>,
-    /// Said only where it failed.
+    /// Present only if it failed.
     message: Option<String>,
     /// When its last part began or ended.
     updated_at: Option<String>,
@@ -74,7 +74,7 @@ impl Nova {
         let before: Actions = self.session.get(&actions).await?;
         let OneServer { server } = self.session.get(&path).await?;
         server.vm_state.as_ref().ok_or(Error::CellDown)?;
-        // What began between two questions would be judged by a state that it has changed.
+        // An action that began between the two requests would be judged by a state that it has changed.
         let after: Actions = self.session.get(&actions).await?;
         Ok(if mark(&before.rows) == mark(&after.rows) { judge(work, &server, &after.rows) } else { Condition::Busy })
     }

@@ -1,4 +1,4 @@
-//! The compute service of a living host: taken for up, put into aggregates, enabled and disabled. Each step reads before it changes.
+//! Compute service reconciliation: marks it up, adds it to aggregates, enables or disables it. Each step reads first.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::session::Error;
 use super::{Nova, OUR_REASON, told};
 use crate::order::{ComputeServices, Leave};
 
-/// It says nothing of `forced_down`: however late it arrives, it takes no fenced host for up.
+/// Omits `forced_down`, so that a late request cannot mark a fenced host up.
 #[derive(Serialize)]
 struct Switch {
     status: &'static str,
@@ -88,14 +88,14 @@ fn is_others(service: &ComputeHost) -> bool {
         && !service.disabled_reason.as_ref().is_some_and(|reason| reason.starts_with(OUR_REASON))
 }
 
-/// Returns what a service is, where it must not be changed. Nobody else's word is overwritten, but for how people mark a spare:
-/// for Masakari they disable it without a reason, and for instanceha as "reserved".
+/// Returns the state of a service that must not be changed. Operators' settings are kept, except the marks of a spare:
+/// disabled without a reason (Masakari) or as "reserved" (instanceha).
 fn left_as_it_is(service: &ComputeHost, duty: &Duty) -> Option<ServiceState> {
     let reason = service.disabled_reason.as_deref().unwrap_or_default();
     let is_others = is_others(service);
     let is_spare = reason.is_empty() || reason.trim().eq_ignore_ascii_case("reserved");
     match duty {
-        // It could not stand in, and somebody must learn that before a host dies.
+        // It could not replace a host, and operators must learn that before one dies.
         Duty::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
         Duty::Reserved | Duty::Stopped => is_others.then_some(ServiceState::Disabled),
         Duty::Works if is_others => Some(ServiceState::DisabledByOthers),

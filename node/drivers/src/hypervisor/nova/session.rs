@@ -1,7 +1,7 @@
-//! A login at Keystone, and questions to Nova under it.
+//! Keystone session: logs in and sends authenticated requests to Nova.
 //!
-//! One token serves until Nova does not take it any more; then there is one new login, by what `clouds.yaml` says at that time. Who is
-//! refused waits before the next one: Keystone may lock accounts.
+//! A token is used until Nova rejects it. One new login follows, with the current `clouds.yaml`. A refused login backs
+//! off, because Keystone may lock the account.
 
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
@@ -23,31 +23,31 @@ use super::messages::{Catalogued, Explained, LoginRequest, TokenBody, Tokened, V
 use super::traffic::Meter;
 use crate::order::Leave;
 
-/// Nova's API as it is spoken here, where Nova speaks it too. From 2.95 on an evacuated instance stays stopped.
+/// The preferred microversion. From 2.95 on an evacuated instance stays stopped.
 const SPOKEN: (u32, u32) = (2, 94);
 
-/// Before this one Nova does not give out lists of evacuations in pages.
+/// The first microversion that paginates migrations.
 const OLDEST: (u32, u32) = (2, 59);
 
 /// A refused login is not tried again for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(60);
 
-/// An address of Nova that has never told its version is looked up again after this long.
+/// A Nova endpoint that has never returned its version is looked up again after this long.
 const WRONG_AFTER: Duration = Duration::from_secs(10);
 
 /// One that has is looked up again when nothing was answered for this long: more likely Nova is down, and a login does not help.
 const MOVED_AFTER: Duration = Duration::from_secs(120);
 
-/// Errors of a client by their number, which say nothing about its login.
+/// 4xx statuses that do not mean a bad login.
 const BUSY: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
 
-/// As much of what Nova explains as fits into a line.
+/// Longest error message that is quoted from Nova.
 const EXPLANATION_MAX: usize = 300;
 
-/// Tells how to reach the cloud, each time that somebody logs in.
+/// Loads the cloud's configuration for each login.
 pub type Source = Box<dyn Fn() -> Result<Cloud, Box<dyn std::error::Error + Send + Sync>> + Send + Sync>;
 
-/// Why a question has no answer.
+/// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
     #[error("nobody could log in, so nothing was asked")]
@@ -81,7 +81,7 @@ pub(super) enum Error {
 }
 
 impl Error {
-    /// Returns what this means for the order. Only an answer that says no is a refusal.
+    /// Maps the error to an outcome. Only an explicit rejection is a refusal.
     pub(super) fn outcome<T>(&self) -> Outcome<T> {
         match self {
             Self::Unreachable(..) => Outcome::Unknown(Doubt::Unreachable),
@@ -101,7 +101,7 @@ impl Error {
         }
     }
 
-    /// Returns it with all its causes, for a line.
+    /// Formats the error and its causes on one line.
     pub(super) fn in_full(&self) -> String {
         let causes = std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
@@ -121,7 +121,7 @@ impl Error {
     }
 }
 
-/// Asks Nova, logged in.
+/// An authenticated client of Nova.
 pub(super) struct Session {
     source: Source,
     desk: Mutex<Desk>,
@@ -134,21 +134,21 @@ struct Desk {
     refused: Option<Instant>,
 }
 
-/// What a login gave.
+/// The token and endpoints from one login.
 struct Pass {
     wire: Wire,
     token: HeaderValue,
     keystone: String,
     endpoint: String,
-    /// Settled before the first question to Nova: Keystone's clients are let in while Nova is down.
+    /// Negotiated before the first Nova request, so that tokens can be validated while Nova is down.
     version: OnceCell<HeaderValue>,
-    /// Whether this address told its version under an earlier login.
+    /// Whether this endpoint returned its version under an earlier login.
     is_known: bool,
-    /// Since when Nova is asked without an answer.
+    /// Since when requests to Nova have gone unanswered.
     sought: std::sync::Mutex<Option<Instant>>,
 }
 
-/// Who is asked.
+/// The recipient of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Asked {
     Keystone,
@@ -160,7 +160,7 @@ impl Pass {
         self.is_known || self.version.initialized()
     }
 
-    /// Notes a question to Nova. Returns true, now and then, while none is answered: the address may be wrong.
+    /// Records a request to Nova. Returns true periodically while none is answered: the endpoint may be wrong.
     fn leads_nowhere(&self) -> bool {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.get_or_insert_with(Instant::now);
@@ -178,7 +178,7 @@ impl Pass {
         answer
     }
 
-    /// Returns a request to Nova, in the version of its API that was settled, or an older one.
+    /// Builds a Nova request with the negotiated microversion, or an older one.
     fn request(
         &self,
         method: &Method,
@@ -193,7 +193,7 @@ impl Pass {
         request.header(CONTENT_TYPE, "application/json").body(Full::new(body)).map_err(|_| Error::Catalog)
     }
 
-    /// Returns the question to Keystone whose token this is.
+    /// Builds Keystone's token validation request.
     fn question(&self, token: &HeaderValue) -> Result<Request<Full<Bytes>>, Error> {
         let request = Request::get(format!("{}/auth/tokens?nocatalog", self.keystone));
         let request = request.header("X-Auth-Token", &self.token).header("X-Subject-Token", token);
@@ -201,8 +201,8 @@ impl Pass {
     }
 }
 
-/// Returns the name under which OpenStack's services log what they do for a fence. They take nothing but a UUID, so the token is its
-/// last digits, as the history writes them.
+/// Returns the request id that OpenStack logs for a fence. It must be a UUID, so the fencing token forms its last
+/// digits, written as in the history.
 fn request_id(token: Token) -> HeaderValue {
     let text = format!("req-00000000-0000-0000-0000-{:012}", token.0.0);
     text.try_into().expect("letters and digits are a header")
@@ -213,7 +213,7 @@ impl Session {
         Self { source, desk: Mutex::default(), meter: Meter::default() }
     }
 
-    /// Asks for what stands at a path.
+    /// Sends a GET request.
     pub(super) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Error> {
         self.get_in(None, path).await
     }
@@ -228,8 +228,7 @@ impl Session {
         parse(path, answer.body())
     }
 
-    /// Sends a change while there is leave for it, in an older version of Nova's API where one is named. What it answers is of no
-    /// interest.
+    /// Sends a change before its send deadline, optionally with an older microversion. Ignores the response body.
     pub(super) async fn change(
         &self,
         (method, path): (&Method, &str),
@@ -264,7 +263,7 @@ impl Session {
     pub(super) async fn own(&self) -> Result<Whose, Error> {
         let question = |pass: &Pass| {
             let mut question = pass.question(&pass.token)?;
-            // Keystone tells of a credential with access rules only whoever says that it knows them. It is our own.
+            // Keystone validates a token with access rules only if the caller declares support for them. It is our own.
             question.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
             Ok(question)
         };
@@ -272,7 +271,7 @@ impl Session {
         parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| body.token)
     }
 
-    /// Has Keystone make an application credential for whoever is logged in.
+    /// Creates an application credential for the logged-in user.
     pub(super) async fn make_credential(&self, wanted: &Wanted<'_>) -> Result<Made, Error> {
         let (user, body) = (self.own().await?.user.id, encode(wanted));
         let answer = self.ask(Asked::Keystone, |pass| {
@@ -290,7 +289,7 @@ impl Session {
         Ok(url.path().trim_end_matches('/').into())
     }
 
-    /// A token that is not taken was not acted on, so the request goes again under a new one, once.
+    /// A request with a rejected token had no effect, so it is retried once with a new token.
     async fn ask(
         &self,
         asked: Asked,
@@ -324,7 +323,7 @@ impl Session {
         Ok(pass)
     }
 
-    /// Returns the present pass, or another one than `worn`. Whoever needs one meanwhile waits for the same login.
+    /// Returns the current login, or a new one if that is `stale`. Concurrent callers share one login.
     async fn pass(&self, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
         let mut desk = self.desk.lock().await;
         if let Some(pass) = desk.pass.as_ref().filter(|pass| worn.is_none_or(|worn| !Arc::ptr_eq(pass, worn))) {
@@ -378,7 +377,7 @@ async fn send(wire: &Wire, meter: &Meter, request: Request<Full<Bytes>>) -> Resu
     Err(Error::Status { url, status: answer.status(), why })
 }
 
-/// Settles with Nova on a version of its API. It tells everybody which ones it speaks.
+/// Negotiates the microversion, which needs no token.
 async fn version(wire: &Wire, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
     // Older catalogs name the project behind the version.
     let root = endpoint.find("/v2.1").map_or(endpoint, |at| &endpoint[..at + 5]);

@@ -1,4 +1,4 @@
-//! What owners write on their servers about recovery. The tags of other tools are read too, so that nobody writes them anew.
+//! Recovery tags of Nova servers. Masakari's and instanceha's tags are read too, so they need not be rewritten.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,20 +11,20 @@ use super::session::Error;
 use super::{Nova, told};
 use crate::order::Consent;
 
-/// The last version of Nova's API that tells what Glance knows of an image. A server shows only the properties that Nova understands.
+/// The last microversion that proxies Glance's images. A server shows only the properties that Nova understands.
 const WITH_IMAGES: &str = "compute 2.35";
 
 /// Time for the list of aggregates, and for all images of one host together; the rest of a survey needs its own.
 const AGGREGATES_PATIENCE: Duration = Duration::from_secs(10);
 const IMAGES_PATIENCE: Duration = Duration::from_secs(15);
 
-/// Where nothing is said.
+/// Priority of an untagged server.
 const USUAL: u16 = 500;
 
-/// Of those that Masakari is told to care for.
+/// Priority of a server with Masakari's key.
 const WITH_HA: u16 = 750;
 
-/// The highest one.
+/// The highest priority.
 const MOST: u16 = 1000;
 
 /// A server's metadata, or its flavor's extra specs.
@@ -62,8 +62,8 @@ impl Consent for Nova {
 }
 
 impl Nova {
-    /// Notes what images and aggregates say of those servers of which no nearer tag decides, where the rules ask for that. Returns why
-    /// something could not be read, if so.
+    /// If the rules ask for it, reads image and aggregate tags for the servers that no more specific tag decides.
+    /// Returns a read error, if there was one.
     ///
     /// What cannot be read fails no survey: Nova answers 500 for an image with certain properties, so one tenant could stop the
     /// recovery of all. Aggregates have their own time for the same reason.
@@ -97,7 +97,7 @@ impl Nova {
         trouble
     }
 
-    /// An image that was deleted says nothing.
+    /// A deleted image has no tags.
     pub(super) async fn image(&self, id: &str) -> Result<Evacuable, Error> {
         match self.session.get_in(Some(WITH_IMAGES), &format!("/images/{id}")).await {
             Ok(OneImage { image }) => Ok(image.metadata),
@@ -107,7 +107,7 @@ impl Nova {
     }
 }
 
-/// Returns what was read by then, or says why it was not.
+/// Awaits a read until the deadline, and records why it failed.
 async fn in_time<T>(
     what: &str,
     read: impl Future<Output = Result<T, Error>>,
@@ -124,15 +124,14 @@ async fn in_time<T>(
     None
 }
 
-/// One that asks for it is enough.
+/// One aggregate that opts in is enough.
 fn decided_by_aggregates(server: &Server, aggregates: &[Aggregate]) -> Option<Decided<Option<NovaState>>> {
     let of_host = aggregates.iter().filter(|row| server.host.as_deref().is_some_and(|host| row.has(host)));
     let said = |row: &Aggregate| evacuable(&format!("aggregate {}'s metadata", row.name.escape_debug()), &row.metadata);
     of_host.filter_map(said).min_by_key(|decided| decided.value.is_some())
 }
 
-/// Returns how soon a server is moved among the others of its host: those of one project with one group's name go as soon as the first
-/// of them.
+/// Returns a server's priority on its host: servers of one project and group share the highest among them.
 pub(super) fn priority_among(server: &Server, neighbours: &[Server], rules: &Rules) -> Decided<u16> {
     let own = priority(&server.metadata, rules);
     let Some(its) = group(&server.metadata) else { return own };
@@ -145,13 +144,13 @@ pub(super) fn priority_among(server: &Server, neighbours: &[Server], rules: &Rul
     }
 }
 
-/// Returns the name of the servers that it goes with.
+/// Returns the name of the server's recovery group.
 pub(super) fn group(metadata: &Tags) -> Option<Decided<String>> {
     let name = |text: &str| (!text.is_empty()).then(|| text.to_string());
     ["quorumfence:group", "instanceha:restart_group"].iter().find_map(|key| read(("metadata", metadata), key, name))
 }
 
-/// Returns how soon a server is moved; what is higher goes first.
+/// Returns a server's recovery priority; higher goes first.
 ///
 /// `quorumfence:priority` and instanceha's `instanceha:restart_priority` are numbers up to 1000, and Masakari's key is a yes.
 pub(super) fn priority(metadata: &Tags, rules: &Rules) -> Decided<u16> {
@@ -163,8 +162,8 @@ pub(super) fn priority(metadata: &Tags, rules: &Rules) -> Decided<u16> {
         .unwrap_or_else(|| Decided { value: USUAL, by: "no tag".into() })
 }
 
-/// Returns why a server takes no part in recovery; `None` where it does. The first word counts: ours, the segment's, Masakari's key,
-/// and instanceha's on the flavor, on the image and on an aggregate.
+/// Returns why a server is excluded from recovery, if it is. The first match wins: our tag, the segment's rule,
+/// Masakari's key, then instanceha's on the flavor, the image and an aggregate.
 pub(super) fn exclusion(server: &Server, rules: &Rules) -> Decided<Option<NovaState>> {
     let further = || server.surroundings.clone();
     nearer(&server.metadata, &server.flavor.extra_specs, rules).or_else(further).unwrap_or_else(|| Decided {
@@ -173,7 +172,7 @@ pub(super) fn exclusion(server: &Server, rules: &Rules) -> Decided<Option<NovaSt
     })
 }
 
-/// Returns what is decided without a further question to Nova.
+/// Returns the decision, if it needs no further request to Nova.
 fn nearer(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option<Decided<Option<NovaState>>> {
     let policy = |text: &str| match text {
         "ignore" => Some(Some(NovaState::OptedOut)),
@@ -191,7 +190,7 @@ fn evacuable(place: &str, tags: &Evacuable) -> Option<Decided<Option<NovaState>>
     read((place, &[("evacuable".into(), tags.evacuable.clone()?)].into()), "evacuable", asks)
 }
 
-/// Whatever is no yes is a no.
+/// Any value that is not true counts as false.
 fn asks(text: &str) -> Option<Option<NovaState>> {
     Some((!is_yes(text)).then_some(NovaState::NotOptedIn))
 }
@@ -203,20 +202,21 @@ pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
     nearer(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
 }
 
-/// Returns whether a server has a disk on its host that its owner would rather lose than have the server stay off (rule 33).
+/// Returns whether a server has a local disk that its owner would rather lose than have the server stay off (rule 33 in
+/// deploy/docs/safety.md).
 ///
-/// Data is at stake, so only the very word counts, and only on the server itself: a flavor or an image is somebody else's.
+/// Data is at stake, so only the exact value counts, and only on the server: flavors and images have other owners.
 pub(super) fn gives_up_disks(server: &Server) -> bool {
     server.has_local_disk() && server.metadata.get("quorumfence:local-disk").is_some_and(|word| word == "rebuild")
 }
 
-/// Returns what one tag says, if it is there and says anything. Its value is a tenant's, and ends up on an operator's terminal.
+/// Parses one tag. Its value comes from a tenant, and ends up on an operator's terminal.
 fn read<T>((place, tags): (&str, &Tags), key: &str, meaning: impl Fn(&str) -> Option<T>) -> Option<Decided<T>> {
     let text = tags.get(key)?.trim();
     Some(Decided { value: meaning(text)?, by: format!("{place} {key}={}", text.escape_debug()) })
 }
 
-/// As OpenStack reads a yes (`oslo_utils.strutils`).
+/// Parses a boolean as OpenStack does (`oslo_utils.strutils`).
 fn is_yes(text: &str) -> bool {
     ["1", "t", "true", "on", "y", "yes"].contains(&text.trim().to_ascii_lowercase().as_str())
 }

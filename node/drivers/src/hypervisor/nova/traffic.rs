@@ -1,4 +1,4 @@
-//! What was asked of a cloud and how it answered, for those who draw curves.
+//! OpenStack request metrics: counts and durations by request and status.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -7,10 +7,10 @@ use std::time::Duration;
 use hyper::Request;
 use tokio::time::Instant;
 
-/// The bounds that durations are counted under, each with those below it.
+/// Upper bounds of the cumulative histogram buckets.
 pub const BOUNDS_SECONDS: [f64; 8] = [0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0, 30.0];
 
-/// The words of a path that name a request. Ids never do: there is no end of them.
+/// Path segments that label a request. Ids are left out to bound the cardinality.
 const SUBJECTS: [&str; 8] =
     ["action", "images", "os-aggregates", "os-migrations", "os-server-groups", "os-services", "servers", "tokens"];
 

@@ -1,4 +1,4 @@
-//! Frozen bytes of the whole handshake, and what must not get through it.
+//! Handshake tests: frozen vectors, and messages that must be rejected.
 //!
 //! The bytes were printed by `fixtures/ipmi_sim/rakp_vectors.py`, which shares no code with the driver.
 

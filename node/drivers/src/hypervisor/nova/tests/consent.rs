@@ -1,4 +1,4 @@
-//! What is made of an image and of aggregates that are asked about one server.
+//! Tests of opt-in through image and aggregate tags.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Looks that share a list of evacuations.
+//! Tests of batched evacuation polling.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::order::{Evacuator, Sight};
 
 const OF_HOST: &str = "source_compute=CMP-1";
 
-/// A Nova that leaves every question for evacuations to the test.
+/// A mock Nova whose evacuation requests the test answers.
 struct Bench {
     nova: Arc<Nova>,
     asked: mpsc::Receiver<(TcpStream, String)>,
@@ -53,7 +53,7 @@ impl Bench {
         self.looks.spawn(async move { nova.look(&work(), Duration::from_secs(60)).await });
     }
 
-    /// Returns who asks next, which MUST be for these evacuations.
+    /// Accepts the next request, which MUST be for these evacuations.
     async fn asks(&mut self, filter: &str) -> TcpStream {
         let (stream, path) = self.asked.recv().await.unwrap();
         assert_eq!(path, format!("/v2.1/os-migrations?migration_type=evacuation&{filter}&limit=1000"));

@@ -1,4 +1,4 @@
-//! Clouds that no real Keystone and Nova can be made to be: what the driver says of them, and how often it asks.
+//! Tests of outcomes and retries against mocks, for faults that a real Keystone and Nova cannot be made to show.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ enum Keystone {
     WithoutCompute,
 }
 
-/// Asks when each of these hosts was heard, one after the other. Returns the answers, and how many logins arrived.
+/// Reads each host's last heartbeat in turn. Returns the results and the number of logins.
 async fn heard(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usize) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // Nobody listens on port 1.
@@ -69,9 +69,9 @@ async fn serve(listener: &TcpListener, keystone: Keystone, logins: &mut usize) {
     }
 }
 
-/// Asks a Nova that speaks versions up to `newest` and takes none of the first `worn` tokens, which are numbered from 1.
+/// Calls a Nova that supports versions up to `newest` and rejects the first `stale` tokens, numbered from 1.
 ///
-/// Returns the answer, and each login and each question with its token and version.
+/// Returns the result, and each login and request with its token and version.
 async fn talk<T>(newest: &str, worn: usize, ask: impl AsyncFnOnce(&Nova) -> T) -> (T, Vec<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
