@@ -92,7 +92,7 @@ pub enum Command {
     Explain(explain::Verb),
     /// Check whether it is safe to let the cluster fence. Changes nothing.
     Doctor(doctor::Args),
-    /// Enable fencing, or reset the storm limit. Runs the doctor first, and shows what will follow.
+    /// Enable fencing, or reset the storm limit. Runs the doctor and shows what follows.
     Arm(arm::Args),
     /// Stop fencing: no new fence starts, and fences that are decided are paused.
     Disarm(disarm::Args),

@@ -80,7 +80,7 @@ pub(super) fn text(foreseen: &Foreseen) -> String {
     let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
     let Foreseen { events, next } = foreseen;
     if events.is_empty() {
-        return "Nothing was changed, and nothing would be: it is so already.\n".into();
+        return "Nothing was changed, and nothing would be: the cluster is already in that state.\n".into();
     }
     let next = if next.is_empty() { String::new() } else { format!("Then the leader would go on:\n{}", lines(next)) };
     format!("Nothing was changed. It would do this:\n{}{next}", lines(events))

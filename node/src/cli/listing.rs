@@ -52,7 +52,10 @@ impl Look {
         text: impl Fn(&[T]) -> String,
     ) -> Result<(), Failure> {
         if globals.output == Format::Name {
-            return Err(Failure::new(Exit::Usage, "-o name is for lists, and this is none; scripts take -o json here"));
+            return Err(Failure::new(
+                Exit::Usage,
+                "-o name is for lists, and this command prints no list; use -o json",
+            ));
         }
         self.show(globals, ask, text).await
     }
@@ -96,11 +99,10 @@ pub(super) fn chosen<T: Listed>(format: Format, names: &[String]) -> Result<Vec<
     match format {
         Format::Table | Format::Wide => {}
         Format::Name => {
-            return Err(Failure::new(Exit::Usage, "-o name prints one column; leave it out, or --columns"));
+            return Err(Failure::new(Exit::Usage, "-o name prints one column; it cannot be combined with --columns"));
         }
         Format::Json | Format::Yaml | Format::Jsonl => {
-            let message =
-                "a document has fields and no columns; leave --columns out, and take the fields that you need";
+            let message = "JSON and YAML output has no columns; leave --columns out";
             return Err(Failure::new(Exit::Usage, message));
         }
     }

@@ -33,13 +33,13 @@ struct Line {
 pub(super) enum Flaw {
     #[error("'quorumfence audit export' writes no such line")]
     Unreadable,
-    #[error("event {event} was changed: its link does not fit what it says")]
+    #[error("event {event} was changed: its hash does not match its content")]
     Changed { event: u64 },
     #[error("{} removed", events(*first, *last))]
     Removed { first: u64, last: u64 },
-    #[error("event {event} was inserted: it stands behind event {after}")]
+    #[error("event {event} was inserted: it comes after event {after}")]
     Inserted { event: u64, after: u64 },
-    #[error("event {event} does not rest on the one before it: one of the two was replaced")]
+    #[error("event {event} is not chained to the one before it: one of the two was replaced")]
     Replaced { event: u64 },
 }
 

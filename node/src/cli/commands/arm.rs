@@ -136,7 +136,7 @@ fn first_reason(args: &Args, stops: &[String]) -> Result<String, Failure> {
 }
 
 fn objection(stops: &[String]) -> Failure {
-    let message = "this would arm the cluster for the first time, and the doctor objects, so nothing was done. 'quorumfence \
-                   doctor' says what to do; --despite REASON arms it all the same";
+    let message = "this would arm the cluster for the first time, and the doctor objects, so nothing was done. \
+                   'quorumfence doctor' says what to do; --despite REASON arms it anyway";
     Failure { causes: stops.into(), ..Failure::new(Exit::Held, message) }
 }

@@ -42,7 +42,7 @@ pub(super) fn check_config_place(path: &Path, data_dir: &Path) -> Result<(), Fai
     match parent {
         Some(parent) if parent != data_dir && !parent.is_dir() => {
             let message = format!(
-                "{} is no directory, so no configuration can be written there; make it first",
+                "{} is not a directory, so no configuration can be written there; make it first",
                 parent.display()
             );
             Err(Failure::new(Exit::Usage, message))

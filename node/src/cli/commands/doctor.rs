@@ -228,7 +228,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         0 => Ok(()),
         count => Err(Failure::new(
             Exit::Held,
-            format!("it is not safe to arm the cluster: {count} finding(s) must go first"),
+            format!("it is not safe to arm the cluster: {count} finding(s) must be fixed first"),
         )),
     }
 }
@@ -321,7 +321,7 @@ impl Diagnosis {
             write!(text, "\n{grade:<9}{what}.\n{:9}{meaning}\n{:9}{advice}\n", "", "").expect("a text grows as needed");
         }
         if findings.len() < all().count() {
-            text += "\nLike findings are grouped; 'quorumfence doctor -o wide' lists each.\n";
+            text += "\nSimilar findings are grouped; 'quorumfence doctor -o wide' lists each.\n";
         }
         text + "\n" + &self.reach() + "\n" + &self.hearing(format) + &guests::table(&self.guests, format)
     }
@@ -352,7 +352,11 @@ impl Diagnosis {
         let names: Vec<String> = self.controllers.iter().map(|by| by.controller.to_string()).collect();
         let names: Vec<&str> = std::iter::once("HEARD BY").chain(names.iter().map(String::as_str)).collect();
         let rows = self.hosts.iter().filter(|row| all || !row.seen_by.values().all(Seen::is_well)).map(row).collect();
-        let none = if self.hosts.is_empty() { "No host is enrolled." } else { "Every controller hears every host." };
+        let none = if self.hosts.is_empty() {
+            "No host is enrolled."
+        } else {
+            "Every controller gets every host's heartbeats."
+        };
         short_table(&names, rows, none, format)
     }
 }

@@ -230,7 +230,7 @@ fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
 }
 
 fn text(status: &StatusView, format: Format) -> String {
-    let armed = if status.armed { "armed" } else { "DISARMED: it watches and fences nothing" };
+    let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
     let reason = if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", status.armed_reason) };
     let rearm = status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", Millis(left)));
     let hosts = &status.hosts;
@@ -250,7 +250,7 @@ fn text(status: &StatusView, format: Format) -> String {
         ("version", format!("{}, cluster version {}", status.version, status.cluster_version)),
     ];
     if status.cluster_version < Version::NEWEST.0 {
-        let what = "waits: 'quorumfence cluster upgrade' uses what this release brings, once every controller runs it";
+        let what = "pending: run 'quorumfence cluster upgrade' once every controller runs this release";
         lines.push(("upgrade", what.into()));
     }
     lines.extend(host_lines(status));
@@ -260,16 +260,16 @@ fn text(status: &StatusView, format: Format) -> String {
         lines.push(("attention", format!("{more} more; '-o wide' lists them")));
     }
     if status.storm_brake_closed {
-        lines.insert(2, ("storm brake", "CLOSED: too many fences; 'quorumfence arm --reason TEXT' opens it".into()));
+        lines.insert(2, ("storm limit", "TRIPPED: too many fences; 'quorumfence arm --reason TEXT' resets it".into()));
     }
     if status.members_changing {
-        let what = "CHANGING: until that ends, decisions need a majority of the old voters besides one of the new";
+        let what = "CHANGING: until that ends, decisions need a majority of both the old and the new voters";
         lines.push(("members", what.into()));
     }
     if status.laboratory {
         lines.insert(
             0,
-            ("laboratory", "YES: controllers may be held at any step, and simulated hosts are let in".into()),
+            ("laboratory", "YES: controllers can be paused by tests, and simulated hosts are accepted".into()),
         );
     }
     let mut text = facts(&lines) + "\n" + &listing(format, &status.members);

@@ -80,8 +80,8 @@ impl Files {
             Error::InUse { .. } => Failure::new(
                 Exit::Conflict,
                 format!(
-                    "{me} runs on {place}, so nothing was done; stop it first, or ask it what it has with 'quorumfence \
-                     status --local'"
+                    "{me} runs on {place}, so nothing was done; stop it first, or query it with 'quorumfence status \
+                     --local'"
                 ),
             ),
             Error::Absent { .. } if self.has_run => Failure::new(
@@ -96,7 +96,7 @@ impl Files {
             }
             Error::Damaged { .. } => Failure::new(
                 Exit::Failed,
-                format!("{place} is damaged, so it was left as it is; 'quorumfence store verify' tells what to do"),
+                format!("{place} is damaged, so it was left as it is; 'quorumfence store verify' says what to do"),
             ),
             Error::Unfinished { .. }
             | Error::Strange { .. }

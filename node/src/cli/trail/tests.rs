@@ -105,18 +105,18 @@ fn the_first_entry_that_was_changed_removed_or_inserted_is_told() {
     check(|_| {}, None);
     check(
         |lines| lines[4] = lines[4].replace("reason 5", "no reason"),
-        Some("event 5 was changed: its link does not fit what it says"),
+        Some("event 5 was changed: its hash does not match its content"),
     );
     check(
         |lines| lines[4] = lines[4].replace("{\"seq", "{\"note\":\"approved\",\"seq"),
-        Some("event 5 was changed: its link does not fit what it says"),
+        Some("event 5 was changed: its hash does not match its content"),
     );
     check(|lines| drop(lines.remove(4)), Some("event 5 was removed"));
     check(|lines| drop(lines.drain(2..6)), Some("events 3 to 6 were removed"));
-    check(|lines| lines.insert(6, lines[1].clone()), Some("event 2 was inserted: it stands behind event 6"));
+    check(|lines| lines.insert(6, lines[1].clone()), Some("event 2 was inserted: it comes after event 6"));
     check(
         |lines| lines[4] = self::lines(told([record(5, "another")])).remove(0),
-        Some("event 5 does not rest on the one before it: one of the two was replaced"),
+        Some("event 5 is not chained to the one before it: one of the two was replaced"),
     );
     check(|lines| lines.insert(2, "approved\n".into()), Some("'quorumfence audit export' writes no such line"));
     // The rest of a trail is one too; that its beginning is missing is seen from its first event.

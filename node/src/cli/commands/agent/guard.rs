@@ -62,7 +62,7 @@ impl Verb {
             Self::Install { data_dir, hooks_dir } => {
                 if !data_dir.is_dir() {
                     let why = format!(
-                        "{} is no directory; --data-dir must name the one that 'quorumfence agent join' made",
+                        "{} is not a directory; --data-dir must name the one that 'quorumfence agent join' made",
                         data_dir.display()
                     );
                     return Err(Failure::new(Exit::NotFound, why));

@@ -93,14 +93,14 @@ async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
     let known = directory.description().map_err(|error| failed(&error))?;
     if known.host != args.host {
         let message =
-            format!("{} is the agent's of host {}, so no token was used", args.data_dir.display(), known.host);
+            format!("{} belongs to the agent of host {}, so no token was used", args.data_dir.display(), known.host);
         return Err(Failure::new(Exit::Conflict, message));
     }
     let cluster = cluster_of(&args.target, globals.timeout).await?;
     if cluster != known.cluster && !args.new_cluster {
         let message = format!(
-            "this token is of another cluster than {}, so it was not used; a cluster that lives fences a host whose agent leaves \
-             it. If that one is gone and was restored as this one, add --new-cluster",
+            "this token is for a different cluster than {}, so it was not used; a running cluster fences a host \
+             whose agent leaves it. If the old cluster is gone and was restored as this one, add --new-cluster",
             args.data_dir.display()
         );
         return Err(Failure::new(Exit::Conflict, message));
@@ -114,7 +114,7 @@ async fn again(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     directory.rejoin(&description, &admitted.identity).map_err(|error| failed(&error))?;
     let until = admitted.identity.validity().until();
-    output::write(&format!("The agent of {} has another certificate, until {until}. Start it.\n", args.host))
+    output::write(&format!("The agent of {} has a new certificate, valid until {until}. Start it.\n", args.host))
 }
 
 fn next_steps(joined: &Joined) -> String {

@@ -56,7 +56,7 @@ async fn print(client: &mut Client) -> Result<(), Failure> {
         output::write(&trail::line(event.clone()))?;
         chain.push(event).map_err(|flaw| {
             let message =
-                "the controller's trail does not fit itself; ask 'quorumfence audit verify' which controllers agree";
+                "the controller's audit trail is inconsistent; 'quorumfence audit verify' shows which controllers agree";
             Failure::new(Exit::Failed, message).because(Some(&flaw))
         })?;
     }
@@ -73,7 +73,7 @@ fn open(path: &Path) -> Result<(File, Exported), Failure> {
     match file.try_lock() {
         Ok(()) => {}
         Err(TryLockError::WouldBlock) => {
-            let message = format!("another export writes into {}, so nothing was written", path.display());
+            let message = format!("another export is writing to {}, so nothing was written", path.display());
             return Err(Failure::new(Exit::Conflict, message));
         }
         Err(TryLockError::Error(error)) => return Err(failed("lock", &error)),
@@ -82,8 +82,8 @@ fn open(path: &Path) -> Result<(File, Exported), Failure> {
     if let Some((line, flaw)) = &exported.flaw {
         let path = path.display();
         let message = format!(
-            "{path} is not what was exported, from line {line} on, so nothing was written; keep it for whoever examines it, and \
-             begin another file"
+            "{path} is not what was exported, from line {line} on, so nothing was written; keep it as evidence, and \
+             export to a new file"
         );
         return Err(Failure::new(Exit::Conflict, message).because(Some(flaw)));
     }
@@ -127,8 +127,8 @@ async fn told(client: &mut Client, from: u64) -> Result<Streaming<pb::AuditedEve
 fn refused(path: &Path, last: u64, flaw: &Flaw) -> Failure {
     let Flaw::Removed { last: gone, .. } = flaw else { return strange(path).because(Some(flaw)) };
     let message = format!(
-        "{} ends with event {last}, and the controllers keep events from {} on, so nothing was written; keep the file, begin \
-         another one, and export more often",
+        "{} ends with event {last}, and the controllers keep events from {} on, so nothing was written; keep the \
+         file, start a new one, and export more often",
         path.display(),
         gone + 1
     );
@@ -138,8 +138,8 @@ fn refused(path: &Path, last: u64, flaw: &Flaw) -> Failure {
 fn strange(path: &Path) -> Failure {
     let path = path.display();
     let message = format!(
-        "the controllers do not know the end of {path}, so nothing was written: it was changed, or it is another cluster's, or \
-         the cluster was restored from a backup that is older. Keep it, and begin another file"
+        "the controllers do not know the end of {path}, so nothing was written: it was changed, or it is another \
+         cluster's, or the cluster was restored from a backup that is older. Keep it, and export to a new file"
     );
     Failure::new(Exit::Conflict, message)
 }
@@ -149,7 +149,7 @@ impl ExportView {
         let file = self.file.display();
         match self.last {
             Some(last) => format!("{file} ends with event {last}; added {}\n", self.written),
-            None => format!("nothing ever happened, and {file} is empty\n"),
+            None => format!("there are no events yet, so {file} is empty\n"),
         }
     }
 }

@@ -88,7 +88,7 @@ fn judge(file: Option<&Told>, controllers: &[Told]) -> Vec<TrailView> {
     let view = |(name, told): &Told| {
         let found = match (told, trusted) {
             (Err(failure), _) => (Finding::Silent, failure.message.clone()),
-            (Ok(_), None) => (Finding::Whole, "its lines fit each other; no controller vouches for them".into()),
+            (Ok(_), None) => (Finding::Whole, "its hash chain is intact; it was not compared with a controller".into()),
             (Ok(chain), Some((trusted, tellers))) => {
                 found(&trusted.compare(chain), Weight { tellers, voters: controllers.len() })
             }
@@ -107,7 +107,8 @@ fn verdict(views: &[TrailView]) -> Result<(), Failure> {
     let unproven = |view: &&TrailView| matches!(view.finding, Finding::Unconfirmed | Finding::Silent);
     let is_proven = views.iter().any(|view| matches!(view.finding, Finding::Equal));
     if !is_proven && views.iter().any(|view| unproven(&view)) {
-        let message = "most controllers did not tell their trail, so nothing is proven; ask again when they answer";
+        let message =
+            "no majority of controllers sent its audit trail, so nothing is proven; try again when they answer";
         return Err(Failure::new(Exit::Unreachable, message));
     }
     Ok(())

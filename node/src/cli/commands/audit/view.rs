@@ -70,18 +70,18 @@ impl TrailView {
 /// Describes the result of a comparison with the trusted trail.
 pub(in crate::cli) fn found(comparison: &Comparison, Weight { tellers, voters }: Weight) -> (Finding, String) {
     let is_majority = tellers * 2 > voters;
-    let than = if is_majority { "" } else { ", or the others are wrong: no majority tells one past" };
+    let than = if is_majority { "" } else { ", or the others are wrong: no majority agrees on one trail" };
     match comparison {
         Comparison::Equal { until } if is_majority => (Finding::Equal, format!("equal up to event {until}")),
         Comparison::Equal { until } => {
-            (Finding::Unconfirmed, format!("up to event {until} told by {tellers} of {voters} controllers"))
+            (Finding::Unconfirmed, format!("up to event {until} confirmed by {tellers} of {voters} controllers"))
         }
         Comparison::Differs { event, how } => (Finding::Differs, format!("event {event} was {how}{than}")),
         Comparison::DiffersBefore { event } => {
             (Finding::Differs, format!("something older than event {event} was changed{than}"))
         }
         Comparison::Apart => {
-            let message = "it ends before the oldest event that the controllers keep, so they cannot vouch for it";
+            let message = "it ends before the oldest event that the controllers keep, so they cannot confirm it";
             (Finding::Apart, message.into())
         }
     }

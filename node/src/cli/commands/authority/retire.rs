@@ -26,12 +26,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&mut client, globals, change).await;
     }
     let meaning =
-        "Join tokens of before the rotation end, and every operator context that was not used since is shut out.";
+        "Join tokens from before the rotation stop working, as does every operator context not used since then.";
     typed_name(globals, client.cluster_name(), meaning)?;
     // Any answer renews this operator's own certificate, whether or not the log knows the name.
     show::ask(&mut client).await?;
     let mutation = args.once.mutation(&mut client, &change, "").await?;
     let reply =
         client.change(mutation, |mut client, request| async move { client.authority_retire(request).await }).await?;
-    print_change(globals.output, reply.at, "the old authority is trusted no more; take a backup")
+    print_change(globals.output, reply.at, "the old authority is no longer trusted; take a backup")
 }

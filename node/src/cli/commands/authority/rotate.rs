@@ -46,7 +46,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     request.mutation = Some(args.once.mutation_of(&mut client, "authority rotate", &certificate).await?);
     let reply =
         client.change(request, |mut client, request| async move { client.authority_rotate(request).await }).await?;
-    let words =
-        "the next authority signs; take a backup, and see with 'quorumfence authority show' who has still to renew";
+    let words = "the new authority is in use; take a backup. 'quorumfence authority show' lists who has yet to renew";
     print_change(globals.output, reply.at, words)
 }

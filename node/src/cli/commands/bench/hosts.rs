@@ -123,8 +123,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let silent = groups.iter().fold(0, |all: u32, group| all.saturating_add(*group));
     if silent > args.hosts / 2 {
         let message = format!(
-            "{silent} of {} hosts would be silent in the end. Controllers that hear less than half of the hosts take themselves \
-             for cut off and call nobody lost; give --lose less, or --hosts more",
+            "{silent} of {} hosts would be silent in the end. A controller that reaches fewer than half of the hosts \
+             assumes that it is cut off, and declares none lost; lower --lose or raise --hosts",
             args.hosts
         );
         return Err(Failure::new(Exit::Usage, message));
@@ -168,9 +168,9 @@ impl Armed {
     }
 
     fn text(&self) -> String {
-        let brake = if self.storm_brake_closed { "closed" } else { "open" };
+        let brake = if self.storm_brake_closed { "has tripped" } else { "has not tripped" };
         let (decided, controllers) = (self.fences_decided, controllers(&self.controllers));
-        format!("{decided} fences were decided, and the storm brake is {brake}; since then:\n\n{controllers}\n")
+        format!("{decided} fences were decided, and the storm limit {brake}; since then:\n\n{controllers}\n")
     }
 }
 
@@ -230,10 +230,10 @@ fn text(measured: &Measured) -> String {
     let back = measured.back_after_us.map(back).unwrap_or_default();
     let why = match held_up {
         0 => String::new(),
-        _ => format!("; this machine is too busy, and had kept the agents of {held_up} of them from speaking"),
+        _ => format!("; this machine is too busy, and delayed the heartbeats of {held_up} of them"),
     };
     format!(
-        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{armed}{wrongly_lost} hosts were called lost while they spoke{why}\n"
+        "{hosts} hosts with {instances} instances\n\n{controllers}\n{back}{silenced}\n{armed}{wrongly_lost} hosts were wrongly declared lost{why}\n"
     )
 }
 

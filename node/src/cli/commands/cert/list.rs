@@ -46,7 +46,7 @@ impl Listed for CertificateView {
         Column::new("ENDS", |row| dash(row.ends.as_ref())),
         Column::new("CONNECTED", |row| dash(row.connected.as_ref())),
     ];
-    const NONE: &'static str = "Nobody is known.";
+    const NONE: &'static str = "No member is known.";
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {

@@ -35,8 +35,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let meaning = match &member {
         // The log refuses this, and says what to do instead.
         Peer::Controller(_) => None,
-        Peer::Agent(host) => Some(format!("Nobody hears the agent of {host} until it joins again.")),
-        Peer::Operator(name) | Peer::Reader(name) => Some(format!("Nobody lets {name} in until they join again.")),
+        Peer::Agent(host) => {
+            Some(format!("The controllers will reject the agent of {host} and its heartbeats until it joins again."))
+        }
+        Peer::Operator(name) | Peer::Reader(name) => Some(format!("{name} will have no access until they join again.")),
     };
     if let Some(meaning) = meaning {
         typed_name(globals, &member.to_string(), &meaning)?;
@@ -51,7 +53,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let doubt = if known.ok().is_none_or(|known| known.contains(&member)) {
         ""
     } else {
-        "; that name was not in 'quorumfence cert list', so look whether it is right"
+        "; that name was not in 'quorumfence cert list', so check its spelling"
     };
-    print_change(globals.output, at, format!("{member} is let in no more{doubt}"))
+    print_change(globals.output, at, format!("{member} is revoked{doubt}"))
 }

@@ -27,7 +27,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let Some(member) = args.member else {
         if args.dry_run.is_wanted {
-            let message = "your own certificate is renewed without the log, so nothing can be foreseen; name a member";
+            let message =
+                "your own certificate is renewed without the log, so --dry-run has nothing to show; name a member";
             return Err(Failure::new(Exit::Usage, message));
         }
         if args.once.is_wanted() {
@@ -36,7 +37,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             return Err(Failure::new(Exit::Usage, message));
         }
         let until = client.rotate().await?;
-        return output::write(&format!("You have another certificate, until {until}.\n"));
+        return output::write(&format!("You have a new certificate, valid until {until}.\n"));
     };
     let change = Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Renewed };
     if args.dry_run.is_wanted {
@@ -44,5 +45,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let mutation = args.once.mutation(&mut client, &change, "").await?;
     let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, mutation).await?;
-    print_change(globals.output, at, format!("{member} renews its certificate as soon as it hears of this"))
+    print_change(globals.output, at, format!("{member} renews its certificate as soon as it receives the request"))
 }

@@ -101,7 +101,7 @@ async fn fetch(client: &mut Client) -> Result<Vec<u8>, Failure> {
         while let Some(part) = parts.message().await? {
             bytes.extend_from_slice(&part.data);
             if bytes.len() as u64 > BACKUP_BYTES_MAX {
-                return Err(too_large("what the controller sends"));
+                return Err(too_large("the controller's reply"));
             }
         }
         Ok(())
@@ -125,12 +125,16 @@ fn read(path: &Path) -> Result<Vec<u8>, Failure> {
 }
 
 fn too_large(what: &str) -> Failure {
-    Failure::new(Exit::Failed, format!("{what} has more than {BACKUP_BYTES_MAX} bytes, so it is no backup"))
+    Failure::new(
+        Exit::Failed,
+        format!("{what} has more than {BACKUP_BYTES_MAX} bytes, which is the limit for a backup"),
+    )
 }
 
 fn understood(path: &Path, bytes: &[u8]) -> Result<Backup, Failure> {
     Backup::read(bytes).map_err(|error| {
-        let message = format!("{} is no good backup; take another one while the cluster lives", path.display());
+        let message =
+            format!("{} is not a valid backup; take a new one if the cluster is still running", path.display());
         Failure::new(Exit::Failed, message).because(Some(&error))
     })
 }
@@ -157,13 +161,13 @@ fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     if flaws.is_empty() {
         return Ok(());
     }
-    let message = "the backup is whole, and the state in it contradicts itself; keep it, and report this to the makers";
+    let message = "the backup is intact, but the state in it is inconsistent; keep it, and report this as a bug";
     Err(Failure { causes: flaws, ..Failure::new(Exit::Failed, message) })
 }
 
 fn told(backup: &BackupView) -> String {
     facts(&[
-        ("backup", format!("{}, {} bytes, whole", backup.file.display(), backup.bytes)),
+        ("backup", format!("{}, {} bytes, intact", backup.file.display(), backup.bytes)),
         ("cluster", format!("{} ({})", dash(backup.cluster.as_ref()), dash(backup.cluster_id.as_ref()))),
         ("taken", format!("{} by {}", backup.taken, backup.by)),
         ("holds", format!("everything up to #{}, term {}", backup.log_index, backup.term)),

@@ -32,15 +32,15 @@ impl Dead {
             let members = listed(members.iter().map(ToString::to_string), ", ");
             return Err(Failure::new(
                 Exit::Usage,
-                format!("{id} was no member, so nothing was written; these were: {members}"),
+                format!("{id} was not a member, so nothing was written; the members were: {members}"),
             ));
         }
         let mut unclear = Vec::new();
         for peer in members {
             if let Ok(Ok(_)) = timeout(ANSWER_LIMIT, TcpStream::connect(&peer.address)).await {
                 let message = format!(
-                    "something answers where {peer} was, so nothing was written; a cluster that lives is not restored. Stop every \
-                     old controller for good first"
+                    "something answers where {peer} was, so nothing was written; a running cluster must not be \
+                     restored. Stop every old controller permanently first"
                 );
                 return Err(Failure::new(Exit::Held, message));
             }
@@ -53,8 +53,8 @@ impl Dead {
             return Ok(());
         }
         let message = format!(
-            "nobody can tell from here whether {} lives, so nothing was written; silence says nothing, and an old controller that \
-             lives would go on by itself. Look at its machine; when it is gone for good, add {}",
+            "cannot tell whether {} is still running, so nothing was written; it may only be cut off, and would then \
+             act as a second cluster. Check its machine; if it is permanently gone, add {}",
             listed(unclear.iter().map(ToString::to_string), " or "),
             listed(unclear.iter().map(|peer| format!("--dead {}", peer.id)), " ")
         );

@@ -131,8 +131,10 @@ fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
     config::check_address("--listen", &args.listen).map_err(usage)?;
     config::check_address("--advertise", &args.advertise).map_err(usage)?;
     if config::is_unspecified(&args.advertise) {
-        let message =
-            format!("--advertise is {}, which nobody can reach; give the address that others use", args.advertise);
+        let message = format!(
+            "--advertise is {}, which other machines cannot connect to; give the address that others use",
+            args.advertise
+        );
         return Err(usage(message));
     }
     let usual = config::Controller::new(args.data_dir.clone(), args.listen.clone(), args.advertise.clone());
@@ -154,10 +156,10 @@ fn next_steps(founded: &Founded) -> String {
     format!(
         "Cluster {} founded. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
          1. Start this controller:\n     quorumfence controller run --config {}\n\
-         2. Let two more controllers in; each needs a token of its own:\n     \
+         2. Add two more controllers; each needs its own join token:\n     \
          quorumfence token create --role controller --context {}\n\
-         3. See whether the cluster is well:\n     quorumfence status --context {}\n\n\
-         It is disarmed: it watches and fences nothing until 'quorumfence arm'.\n\
+         3. Check the cluster's health:\n     quorumfence status --context {}\n\n\
+         It is disarmed: it monitors hosts but fences nothing until 'quorumfence arm'.\n\
          The operator context holds a secret key; keep {} to yourself.\n",
         founded.name,
         founded.authority,

@@ -35,7 +35,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let (kept, next) = (data_dir.join(KEPT), data_dir.join(NEXT));
     if kept.exists() {
         let message = format!(
-            "{} is the store of before an earlier recovery, so nothing was done. Move it elsewhere; where that recovery was \
+            "{} is left from an earlier recovery, so nothing was done. Move it elsewhere; if that recovery was \
              interrupted and there is no other store, move it back to its place",
             kept.display()
         );

@@ -92,7 +92,7 @@ fn best(answers: &Answers) -> Result<&pb::StatusReply, Failure> {
             return refusal.clone();
         }
         let causes = failures.map(|(id, failure)| format!("{id}: {}", failure.message)).collect();
-        let message = "no controller tells how it is; check that one runs and that this machine can reach it";
+        let message = "no controller answers; check that one runs and that this machine can reach it";
         Failure { causes, ..Failure::new(Exit::Unreachable, message) }
     })
 }

@@ -101,9 +101,9 @@ impl Successor {
     pub(super) async fn confirm(&self, vouched: &Vouched, from: &str, globals: &Globals) -> Result<(), Failure> {
         vouched.dead.require(self.own.id, &self.backup.members.peers).await?;
         let meaning = format!(
-            "Cluster {} begins again from {from}, with {} alone. Controllers that still run somewhere would go on by \
-             themselves, and both could start the same instances: every old one must be gone for good. Do this on this one machine \
-             only; every other controller joins anew.",
+            "Cluster {} will be rebuilt from {from}, with {} alone. Old controllers that still run would act as a \
+             second cluster, and both could start the same instances: all must be permanently gone. Do this on one \
+             machine only; every other controller must join again.",
             self.description.cluster_name, self.description.controller
         );
         typed_name(globals, &self.description.cluster_name, &meaning)
@@ -117,7 +117,7 @@ impl Successor {
         Beginning::after(&self.backup, SystemClock.wall()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (segments, hosts, instances) = (state.segments().count(), state.hosts().count(), state.instances().count());
         let mut events = vec![
-            format!("cluster {cluster} begins again, disarmed, with {own} alone and what was known at log {at}"),
+            format!("cluster {cluster} is rebuilt, disarmed, with {own} alone and what was known at log {at}"),
             format!("{segments} segment(s) and {hosts} host(s) are kept"),
             format!("{instances} instance(s) are forgotten until their hosts list them"),
             "old tokens, permits and join tokens are void".into(),
@@ -180,15 +180,15 @@ fn member(backup: &Backup, description: &ControllerDescription) -> Result<Peer, 
     let cluster = backup.state.cluster().map(|cluster| cluster.id);
     if cluster != Some(description.cluster) {
         let message =
-            "the backup is of another cluster than the directory, so nothing was written; its keys would not fit";
+            "the backup is from a different cluster than the directory, so nothing was written; its keys would not fit";
         return Err(refused(message.into()));
     }
     let own = backup.members.peers.iter().find(|peer| peer.id == description.controller);
     own.cloned().ok_or_else(|| {
         let members: Vec<String> = backup.members.peers.iter().map(ToString::to_string).collect();
         refused(format!(
-            "{} was no member when the backup was taken, so agents would not look for it; take the directory of one that \
-             was: {}",
+            "{} was not a member when the backup was taken, so agents would not look for it; take the directory of \
+             one that was: {}",
             description.controller,
             members.join(", ")
         ))
@@ -205,7 +205,7 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
         let (name, text) = match key.open_definition(row.id, &row.definition) {
             Ok(clear) => (format!("{}.xml", row.id), clear),
             Err(error) => {
-                tracing::warn!(instance = %row.id, %error, "a definition is of no use without the key that it was sealed with");
+                tracing::warn!(instance = %row.id, %error, "cannot decrypt a definition with this cluster key");
                 (format!("{}.sealed", row.id), row.definition.to_string())
             }
         };
@@ -217,18 +217,18 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
 fn next_steps(begun: &Begun) -> String {
     let members = begun.old_identity.as_ref().map_or_else(|| "Agents find it where it was.".into(), |kept| {
         format!(
-            "It is a new cluster, and lets no old member in.\n   \
+            "It is a new cluster, and rejects all old certificates.\n   \
              Move your context away, and get another with 'quorumfence operator issue'. On each host stop the agent, run\n   \
              'quorumfence agent join --again --new-cluster' with a token, and start it; no host is fenced before that.\n   \
-             Save this directory and a backup anew. Its files of the old cluster are in {}.",
+             Save this directory again and take a new backup. The old cluster's files are in {}.",
             kept.display()
         )
     });
     format!(
-        "Cluster {} begins again with {}, at log #{}. Old tokens, permits and join tokens are void.\n\n\
+        "Cluster {} is rebuilt with {}, at log #{}. Old tokens, permits and join tokens are void.\n\n\
          1. Start it here, and on no other machine: 'quorumfence controller run'. {members}\n\
          2. Wait until 'quorumfence host list' shows the hosts up. Instances are known again once their hosts list them.\n\
-         3. A host that stays away may still run its instances. Switch it off at its BMC, see that it is off, and keep it off \
+         3. A host that does not come back may still run its instances. Switch it off at its BMC, see that it is off, and keep it off \
          until its\n   own copies are removed; only then start them elsewhere. Their definitions are in\n   {}/HOST.\n\
          4. Let other controllers join, each in an empty directory.\n\
          5. Test fencing with 'quorumfence fence test', then 'quorumfence arm'. Until then nothing is fenced.\n",

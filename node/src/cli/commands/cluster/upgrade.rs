@@ -38,8 +38,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return foreseen(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {})).await?.print(globals);
     }
-    let meaning = "The cluster begins to use what the installed release brings. From then on no controller can go back to an older \
-                   release.";
+    let meaning = "This enables the features of the installed release. From then on no controller can go back to an \
+                   older release.";
     let name = client.cluster_name().to_string();
     typed_name(globals, &name, meaning)?;
     let mutation = args.once.mutation_to(&mut client, "cluster upgrade", "").await?;

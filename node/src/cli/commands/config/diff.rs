@@ -34,7 +34,7 @@ impl Printed for Difference {
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let (from, to) = (accepted(&args.from)?, accepted(&args.to)?);
     if from.node != to.node {
-        let message = "one is a controller's and one an agent's, so they have other keys; name two of one kind";
+        let message = "cannot compare a controller's configuration with an agent's; name two of one kind";
         return Err(Failure::new(Exit::Usage, message));
     }
     let (from, to) = (from.values, to.values);
@@ -42,6 +42,6 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let found: Vec<Difference> = differences([&from, &to]).into_iter().map(of_key).collect();
     output::print(globals.output, &found, |found| {
         let row = |row: &Difference| vec![row.key.clone(), dash(row.from.as_ref()), dash(row.to.as_ref())];
-        table(&["KEY", "FROM", "TO"], found.iter().map(row).collect(), "They say the same.")
+        table(&["KEY", "FROM", "TO"], found.iter().map(row).collect(), "No differences.")
     })
 }

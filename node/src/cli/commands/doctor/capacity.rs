@@ -35,13 +35,13 @@ pub(super) fn check(patient: &Patient) -> Check {
             let finding = Finding::warning(
                 format!("segment {id} has no room for the loss of {}", lost[0]),
                 format!("{parked} of its guests would wait until a host is back."),
-                "Add a host, or take guests of low priority out.",
+                "Add a host, or switch protection off for guests of low priority.",
             );
             findings.push(finding.among("segments have no room for the loss of a host", id));
         }
     }
     let scarcest = limits.into_iter().min_by_key(|(losses, _)| *losses);
-    let seen = scarcest.map_or_else(|| "no guest that takes part runs".into(), |(_, words)| words);
+    let seen = scarcest.map_or_else(|| "no protected guest is running".into(), |(_, words)| words);
     Check { name: "capacity", seen, findings }
 }
 

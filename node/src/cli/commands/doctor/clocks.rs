@@ -22,8 +22,8 @@ pub(super) fn check(patient: &Patient) -> Check {
     let findings = widest.filter(|((_, one), (_, other))| apart(*one, *other) > APART_MAX).map(|((a, one), (b, other))| {
         Finding::warning(
             format!("the clocks of {a} and {b} are at least {} apart", apart(*one, *other)),
-            "Logs and the history tell times in the wrong order, and a new certificate may not be valid yet. No fence rests \
-             on these clocks.",
+            "Logs and the history show times in the wrong order, and a new certificate may not be valid yet. Fencing \
+             does not depend on these clocks.",
             "Let an NTP client set the clock of every controller's machine.",
         )
     });

@@ -15,7 +15,7 @@ pub(super) fn check(patient: &Patient) -> Check {
         let why = sight.as_ref().err()?;
         Some(Finding::warning(
             format!("this machine cannot ask {id}: {why}"),
-            "What it sees of the hosts and their fencing devices is not part of this.",
+            "Its view of the hosts and their fencing devices was not checked.",
             "Run 'quorumfence doctor' where every controller can be reached.",
         ))
     }));
@@ -38,14 +38,14 @@ pub(super) fn check(patient: &Patient) -> Check {
     if patient.is_changing_members {
         findings.push(Finding::warning(
             "the voters are changing",
-            "Until that ends, decisions need a majority of the old voters besides one of the new.",
-            "Wait until 'quorumfence status' does not say so any more.",
+            "Until that ends, decisions need a majority of both the old and the new voters.",
+            "Wait until 'quorumfence status' no longer shows the change.",
         ));
     }
     if patient.is_laboratory {
         findings.push(Finding::warning(
-            "this is a laboratory",
-            "Controllers may be held at any step, and simulated hosts are let in.",
+            "laboratory mode is on",
+            "Controllers can be paused by tests, and simulated hosts are accepted.",
             "Take 'laboratory = true' out of every controller's configuration where real hosts are fenced.",
         ));
     }
@@ -56,14 +56,14 @@ fn does_not_answer(member: &Member) -> Finding {
     let Member { id, address, votes, .. } = member;
     let what = format!("{id} at {address} does not answer the leader");
     let advice = format!(
-        "Look at its process and its log. When it is gone for good, 'quorumfence member replace {id} NEW' puts another one in \
-         its place."
+        "Check its process and its log. If it is permanently gone, 'quorumfence member replace {id} NEW' puts \
+         another one in its place."
     );
     if *votes {
-        let meaning = "Its vote is missing: fewer of the others may fail before nothing is fenced any more.";
+        let meaning = "Its vote is missing: the cluster is closer to losing its quorum, which stops fencing.";
         Finding::stop(what, meaning, advice)
     } else {
-        Finding::warning(what, "It does not vote, so that no decision waits for it.", advice)
+        Finding::warning(what, "It does not vote, so no decision waits for it.", advice)
     }
 }
 
@@ -91,12 +91,12 @@ fn number(voters: usize) -> Option<Finding> {
             "While it is down nothing is fenced, and nothing starts elsewhere.".into(),
         ),
         count if count % 2 == 0 => {
-            let meaning = format!("They bear the loss of {}, as {} would.", count / 2 - 1, count - 1);
+            let meaning = format!("They tolerate the loss of {}, as {} would.", count / 2 - 1, count - 1);
             (format!("{count} controllers vote, an even number"), meaning)
         }
         _ => return None,
     };
-    let advice = "Let more of them in with 'quorumfence token create --role controller': three bear the loss of one.";
+    let advice = "Add controllers with 'quorumfence token create --role controller': three tolerate the loss of one.";
     Some(Finding::warning(what, meaning, advice))
 }
 

@@ -38,25 +38,25 @@ fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
         return vec![
             Finding::warning(
                 format!("host {id} has no fencing device"),
-                "When it dies its guests stay down until it boots again, or a person vouches that it is dead.",
+                "When it dies its guests stay down until it boots again, or an operator confirms that it is dead.",
                 format!("Give it one with {enrol}."),
             )
             .among("hosts have no fencing device", id),
         ];
     }
-    let test = format!("'quorumfence fence test {id}' asks again.");
+    let test = format!("'quorumfence fence test {id}' tests it now.");
     let Some(Readings { fenceable, devices: said }) = readings(patient, host) else {
         let meaning = "Whether it could be fenced is not known.";
-        let what = format!("nobody asked the fencing devices of host {id} yet");
+        let what = format!("the fencing devices of host {id} were not tested yet");
         return vec![
-            Finding::stop(what, meaning, test).among("hosts have fencing devices that were not asked yet", id),
+            Finding::stop(what, meaning, test).among("hosts have fencing devices that were not tested yet", id),
         ];
     };
     if !fenceable {
         return vec![
             Finding::stop(
                 format!("host {id} cannot be fenced: {}", told(said)),
-                "When it dies nothing proves it, and its guests stay down until a person vouches that it is dead.",
+                "If it dies it cannot be proven off, and its guests stay down until an operator confirms that it is dead.",
                 format!("Repair the device, or correct its login with {enrol}. {test}"),
             )
             .among(format!("hosts cannot be fenced ({})", causes(said)), id),
@@ -81,7 +81,7 @@ fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
         Some(
             Finding::warning(
                 format!("{by} cannot fence host {id}: {}", told(&seen.devices)),
-                "Others can, and attempts go round the controllers: a fence takes longer.",
+                "Others can, but attempts rotate among the controllers, so a fence takes longer.",
                 format!("Let {by} reach the device."),
             )
             .among(format!("hosts cannot be fenced by {by}"), id),
@@ -95,8 +95,8 @@ fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
 fn anonymous(host: &Host) -> Finding {
     let finding = Finding::warning(
         format!("the fencing device of host {} does not say which machine it belongs to", host.id),
-        "That a fence hits the right one rests on the address that was typed.",
-        "Let the BMC switch its identify light on, and look which machine shows it.",
+        "If its address was mistyped, a fence powers off the wrong machine.",
+        "Switch on the identify light through the BMC, and check which machine shows it.",
     );
     finding.among("hosts have a fencing device that does not identify its machine", &host.id)
 }

@@ -29,12 +29,12 @@ pub(super) fn check(patient: &Patient) -> Check {
     findings.extend(kept(patient, &protected));
     if protected.is_empty() && !patient.instances.is_empty() {
         findings.push(Finding::warning(
-            "no guest takes part",
+            "no guest is protected",
             "Nothing starts elsewhere when a host dies.",
             "Opt each guest in with 'quorumfence instance set GUEST --protection on'.",
         ));
     }
-    let seen = format!("{} of {} guests take part", protected.len(), patient.instances.len());
+    let seen = format!("{} of {} guests are protected", protected.len(), patient.instances.len());
     Check { name: "guests", seen, findings }
 }
 
@@ -45,7 +45,7 @@ fn self_starting(patient: &Patient) -> Vec<Finding> {
         let guests = told.map(|glance| glance.autostarts).max().filter(|guests| *guests > 0)?;
         Some(
             Finding::stop(
-                format!("host {} starts {guests} guest(s) by itself when it boots, and they take part", host.id),
+                format!("host {} starts {guests} guest(s) by itself when it boots, and they are protected", host.id),
                 "When it comes back after a fence they run there and on the host that they were moved to.",
                 "Its agent cannot switch their autostart off: 'virsh autostart --disable GUEST' says why.",
             )
@@ -57,7 +57,7 @@ fn self_starting(patient: &Patient) -> Vec<Finding> {
 
 /// Returns one finding for each kind of host dependency that guests have.
 fn tied(protected: &[&Instance]) -> Vec<Finding> {
-    const ELSEWHERE: &str = "Keep such guests where they are, or give them what every host has.";
+    const ELSEWHERE: &str = "Switch their protection off, or use only resources that every host has.";
     let (mut tpm, mut devices, mut folders, mut files) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     // Guests with details are checked by the controllers.
     for row in protected.iter().filter(|row| row.details.is_none()) {
@@ -76,14 +76,19 @@ fn tied(protected: &[&Instance]) -> Vec<Finding> {
     };
     let on_own_disk = format!("have disks or images in {OWN_DISK}");
     let findings = [
-        finding(tpm, "have a TPM whose memory lies on their host", "Elsewhere they start without its keys.", ELSEWHERE),
+        finding(
+            tpm,
+            "have a TPM whose state is stored on their host",
+            "Elsewhere they start without its keys.",
+            ELSEWHERE,
+        ),
         finding(
             devices,
             "use a device of their host",
             "Another host may not have it, and refuse to start them.",
             ELSEWHERE,
         ),
-        finding(folders, "use a folder of their host", "Elsewhere it is missing, or another one.", ELSEWHERE),
+        finding(folders, "use a folder of their host", "On another host it is missing or different.", ELSEWHERE),
         finding(
             files,
             &on_own_disk,
@@ -103,7 +108,7 @@ fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
         let count = protected.iter().filter(there).count();
         (count > 0).then(|| {
             Finding::warning(
-                format!("segment {} moves no guest, and {count} of its guests take part", segment.id),
+                format!("segment {} moves no guest, and {count} of its guests are protected", segment.id),
                 "They stay down until their host boots again.",
                 format!("Run 'quorumfence segment set {} --evacuation on'.", segment.id),
             )
@@ -256,7 +261,7 @@ mod tests {
     #[test]
     fn what_ties_a_guest_to_its_host_is_told_unless_it_stays_there_anyhow() {
         let tpm = with("<tpm><backend type='emulator'/></tpm>");
-        let told = ["1 guest(s) have a TPM whose memory lies on their host: vm1"];
+        let told = ["1 guest(s) have a TPM whose state is stored on their host: vm1"];
         assert_eq!(found(|patient| patient.instances[0].definition = tpm.as_str().into()), told);
         let own = found(|patient| {
             (patient.instances[0].ha_enabled, patient.instances[0].definition) = (false, tpm.into());
@@ -271,15 +276,15 @@ mod tests {
     #[test]
     fn guests_that_start_by_themselves_are_found() {
         let found = found(|patient| glance(patient, 2, "b").autostarts = 2);
-        assert_eq!(found, ["host b starts 2 guest(s) by itself when it boots, and they take part"]);
+        assert_eq!(found, ["host b starts 2 guest(s) by itself when it boots, and they are protected"]);
     }
 
     #[test]
     fn guests_that_nobody_moves_are_told() {
         let kept = found(|patient| patient.segments[0].evacuation_enabled = false);
-        assert_eq!(kept, ["segment default moves no guest, and 2 of its guests take part"]);
+        assert_eq!(kept, ["segment default moves no guest, and 2 of its guests are protected"]);
         let nobody = found(|patient| patient.instances.iter_mut().for_each(|row| row.ha_enabled = false));
-        assert_eq!(nobody, ["no guest takes part"]);
+        assert_eq!(nobody, ["no guest is protected"]);
     }
 
     #[test]

@@ -85,13 +85,13 @@ fn of_state(patient: &Patient, host: &Host) -> Option<Finding> {
             "Run 'quorumfence host enrol {id} --segment {segment} --ping ADDRESS --bmc ADDRESS --user USER --password-file \
              FILE'."
         );
-        let meaning = "Nobody watches it, and nothing of it starts elsewhere.";
+        let meaning = "It is not monitored, and its guests are not recovered.";
         let finding = Finding::warning(format!("host {id} joined and is not enrolled"), meaning, advice);
         return Some(finding.among("hosts joined and are not enrolled", id));
     }
     match host.state {
         HostState::New => {
-            let meaning = "It is never fenced, gets no guests, and nothing of it starts elsewhere.";
+            let meaning = "It is never fenced, gets no guests, and its own guests are not recovered.";
             let finding = Finding::warning(format!("host {id} was not admitted yet"), meaning, explain);
             Some(finding.among("hosts were not admitted yet", id))
         }
@@ -101,9 +101,12 @@ fn of_state(patient: &Patient, host: &Host) -> Option<Finding> {
             Some(Finding::stop(format!("host {id} counts as lost"), meaning, advice).among("hosts count as lost", id))
         }
         HostState::Up { .. } if host.agent.as_ref().is_some_and(|agent| agent.cannot_refuse) => {
-            let what = format!("host {id} does not keep what it refuses");
-            let meaning = "It is given no guests, and what it refused to start stays open.";
-            Some(Finding::warning(what, meaning, "Look at its disk.").among("hosts do not keep what they refuse", id))
+            let what = format!("host {id} cannot write its journal of refused starts");
+            let meaning = "It is given no guests, and starts that failed there stay unresolved.";
+            Some(
+                Finding::warning(what, meaning, "Check the disk of its agent.")
+                    .among("hosts cannot write their journal of refused starts", id),
+            )
         }
         HostState::Up { .. } => unheard(patient, host),
         HostState::Fencing { .. } | HostState::Fenced { .. } => None,
@@ -124,8 +127,8 @@ fn unheard(patient: &Patient, host: &Host) -> Option<Finding> {
     (!deaf.is_empty()).then(|| {
         Finding::stop(
             format!("host {} is not heard by {deaf}", host.id),
-            "A host that most of them do not hear is taken for dead: its power is cut although it may run.",
-            "Let its agent connect to each of them, and see that it runs.",
+            "If most controllers miss its heartbeats, it may be powered off while it is running.",
+            "Check that its agent is running and can connect to each controller.",
         )
         .among(format!("hosts are not heard by {deaf}"), &host.id)
     })

@@ -83,7 +83,7 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let openstack = cloud_of(&args.config)?;
     let platform = if args.shared_disks { Platform::NovaSharedDisks } else { openstack.platform() };
     let found = {
-        let _waiting = waiting("asking OpenStack what a controller would ask");
+        let _waiting = waiting("checking permissions in OpenStack");
         openstack.nova().examine(&args.selection.over(Rules::default())).await
     };
     let diagnosis = Diagnosis::of(found, platform);
@@ -109,9 +109,9 @@ impl Diagnosis {
         let refused = needed.filter(|question| question.why_not.is_some()).count();
         if refused > 0 {
             return Some(format!(
-                "the servers of a dead host would not be recovered: {refused} of these questions must be answered first; \
-                 'quorumfence openstack bootstrap-credential --clouds FILE --cloud NAME --out FILE' makes a login that \
-                 may ask them"
+                "the servers of a dead host would not be recovered: {refused} of the required calls failed; \
+                 'quorumfence openstack bootstrap-credential --clouds FILE --cloud NAME --out FILE' creates a login \
+                 that may make them"
             ));
         }
         let message = "the servers of a dead host would not be recovered: this login has no role 'admin' in its project, and Nova \
@@ -122,7 +122,7 @@ impl Diagnosis {
     fn text(&self, format: Format) -> String {
         let who = match &self.user {
             Some(user) if self.is_admin => format!("{user} is an administrator of the cloud.\n\n"),
-            Some(user) => format!("{user} is no administrator of the cloud.\n\n"),
+            Some(user) => format!("{user} is not an administrator of the cloud.\n\n"),
             None => String::new(),
         };
         let row = |question: &Question| {
@@ -145,7 +145,7 @@ impl Diagnosis {
         let row = |host: &HostRow| {
             let service = if host.enabled { "enabled" } else { "disabled" };
             let name =
-                if host.can_be_named { host.host.clone() } else { format!("{} (NO NAME FOR A HOST HERE)", host.host) };
+                if host.can_be_named { host.host.clone() } else { format!("{} (INVALID AS A HOST NAME)", host.host) };
             vec![name, service.into(), host.moves.to_string(), host.stays.len().to_string()]
         };
         let rows = self.hosts.iter().map(row).collect();
@@ -264,7 +264,7 @@ mod tests {
     #[test]
     fn a_login_that_may_not_do_everything_recovers_nothing() {
         let refusal = |found| Diagnosis::of(found, Platform::Nova).refusal().unwrap_or_default();
-        assert!(refusal(found(true, Some("403"))).contains("1 of these questions must be answered first"));
+        assert!(refusal(found(true, Some("403"))).contains("1 of the required calls failed"));
         assert!(refusal(found(false, None)).contains("no role 'admin'"));
     }
 

@@ -8,7 +8,8 @@ use super::{Check, Finding, Patient};
 /// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.
 const SILENCE_MIN: Millis = Millis(30_000);
 
-const HOW: &str = "'quorumfence settings export' writes the settings to change, 'quorumfence settings apply FILE' puts them in force.";
+const HOW: &str =
+    "'quorumfence settings export' prints a file to edit, and 'quorumfence settings apply FILE' applies it.";
 
 pub(super) fn check(patient: &Patient) -> Check {
     let settings = &patient.settings;
@@ -39,7 +40,7 @@ fn of_settings(settings: &Settings) -> Vec<Finding> {
     if *late_delivery < device_deadline.times(2) {
         findings.push(Finding::stop(
             format!("late_delivery ({late_delivery}) is below twice device_deadline ({device_deadline})"),
-            "An off order that was sent at the last moment may hit a host that was let in again, with guests on it.",
+            "A delayed power-off may hit a host that has rejoined and is running guests.",
             HOW,
         ));
     }
@@ -53,7 +54,7 @@ fn of_settings(settings: &Settings) -> Vec<Finding> {
     if heartbeat_interval.times(2) > LEASE {
         findings.push(Finding::warning(
             format!("two heartbeats ({heartbeat_interval} each) take longer than an agent's lease ({LEASE})"),
-            "Leases run out between heartbeats, so that they say nothing of a host.",
+            "Leases run out between heartbeats, even on healthy hosts.",
             HOW,
         ));
     }
@@ -75,7 +76,7 @@ fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
         findings.push(
             Finding::warning(
                 format!("segment {id} gives a silent host {asked_for}, and the settings give it {silence}"),
-                "The longer time counts: nobody is condemned before three heartbeats and suspect_after have passed.",
+                "The longer time counts: no host is voted dead before three heartbeats and suspect_after have passed.",
                 "'quorumfence settings set --profile fast' shortens that.",
             )
             .among("segments ask for a shorter wait than the settings allow", id),

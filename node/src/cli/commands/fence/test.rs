@@ -68,7 +68,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let message = match tests.len() {
         0 => format!("host {} has no fencing level, so only a new boot or a person can prove it dead", args.host),
         _ => format!(
-            "no fencing level of host {} answers as a whole, so it cannot be fenced now; see the answers above",
+            "no fencing level of host {} has all its devices answering, so it cannot be fenced now; see the answers above",
             args.host
         ),
     };

@@ -17,7 +17,7 @@ use crate::cli::request_id::Once;
 /// Arguments of `host confirm-dead`.
 #[derive(Debug, clap::Args)]
 #[command(
-    after_help = "This switches nothing: your word replaces the proof. If the BMC works, use 'quorumfence host fence' instead. \
+    after_help = "This does not power the host off: your confirmation replaces the proof. If the BMC works, use 'quorumfence host fence' instead. \
                         If the host turns out to be running, the cluster alerts and tries to power it off.\n\n\
                         Example:\n  quorumfence host confirm-dead host2 --reason \"both power cords pulled\""
 )]
@@ -76,9 +76,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.wait {
         wait_until(&mut client, &args.host, "fenced").await?;
     }
-    print_change(
-        globals.output,
-        reply.at,
-        format!("host {} is dead on your word; its instances are recovered", args.host),
-    )
+    print_change(globals.output, reply.at, format!("host {} is confirmed dead; its instances are recovered", args.host))
 }

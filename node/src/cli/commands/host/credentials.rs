@@ -16,8 +16,8 @@ use crate::cli::request_id::{Once, whatever_password};
 /// Arguments of `host credentials`.
 #[derive(Debug, clap::Args, serde::Serialize)]
 #[command(
-    after_help = "The BMC is logged in to once with the new account, and only then does it replace the old one. So that the host \
-                  can be fenced all the time, make a second account at the BMC, run this, and remove the first account."
+    after_help = "The new account is stored only after a successful login to the BMC. To keep the host fenceable \
+                  throughout, create a second account at the BMC, run this, and remove the first account."
 )]
 pub struct Args {
     /// The host; it must be enrolled.
@@ -59,6 +59,6 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     print_change(
         globals.output,
         reply.at,
-        format!("the BMC of host {} let the new account in, which replaced the old", args.host),
+        format!("the BMC of host {} accepted the new account, which replaces the old one", args.host),
     )
 }

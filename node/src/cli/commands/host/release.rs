@@ -31,8 +31,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return foresee(&mut client, globals, change).await;
     }
     let meaning = format!(
-        "When host {host} dies, nobody fences it and nothing of it starts elsewhere. Its fencing devices and their \
-         passwords are forgotten."
+        "When host {host} dies, it will not be fenced and its instances will not be recovered. Its fencing devices \
+         and their passwords are forgotten."
     );
     typed_name(globals, host.as_str(), &meaning)?;
     let request = pb::HostReleaseRequest {
@@ -40,5 +40,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         host: host.to_string(),
     };
     let reply = client.change(request, |mut client, request| async move { client.host_release(request).await }).await?;
-    print_change(globals.output, reply.at, format!("host {host} is in no segment, and nobody watches it"))
+    print_change(globals.output, reply.at, format!("host {host} is in no segment, and is no longer monitored"))
 }

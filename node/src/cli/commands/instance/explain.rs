@@ -76,7 +76,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, Failure> {
     let late =
-        |_| Failure::new(Exit::TimedOut, "Nova does not answer in time; 'quorumfence doctor openstack' tells more");
+        |_| Failure::new(Exit::TimedOut, "Nova does not answer in time; 'quorumfence doctor openstack' shows more");
     let untold = |error| Failure::of(Exit::Failed, &error);
     let Some(found) = timeout(client.limit(), nova.find(id)).await.map_err(late)?.map_err(untold)? else {
         let message =
@@ -84,7 +84,7 @@ async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, 
         return Err(Failure::new(Exit::NotFound, message));
     };
     let Some(Ok(host)) = found.host().map(|host| host.to_ascii_lowercase().parse::<HostId>()) else {
-        let message = format!("server {id} is on no host that can be watched, so nobody would recover it");
+        let message = format!("server {id} is not on a host that can be monitored, so it would not be recovered");
         return Err(Failure::new(Exit::NotFound, message));
     };
     let segment = segment_of(client, &host).await?;
@@ -111,7 +111,8 @@ async fn segment_of(client: &mut Client, name: &HostId) -> Result<Segment, Failu
     let host: Host = understood(carried(carried(reply.host)?.host)?)?;
     let mut segments = segment::listed(client, false).await?.into_iter();
     segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova()).ok_or_else(|| {
-        let message = format!("its host {name} is in no segment of Nova, so nobody would evacuate it; enrol it in one");
+        let message =
+            format!("its host {name} is in no segment of Nova, so it would not be evacuated; enrol it in one");
         Failure::new(Exit::NotFound, message)
     })
 }

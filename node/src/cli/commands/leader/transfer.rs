@@ -39,8 +39,7 @@ impl Printed for Leader {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.once.is_wanted() && args.controller.is_none() {
-        let message =
-            "with --request-id, name who shall lead: a transfer that was cut off would else move the leadership twice";
+        let message = "with --request-id, name the new leader: otherwise a retry could move the leadership twice";
         return Err(Failure::new(Exit::Usage, message));
     }
     let mut client = globals.client()?;

@@ -28,7 +28,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return foresee_member(globals, Wish::Demote(args.controller.0)).await;
     }
-    let meaning = format!("{} loses its vote, and the cluster bears fewer failures.", args.controller);
+    let meaning = format!("{} loses its vote, and the cluster tolerates fewer failures.", args.controller);
     typed_name(globals, &args.controller.to_string(), &meaning)?;
     let mut client = globals.client()?;
     let wish = format!("member demote {}", args.controller);

@@ -31,10 +31,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         return foresee(&args, globals).await;
     }
-    let meaning = format!(
-        "{} hears nothing more and never comes back; its machine can only join again, under a new id.",
-        args.controller
-    );
+    let meaning =
+        format!("{} will be removed permanently; its machine can only join again, under a new id.", args.controller);
     typed_name(globals, &args.controller.to_string(), &meaning)?;
     let request = |mutation| pb::MemberRequest { mutation: Some(mutation), controller: args.controller.0 };
     let mut client = globals.client()?;

@@ -33,15 +33,15 @@ pub struct Args {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let Args { old, new, why, dry_run, once } = args;
     if old == new {
-        return Err(Failure::new(Exit::Usage, format!("{old} cannot take its own place; name the one that does")));
+        return Err(Failure::new(Exit::Usage, format!("{old} cannot replace itself; name a different controller")));
     }
     if dry_run.is_wanted {
         let wish = pb::MemberReplaceRequest { mutation: None, old: old.0, new: new.0 };
         return foresee_member(globals, Wish::Replace(wish)).await;
     }
     let meaning = format!(
-        "{new} votes in place of {old}, which hears nothing more and never comes back; its machine can only join again, \
-         under a new id."
+        "{new} votes in place of {old}, which will be removed permanently; its machine can only join again, under a \
+         new id."
     );
     typed_name(globals, &old.to_string(), &meaning)?;
     let mut client = globals.client()?;

@@ -79,8 +79,8 @@ fn text(made: &Made) -> String {
     let Made { name, cloud, clouds, .. } = made;
     let clouds = clouds.display();
     format!(
-        "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: Nova takes it only on the \
-         paths that controllers call, but one of them is for every action on every server.\nOn each controller:\n\n\
+        "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: Nova accepts it only on the \
+         paths that controllers call, but one of them allows every action on every server.\nOn each controller:\n\n\
          install -o quorumfence -m 600 {clouds} {INSTALLED}\n\nand in its controller.toml:\n\n\
          [openstack]\nclouds = \"{INSTALLED}\"\ncloud = \"{cloud}\"\n"
     )

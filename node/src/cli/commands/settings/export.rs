@@ -14,7 +14,7 @@ pub(super) async fn run(_args: Args, globals: &Globals) -> Result<(), Failure> {
     let cluster = status::cluster(&mut globals.client()?).await?;
     output::write(&format!(
         "# The settings of cluster {}, for 'quorumfence settings apply FILE'. What is left out stays as it is.\n\
-         # The revision names the settings that these were: when others are in force, the file is not applied.\n\
+         # The revision makes the file fail to apply if the settings have changed since this export.\n\
          revision = \"{}\"\n{}",
         cluster.name,
         revision(&cluster.settings),

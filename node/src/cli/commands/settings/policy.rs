@@ -163,7 +163,7 @@ pub(super) async fn put_in_force(
 ) -> Result<(), Failure> {
     let changed = differences(&from, &to);
     let message = if changed.is_empty() {
-        "the settings were so already".into()
+        "the settings already have these values".into()
     } else {
         format!("settings changed: {}", changed.join(", "))
     };

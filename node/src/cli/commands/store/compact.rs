@@ -33,7 +33,7 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let files = args.whose.files()?;
     if args.dry_run.is_wanted {
         let bytes = offline::may_compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
-        let step = format!("write the database of {} anew, which has {bytes} bytes", files.description.controller);
+        let step = format!("compact the database of {}, which has {bytes} bytes", files.description.controller);
         return Foreseen { events: vec![step], next: Vec::new() }.print(globals);
     }
     let compacted = offline::compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;

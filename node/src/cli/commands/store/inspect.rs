@@ -37,7 +37,7 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     }
     output::print(globals.output, &entries, |entries| {
         if entries.is_empty() {
-            return "The log holds none of these entries; 'quorumfence store inspect' tells which it holds.\n".into();
+            return "The log holds none of these entries; 'quorumfence store inspect' shows its range.\n".into();
         }
         entries.iter().map(EntryView::lines).collect()
     })
@@ -47,7 +47,7 @@ fn range(text: &str) -> Result<RangeInclusive<u64>, String> {
     let (from, to) = text.split_once("..").unwrap_or((text, text));
     let number = |text: &str, absent: u64| match text.trim_start_matches('#') {
         "" => Ok(absent),
-        digits => digits.parse().map_err(|_| format!("'{text}' is no number of an entry")),
+        digits => digits.parse().map_err(|_| format!("'{text}' is not a log index")),
     };
     let range = number(from, 0)?..=number(to, u64::MAX)?;
     if range.is_empty() {
@@ -67,6 +67,6 @@ mod tests {
         assert_eq!(range("40"), Ok(40..=40));
         assert_eq!((range("40.."), range("..52")), (Ok(40..=u64::MAX), Ok(0..=52)));
         assert_eq!(range("52..40"), Err("the first entry comes after the last".into()));
-        assert_eq!(range("a..4"), Err("'a' is no number of an entry".into()));
+        assert_eq!(range("a..4"), Err("'a' is not a log index".into()));
     }
 }

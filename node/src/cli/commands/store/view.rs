@@ -153,7 +153,7 @@ impl StoreView {
         let read = read.map(|(what, count, found)| vec![what.to_string(), count.to_string(), found]);
         let mut text = table(&["READ", "COUNT", "FOUND"], read.into(), "");
         if self.damages.is_empty() {
-            return text + &format!("\nThe store of {} in cluster {} is whole.\n", self.controller, self.cluster);
+            return text + &format!("\nThe store of {} in cluster {} is intact.\n", self.controller, self.cluster);
         }
         for harm in [Harm::Replica, Harm::Snapshot] {
             let damages: Vec<&DamageView> = self.damages.iter().filter(|damage| damage.harm == harm).collect();
@@ -192,7 +192,7 @@ impl StoreView {
         ];
         if !self.damages.is_empty() {
             let places = self.damages.len();
-            told.push(("damaged", format!("in {places} place(s); 'quorumfence store verify' tells where")));
+            told.push(("damaged", format!("in {places} place(s); 'quorumfence store verify' shows where")));
         }
         facts(&told)
     }

@@ -44,7 +44,7 @@ impl Listed for Kept {
         Column::new("USES LEFT", |token| token.uses_left.to_string()),
         Column::new("TIME LEFT", |token| Millis(token.left_ms).to_string()),
     ];
-    const NONE: &'static str = "No join token is kept; 'quorumfence token create' makes one.";
+    const NONE: &'static str = "There are no join tokens; 'quorumfence token create' makes one.";
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {

@@ -34,5 +34,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         id: args.id.to_string(),
     };
     let reply = client.change(request, |mut client, request| async move { client.token_revoke(request).await }).await?;
-    print_change(globals.output, reply.at, format!("join token {} admits nobody any more", args.id))
+    print_change(globals.output, reply.at, format!("join token {} is revoked", args.id))
 }
