@@ -52,10 +52,8 @@ fn flaw(lines: &[String]) -> Option<Flaw> {
 fn the_line_of_every_event_is_the_frozen_one() {
     let place = std::env::current_dir().expect("tests run in their package");
     let stored = std::fs::read_to_string(place.join("../proto/tests/frozen/v1/record_event.hex")).expect("it is there");
-    let digits = |pair: &[char]| u8::from_str_radix(&pair.iter().collect::<String>(), 16).expect("two digits");
     let events = stored.split("\n\n").map(|event| {
-        let letters: Vec<char> = event.chars().filter(|letter| !letter.is_whitespace()).collect();
-        let bytes: Vec<u8> = letters.chunks(2).map(digits).collect();
+        let bytes = hex::decode(event.split_whitespace().collect::<String>()).expect("hexadecimal digits");
         let Record::Event(record) = decode_record(&bytes).expect("a stored row") else { panic!("{event}") };
         record
     });

@@ -115,7 +115,7 @@ impl fmt::Display for Policy {
 /// Returns a short hash that identifies these settings.
 pub(super) fn revision(settings: &Settings) -> String {
     let digest = Sha256::digest(pb::Settings::from(settings.clone()).encode_to_vec());
-    digest.iter().take(6).map(|byte| format!("{byte:02x}")).collect()
+    hex::encode(&digest[..6])
 }
 
 /// A parsed file: some of the settings, and the revision that it was exported from.
