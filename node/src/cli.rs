@@ -26,6 +26,9 @@ use quorumfence_node_pki::operator;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::telemetry;
 
+/// Set on each option, because `next_help_heading` would also apply to arguments that follow.
+const GLOBAL_OPTIONS: &str = "Global options";
+
 /// High availability for virtual machines: detects dead hosts by quorum, powers them off, and restarts their instances
 /// elsewhere.
 #[derive(Debug, Parser)]
@@ -44,19 +47,24 @@ pub struct Cli {
 pub struct Globals {
     /// Output format.
     #[arg(short, long, global = true, value_enum, default_value_t = Format::Table, value_name = "FORMAT")]
+    #[arg(help_heading = GLOBAL_OPTIONS)]
     pub output: Format,
     /// How long to retry or wait, such as 500ms, 30s or 5m.
     #[arg(long, global = true, value_parser = quorumfence_node_client::duration::parse, default_value = "30s", value_name = "TIME")]
+    #[arg(help_heading = GLOBAL_OPTIONS)]
     pub timeout: Duration,
     /// Do not ask for confirmation.
     #[arg(long, global = true)]
+    #[arg(help_heading = GLOBAL_OPTIONS)]
     pub yes: bool,
     /// The file with your certificate and the controllers' addresses [default: $QUORUMFENCE_CONTEXT or
     /// ~/.config/quorumfence/operator.toml].
     #[arg(long, global = true, value_name = "FILE")]
+    #[arg(help_heading = GLOBAL_OPTIONS)]
     pub context: Option<PathBuf>,
     /// Format of the log lines on standard error.
     #[arg(long, global = true, value_enum, default_value_t = telemetry::Format::Human, value_name = "FORMAT")]
+    #[arg(help_heading = GLOBAL_OPTIONS)]
     pub log: telemetry::Format,
 }
 
