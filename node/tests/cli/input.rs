@@ -13,3 +13,9 @@ fn global_options_have_their_own_heading() {
         assert_eq!(flags, ["--output", "--timeout", "--yes", "--context", "--log"], "{help}");
     }
 }
+
+#[test]
+fn enroll_is_an_alias_of_enrol() {
+    let lab = Lab::empty();
+    assert_eq!(lab.must(&["host", "enroll", "--help"]), lab.must(&["host", "enrol", "--help"]));
+}

@@ -35,6 +35,7 @@ const LOOK_PAUSE: Duration = Duration::from_millis(300);
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
     /// Give a host its segment, addresses and fencing devices.
+    #[command(visible_alias = "enroll")]
     Enrol(enrol::Args),
     /// Change a host's segment or probes, remove its BMCs, or end its quarantine.
     Set(set::Args),
