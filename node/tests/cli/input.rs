@@ -19,3 +19,25 @@ fn enroll_is_an_alias_of_enrol() {
     let lab = Lab::empty();
     assert_eq!(lab.must(&["host", "enroll", "--help"]), lab.must(&["host", "enrol", "--help"]));
 }
+
+#[track_caller]
+fn assert_refused(lab: &Lab, command: &str, code: i32, cause: &str) {
+    let ran = lab.run(&Vec::from_iter(command.split(' ')));
+    assert!(ran.code == code && ran.err.contains(cause), "{command}: {ran:?}");
+}
+
+#[test]
+fn a_join_token_has_one_limit_on_its_lifetime() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["token", "create", "--role", "agent", "--ttl", "366d"]);
+    for ttl in ["0s", "367d", "4000d"] {
+        assert_refused(&lab, &format!("token create --role agent --ttl {ttl}"), 2, "from 1ms to 366d");
+    }
+}
+
+#[test]
+fn the_examples_of_restore_and_recover_name_the_dead_controllers() {
+    for verb in ["restore", "recover"] {
+        assert!(Lab::empty().must(&["cluster", verb, "--help"]).contains("--dead 2 --dead 3"));
+    }
+}

@@ -52,7 +52,7 @@ pub struct Args {
     /// Your own CA certificate (PEM). By default the cluster generates one.
     ///
     /// Use this CA for this cluster only: any certificate that it signs with a member's name is accepted as that
-    /// member. It cannot be replaced later.
+    /// member. 'quorumfence authority rotate' replaces it later.
     #[arg(long, value_name = "FILE", requires = "ca_key")]
     ca_cert: Option<PathBuf>,
     /// The CA's private key (unencrypted PKCS#8). Every controller keeps a copy.

@@ -21,6 +21,8 @@ const NEXT: &str = "store-of-recovery";
 
 /// Arguments of `cluster recover`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example, on controller-1 of three:\n  \
+    quorumfence cluster recover --dead 2 --dead 3 --reason \"rack fire\"")]
 pub struct Args {
     #[command(flatten)]
     whose: Whose,

@@ -14,6 +14,8 @@ use crate::cli::paths;
 
 /// Arguments of `cluster restore`.
 #[derive(Debug, clap::Args)]
+#[command(after_help = "Example, on controller-1 of three:\n  \
+    quorumfence cluster restore cluster.backup --dead 2 --dead 3 --reason \"rack fire\"")]
 pub struct Args {
     /// A file that 'quorumfence cluster backup' wrote.
     #[arg(value_name = "FILE")]

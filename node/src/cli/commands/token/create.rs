@@ -16,14 +16,17 @@ use super::super::super::Globals;
 use crate::cli::dry_run::{DryRun, foresee};
 use crate::cli::request_id::Once;
 
+/// The longest lifetime that controllers accept.
+const TTL_MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60);
+
 /// Arguments of `token create`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Who can join with the token.
     #[arg(long, value_enum)]
     role: Role,
-    /// How long it can be used.
-    #[arg(long, value_name = "TIME", value_parser = duration::parse, default_value = "1h")]
+    /// How long the token is valid: 1ms to 366d.
+    #[arg(long, value_name = "TIME", value_parser = ttl, default_value = "1h")]
     ttl: Duration,
     /// How many times it can be used: 1 to 1000.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1000))]
@@ -93,6 +96,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &[created], |created| {
         created.iter().map(|created| format!("{}\n", created.token)).collect()
     })
+}
+
+fn ttl(text: &str) -> Result<Duration, &'static str> {
+    let ttl = duration::parse(text).ok().filter(|ttl| *ttl <= TTL_MAX);
+    ttl.ok_or("give a whole number and a unit, from 1ms to 366d, such as 30m, 1h or 2d")
 }
 
 fn token(reply: pb::TokenCreateReply) -> Result<JoinToken, Failure> {
