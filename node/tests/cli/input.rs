@@ -1,6 +1,6 @@
 //! Operator input: options, help, and files as editors save them.
 
-use super::lab::Lab;
+use super::lab::{Lab, write};
 
 #[test]
 fn global_options_have_their_own_heading() {
@@ -40,4 +40,26 @@ fn the_examples_of_restore_and_recover_name_the_dead_controllers() {
     for verb in ["restore", "recover"] {
         assert!(Lab::empty().must(&["cluster", verb, "--help"]).contains("--dead 2 --dead 3"));
     }
+}
+
+/// Adds a byte order mark, trailing blanks and CRLF line endings.
+fn as_edited(text: &str) -> String {
+    format!("\u{feff}{}\r\n", text.replace('\n', " \t\r\n"))
+}
+
+#[test]
+fn a_settings_file_is_applied_whole_or_refused() {
+    let (lab, _) = Lab::with_one_controller();
+    let long = format!("#{}\nstorm_fences_max = 9\n", "x".repeat(64 << 10));
+    for (text, cause) in [("", "has no settings"), ("# none\n", "has no settings"), (long.as_str(), "65536 bytes")] {
+        write(&lab.path("s.toml"), text);
+        assert_refused(&lab, "settings apply s.toml", 2, cause);
+    }
+    assert_refused(&lab, "settings apply -", 2, "has no settings");
+    assert_refused(&lab, "settings apply /dev/zero", 2, "65536 bytes");
+
+    let exported = lab.must(&["settings", "export"]).replace("storm_fences_max = 5", "storm_fences_max = 7");
+    write(&lab.path("s.toml"), &as_edited(&exported));
+    lab.must(&["settings", "apply", "s.toml"]);
+    assert_eq!(lab.items(&["settings", "show"])[0]["stormFencesMax"], 7);
 }

@@ -1,8 +1,8 @@
 //! `quorumfence settings apply`
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
@@ -12,13 +12,13 @@ use super::show::in_force;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::Once;
 
-/// A file of settings has less than a kilobyte.
+/// A file of settings has about two kilobytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// Arguments of `settings apply`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The file, as 'quorumfence settings export' writes it, or - for standard input.
+    /// The file, as 'quorumfence settings export' writes it, or - for standard input. At most 64 KiB.
     file: PathBuf,
     #[command(flatten)]
     once: Once,
@@ -32,14 +32,21 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Failure::new(Exit::Usage, format!("the settings in {name} cannot be used, so nothing was changed"))
             .because(Some(error))
     };
-    let text = read(&args.file).map_err(|error| unusable(&error))?;
+    let bytes = read(&args.file).map_err(|error| unusable(&error))?;
+    let text = input::text(bytes.as_slice(), FILE_BYTES_MAX).map_err(|error| unusable(&error))?;
     let wanted: Wanted = text.parse().map_err(|error: toml::de::Error| unusable(&error))?;
+    if wanted.is_empty() {
+        let message =
+            format!("{name} has no settings, so nothing was changed; start from 'quorumfence settings export'");
+        return Err(Failure::new(Exit::Usage, message));
+    }
     let mut client = globals.client()?;
     // Before the revision is compared: the first of two such commands has changed it.
     let mutation = if args.dry_run.is_wanted {
         None
     } else {
-        Some(args.once.mutation_of(&mut client, "settings apply", &text).await?)
+        // The request id covers the file as it was saved, line endings included.
+        Some(args.once.mutation_of(&mut client, "settings apply", &String::from_utf8_lossy(&bytes)).await?)
     };
     let from = in_force(&mut client).await?;
     let to = wanted.applied_to(&from).map_err(|error| unusable(&error))?;
@@ -54,13 +61,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     put_in_force(&mut client, globals, mutation, from, to).await
 }
 
-fn read(file: &Path) -> std::io::Result<String> {
-    let mut text = String::new();
+fn read(file: &Path) -> std::io::Result<Vec<u8>> {
     if file == Path::new("-") {
         let _pause = Pause::begin();
-        std::io::stdin().lock().take(FILE_BYTES_MAX).read_to_string(&mut text)?;
+        input::bytes(std::io::stdin().lock(), FILE_BYTES_MAX)
     } else {
-        std::fs::File::open(file)?.take(FILE_BYTES_MAX).read_to_string(&mut text)?;
+        input::file_bytes(file, FILE_BYTES_MAX)
     }
-    Ok(text)
 }

@@ -135,6 +135,10 @@ impl FromStr for Wanted {
 }
 
 impl Wanted {
+    pub(super) fn is_empty(&self) -> bool {
+        self.settings.is_empty()
+    }
+
     /// Returns whether the file was exported from these settings, or does not say from which.
     pub(super) fn is_from(&self, settings: &Settings) -> bool {
         self.revision.as_ref().is_none_or(|from| from.as_str() == Some(revision(settings).as_str()))
