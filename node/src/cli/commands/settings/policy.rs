@@ -21,6 +21,24 @@ use crate::cli::dry_run::{Foreseen, foreseen};
 /// The key under which a file says from which settings it was exported.
 const REVISION: &str = "revision";
 
+/// The comment above each setting in an exported file.
+const DESCRIPTIONS: [(&str, &str); 14] = [
+    ("heartbeat_interval", "How often each agent sends a heartbeat to each controller."),
+    ("suspect_after", "How long a host may be silent before its BMC is asked whether it is off."),
+    ("permit_life", "How long a controller may spend on one fence attempt."),
+    ("device_deadline", "How long to wait for each answer from a BMC."),
+    ("attempts_per_level", "How many times a fencing level is tried before the next one."),
+    ("retry_pause", "The pause before the second fence attempt. It doubles with each further one."),
+    ("human_retry_pause", "The pause between further rounds, once every fencing level has failed."),
+    ("late_delivery", "How long after its permit a power-off may still arrive. A host cannot rejoin sooner."),
+    ("fences_in_flight_max", "How many hosts may be in the middle of a fence at once."),
+    ("storm_fences_max", "How many fences are allowed within the storm window before the storm limit trips."),
+    ("storm_window", "The period over which fences count towards the storm limit."),
+    ("proofs", "What proves a host dead: its BMC reads off, it has booted again, or an operator confirms it."),
+    ("starts_per_host_max", "How many recovered guests may be starting on one host at once."),
+    ("max_restart_attempts", "How many starts of a guest may fail before its recovery is parked."),
+];
+
 /// All settings, with times as people write them.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -108,7 +126,13 @@ impl From<Policy> for Settings {
 
 impl fmt::Display for Policy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&toml::to_string(self).expect("settings are a table of plain values"))
+        for line in toml::to_string(self).expect("settings are a table of plain values").lines() {
+            if let Some((_, description)) = DESCRIPTIONS.iter().find(|(key, _)| line.split(' ').next() == Some(key)) {
+                writeln!(f, "# {description}")?;
+            }
+            writeln!(f, "{line}")?;
+        }
+        Ok(())
     }
 }
 
@@ -213,6 +237,12 @@ mod tests {
         for settings in [Settings::default(), Settings::fast(), odd] {
             assert_eq!(wanted(&Policy::from(&settings).to_string()), Ok(settings));
         }
+    }
+
+    #[test]
+    fn every_exported_setting_is_described() {
+        let text = Policy::from(&Settings::default()).to_string();
+        assert_eq!(text.lines().filter(|line| line.starts_with('#')).count(), table(&Settings::default()).len());
     }
 
     #[test]
