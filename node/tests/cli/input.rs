@@ -1,5 +1,8 @@
 //! Operator input: options, help, and files as editors save them.
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+
 use super::lab::{Lab, write};
 
 #[test]
@@ -62,4 +65,22 @@ fn a_settings_file_is_applied_whole_or_refused() {
     write(&lab.path("s.toml"), &as_edited(&exported));
     lab.must(&["settings", "apply", "s.toml"]);
     assert_eq!(lab.items(&["settings", "show"])[0]["stormFencesMax"], 7);
+}
+
+#[test]
+fn a_configuration_is_bounded_and_validated_with_its_token_file() {
+    let lab = Lab::empty();
+    assert_refused(&lab, "config validate /dev/zero", 2, "65536 bytes");
+    lab.found();
+    let config = fs::read_to_string(lab.path("c1/controller.toml")).expect("it was written");
+    let config = format!("{config}masakari_listen = '127.0.0.1:15868'\nmasakari_tokens = 'api-tokens'\n");
+    write(&lab.path("c.toml"), &as_edited(&config));
+    assert_refused(&lab, "config validate c.toml", 2, "api-tokens");
+
+    let tokens = lab.path("api-tokens");
+    write(&tokens, "ada short\n");
+    fs::set_permissions(&tokens, fs::Permissions::from_mode(0o600)).expect("its owner may");
+    assert_refused(&lab, "config validate c.toml", 2, "api-tokens:1: ");
+    write(&tokens, &as_edited(&format!("ada {}\n", "a".repeat(32))));
+    lab.must(&["config", "validate", "c.toml"]);
 }

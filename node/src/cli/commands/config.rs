@@ -5,11 +5,12 @@ mod schema;
 mod show;
 mod validate;
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::layers::Places;
-use quorumfence_node_server::config::{Agent, Controller, Error, OpenStack, layers};
+use quorumfence_node_server::config::{Agent, Controller, Error, FILE_BYTES_MAX, OpenStack, layers};
 use serde::Serialize;
 
 use super::super::Globals;
@@ -17,7 +18,7 @@ use super::super::Globals;
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
 pub enum Verb {
-    /// Check a configuration without starting the node.
+    /// Check a configuration, its clouds.yaml and its API token file, without starting the node.
     Validate(validate::Args),
     /// Show the effective values, defaults included, and where each comes from.
     Show(show::Args),
@@ -44,21 +45,29 @@ struct Accepted {
     values: toml::Table,
     places: Places,
     openstack: Option<OpenStack>,
+    masakari_tokens: Option<PathBuf>,
 }
 
 /// Loads a configuration. It is an agent's if it has the key `host`.
 fn accepted(path: &Path) -> Result<Accepted, Failure> {
     let refused = |error: Error| Failure::of(Exit::Usage, &error);
-    let text = std::fs::read_to_string(path).map_err(|source| refused(Error::Read { path: path.into(), source }))?;
+    let text =
+        input::file_text(path, FILE_BYTES_MAX).map_err(|source| refused(Error::Read { path: path.into(), source }))?;
     let is_agent = text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("host"));
     if is_agent {
         let config = Agent::load(path).map_err(refused)?;
         let (_, places) = layers::read::<Agent>(path).map_err(refused)?;
-        return Ok(Accepted { node: "agent", values: table(&config), places, openstack: None });
+        return Ok(Accepted { node: "agent", values: table(&config), places, openstack: None, masakari_tokens: None });
     }
     let config = Controller::load(path).map_err(refused)?;
     let (_, places) = layers::read::<Controller>(path).map_err(refused)?;
-    Ok(Accepted { node: "controller", values: table(&config), places, openstack: config.openstack })
+    Ok(Accepted {
+        node: "controller",
+        values: table(&config),
+        places,
+        openstack: config.openstack,
+        masakari_tokens: config.masakari_tokens,
+    })
 }
 
 fn table<T: Serialize>(config: &T) -> toml::Table {

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_server::api::masakari::tokens::Tokens;
 use serde::Serialize;
 
 use super::super::super::Globals;
@@ -33,6 +34,9 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let accepted = accepted(&args.file)?;
     if let Some(openstack) = &accepted.openstack {
         openstack.check().map_err(|error| Failure::of(Exit::Usage, &error))?;
+    }
+    if let Some(path) = &accepted.masakari_tokens {
+        Tokens::read(path).map_err(|error| Failure::of(Exit::Usage, &error))?;
     }
     let validated = Validated { file: args.file.clone(), node: accepted.node };
     output::print(globals.output, &[validated], |files| {
