@@ -84,3 +84,11 @@ fn a_configuration_is_bounded_and_validated_with_its_token_file() {
     write(&tokens, &as_edited(&format!("ada {}\n", "a".repeat(32))));
     lab.must(&["config", "validate", "c.toml"]);
 }
+
+#[test]
+fn an_endless_or_huge_file_is_refused_as_a_backup_without_being_read() {
+    let lab = Lab::empty();
+    assert_refused(&lab, "cluster backup --verify /dev/zero", 1, "is not a valid backup");
+    fs::File::create(lab.path("huge")).expect("a file").set_len(2 << 30).expect("it is sparse");
+    assert_refused(&lab, "cluster backup --verify huge", 1, "the limit for a backup");
+}

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::{Printed, facts};
 use quorumfence_node_client::view::{dash, instant};
@@ -12,7 +13,7 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::file;
 use quorumfence_node_pki::file::Readers;
 use quorumfence_proto::pb;
-use quorumfence_raft::{Backup, SNAPSHOT_BYTES_MAX};
+use quorumfence_raft::{Backup, BackupError, SNAPSHOT_BYTES_MAX};
 use serde::Serialize;
 use tokio::time::timeout;
 
@@ -21,6 +22,9 @@ use crate::cli::commands::store::view::{rows, rows_in_words};
 
 /// Largest backup: the largest snapshot, and its members.
 const BACKUP_BYTES_MAX: u64 = SNAPSHOT_BYTES_MAX + (1 << 20);
+
+/// Enough of a file to hold the magic bytes of a backup.
+const HEAD_BYTES: u64 = 64;
 
 /// Arguments of `cluster backup`.
 #[derive(Debug, clap::Args)]
@@ -114,14 +118,19 @@ async fn fetch(client: &mut Client) -> Result<Vec<u8>, Failure> {
     Ok(bytes)
 }
 
+/// Refuses a wrong file by its size or its first bytes, before reading up to a gigabyte of it.
 fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let read = File::open(path).and_then(|file| file.take(BACKUP_BYTES_MAX + 1).read_to_end(&mut bytes));
-    read.map_err(|error| Failure::new(Exit::Failed, format!("cannot read {}", path.display())).because(Some(&error)))?;
-    if bytes.len() as u64 > BACKUP_BYTES_MAX {
+    let unreadable =
+        |error: io::Error| Failure::new(Exit::Failed, format!("cannot read {}", path.display())).because(Some(&error));
+    let file = File::open(path).map_err(unreadable)?;
+    if file.metadata().map_err(unreadable)?.len() > BACKUP_BYTES_MAX {
         return Err(too_large(&path.display().to_string()));
     }
-    Ok(bytes)
+    let head = input::bytes((&file).take(HEAD_BYTES), HEAD_BYTES).map_err(unreadable)?;
+    if let Err(error @ BackupError::Foreign) = Backup::read(&head) {
+        return Err(invalid(path, &error));
+    }
+    input::bytes(head.as_slice().chain(file), BACKUP_BYTES_MAX).map_err(unreadable)
 }
 
 fn too_large(what: &str) -> Failure {
@@ -132,11 +141,12 @@ fn too_large(what: &str) -> Failure {
 }
 
 fn understood(path: &Path, bytes: &[u8]) -> Result<Backup, Failure> {
-    Backup::read(bytes).map_err(|error| {
-        let message =
-            format!("{} is not a valid backup; take a new one if the cluster is still running", path.display());
-        Failure::new(Exit::Failed, message).because(Some(&error))
-    })
+    Backup::read(bytes).map_err(|error| invalid(path, &error))
+}
+
+fn invalid(path: &Path, error: &BackupError) -> Failure {
+    let message = format!("{} is not a valid backup; take a new one if the cluster is still running", path.display());
+    Failure::new(Exit::Failed, message).because(Some(error))
 }
 
 fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
