@@ -3,6 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
+use super::bmc::Bmc;
+use super::enrolling::{MACHINE, enrol, lab_with_a_host};
 use super::lab::{Lab, write};
 
 #[test]
@@ -91,4 +93,26 @@ fn an_endless_or_huge_file_is_refused_as_a_backup_without_being_read() {
     assert_refused(&lab, "cluster backup --verify /dev/zero", 1, "is not a valid backup");
     fs::File::create(lab.path("huge")).expect("a file").set_len(2 << 30).expect("it is sparse");
     assert_refused(&lab, "cluster backup --verify huge", 1, "the limit for a backup");
+}
+
+#[test]
+fn a_password_file_works_as_saved_or_the_cause_is_named() {
+    let lab = lab_with_a_host();
+    let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
+    let enrol = enrol(&bmc.address, "admin", "password");
+    write(&lab.path("password"), "\u{feff}s3cret\r\n\r\n");
+    lab.eventually(&enrol, |ran| ran.code == 0);
+
+    let long = "x".repeat(1025);
+    for (text, cause) in [
+        ("s3cret \n", "trailing blanks"),
+        ("s3cret\nnote\n", "several lines"),
+        ("\u{feff}\r\n", "holds no password"),
+        ("s\0e\0", "UTF-16"),
+        (long.as_str(), "1024 bytes"),
+    ] {
+        write(&lab.path("password"), text);
+        let ran = lab.run(&enrol);
+        assert!(ran.code != 0 && ran.err.contains(cause) && !ran.err.contains("s3cret"), "{ran:?}");
+    }
 }

@@ -1,8 +1,8 @@
 //! `quorumfence host enrol`
 
-use std::io::Read;
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
 use quorumfence_machine::HostId;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::view::print_change;
@@ -20,8 +20,8 @@ use crate::cli::request_id::{Once, whatever_password};
 /// The port of IPMI over LAN.
 const BMC_PORT: u16 = 623;
 
-/// No password file is larger: IPMI has room for 20 bytes, and some files end in a line break.
-const PASSWORD_FILE_BYTES_MAX: u64 = 64;
+/// Far above the 20 bytes of an IPMI password, to leave room for a byte order mark and empty lines.
+const PASSWORD_FILE_BYTES_MAX: u64 = 1024;
 
 /// Arguments of `host enrol`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -83,13 +83,15 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {
     let users = one_each("--user", &args.user, args.bmc.len())?;
     let files = one_each("--password-file", &args.password_file, args.bmc.len())?;
+    // Standard input can be read only once.
+    let shared = if let [file] = args.password_file.as_slice() { Some(password(file)?) } else { None };
     let mut levels = Vec::with_capacity(args.bmc.len());
     for (bmc, (user, file)) in args.bmc.iter().zip(users.into_iter().zip(files)) {
         let device = pb::ClearDevice {
             driver: pb::Driver::Ipmi.into(),
             address: address(bmc)?,
             user: user.clone(),
-            password: password(file)?,
+            password: shared.clone().map_or_else(|| password(file), Ok)?,
         };
         levels.push(pb::ClearLevel { devices: vec![device] });
     }
@@ -123,20 +125,22 @@ pub(super) fn address(bmc: &str) -> Result<String, Failure> {
 
 /// Reads a password from a file, never from the arguments, which every process on this machine can read.
 pub(super) fn password(file: &Path) -> Result<String, Failure> {
-    let mut text = String::new();
     // Behind a pipe a password store may be asking at the terminal.
     let _pause = Pause::begin();
-    let read = if file == Path::new("-") {
-        std::io::stdin().lock().take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text)
-    } else {
-        std::fs::File::open(file).and_then(|opened| opened.take(PASSWORD_FILE_BYTES_MAX).read_to_string(&mut text))
-    };
-    read.map_err(|error| {
+    let text = input::argument_text(file, PASSWORD_FILE_BYTES_MAX).map_err(|error| {
         Failure::new(Exit::Usage, format!("cannot read the password in {}", file.display())).because(Some(&error))
     })?;
     let password = text.trim_end_matches(['\r', '\n']);
     if password.is_empty() {
         return Err(Failure::new(Exit::Usage, format!("{} holds no password", file.display())));
+    }
+    // A blank is a valid character in a password, so it cannot be trimmed.
+    if password.trim() != password || password.contains('\n') {
+        tracing::warn!(
+            file = %file.display(),
+            "the password has leading or trailing blanks, or several lines; they count as part of it, so remove them \
+             if the login fails"
+        );
     }
     Ok(password.to_string())
 }
