@@ -9,6 +9,7 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io::{self, BufRead, Read};
 
+use quorumfence_drivers::input;
 use quorumfence_machine::{EVENTS_MAX, EventRecord};
 use quorumfence_proto::CONTROL_MESSAGE_BYTES_MAX;
 use quorumfence_raft::{Audited, Link};
@@ -33,6 +34,12 @@ struct Line {
 pub(super) enum Flaw {
     #[error("'quorumfence audit export' writes no such line")]
     Unreadable,
+    #[error("the line is not UTF-8 text; if the file was saved as UTF-16, convert it back")]
+    Encoding,
+    #[error("the line is longer than the limit of {LINE_BYTES_MAX} bytes")]
+    TooLong,
+    #[error("its lines end in CR alone; save it with LF or CRLF line endings")]
+    LineEnding,
     #[error("event {event} was changed: its hash does not match its content")]
     Changed { event: u64 },
     #[error("{} removed", events(*first, *last))]
@@ -166,13 +173,13 @@ pub(super) fn line(audited: Audited) -> String {
     serde_json::to_string(&Line { record, previous, link }).expect("events have text keys") + "\n"
 }
 
-/// Reads an exported trail up to its first error.
+/// Reads an exported trail up to its first error. A trail grows for years, so the limit is on each line.
 pub(super) fn read(mut file: impl BufRead) -> io::Result<Exported> {
     let mut exported = Exported::default();
     for number in 1.. {
         let mut text = Vec::new();
         let length = file.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut text)?;
-        if text.last() != Some(&b'\n') && (length as u64) < LINE_BYTES_MAX {
+        if text.last() != Some(&b'\n') && (length as u64) < LINE_BYTES_MAX && !text.contains(&b'\r') {
             exported.rest = text;
             break;
         }
@@ -185,10 +192,21 @@ pub(super) fn read(mut file: impl BufRead) -> io::Result<Exported> {
 }
 
 fn take(chain: &mut Chain, text: &[u8]) -> Result<(), Flaw> {
-    let Line { record, previous, link } = serde_json::from_slice(text).map_err(|_| Flaw::Unreadable)?;
+    if text.len() as u64 >= LINE_BYTES_MAX {
+        return Err(Flaw::TooLong);
+    }
+    if !text.ends_with(b"\n") {
+        return Err(Flaw::LineEnding);
+    }
+    let text = input::text(text, LINE_BYTES_MAX).map_err(|_| Flaw::Encoding)?;
+    let text = text.trim_ascii_end();
+    if text.is_empty() {
+        return Ok(());
+    }
+    let Line { record, previous, link } = serde_json::from_str(text).map_err(|_| Flaw::Unreadable)?;
     let (event, audited) = (record.sequence, Audited { previous, record });
     // Compare the bytes too, so that a line cannot show anything that the link does not cover.
-    if audited.link() != link || line(audited.clone()).as_bytes() != text {
+    if audited.link() != link || line(audited.clone()).trim_ascii_end() != text {
         return Err(Flaw::Changed { event });
     }
     chain.push(audited)

@@ -116,3 +116,24 @@ fn a_password_file_works_as_saved_or_the_cause_is_named() {
         assert!(ran.code != 0 && ran.err.contains(cause) && !ran.err.contains("s3cret"), "{ran:?}");
     }
 }
+
+#[test]
+fn an_audit_file_is_verified_as_saved_or_the_cause_is_named() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["segment", "create", "north"]);
+    let (trail, path) = (lab.must(&["audit", "export"]), lab.path("trail"));
+    let verify = |text: &str| {
+        write(&path, text);
+        lab.run(&["audit", "verify", "--offline", "trail"])
+    };
+    assert_eq!(verify(&trail), verify(&as_edited(&trail)));
+    lab.must(&["segment", "create", "south"]);
+    lab.must(&["audit", "export", "trail"]);
+    lab.must(&["audit", "verify", "trail"]);
+
+    assert!(verify(&as_edited(&trail.replace("north", "west"))).err.contains("was changed"));
+    assert!(verify(&trail.replace('\n', "\r")).err.contains("CR alone"));
+    assert!(verify(trail.trim_end()).err.contains("no line ending"));
+    assert!(verify("{\0}\0\n\0").err.contains("UTF-16"));
+    assert_refused(&lab, "audit verify --offline /dev/zero", 1, "longer than the limit");
+}

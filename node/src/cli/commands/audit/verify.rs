@@ -50,8 +50,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn read(path: &Path) -> Result<Chain, Failure> {
     let place = path.display();
     let read = File::open(path).and_then(|file| trail::read(BufReader::new(file)));
-    let Exported { chain, flaw, .. } =
+    let Exported { chain, flaw, rest } =
         read.map_err(|error| Failure::new(Exit::Failed, format!("cannot read {place}")).because(Some(&error)))?;
+    if !rest.trim_ascii().is_empty() {
+        tracing::warn!(file = %place, "the last line has no line ending, so it was not verified");
+    }
     match flaw {
         Some((line, flaw)) => {
             let message = format!("{place} is not what was exported, from line {line} on");
