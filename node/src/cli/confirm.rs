@@ -1,6 +1,6 @@
 //! Confirmation prompts and the `--reason` option of destructive commands.
 
-use std::io::{BufRead, IsTerminal, Write};
+use std::io::{BufRead, IsTerminal, Read, Write};
 
 use quorumfence_node_client::client::mutation;
 use quorumfence_node_client::output::progress::Pause;
@@ -8,6 +8,9 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
 use super::Globals;
+
+/// The longest line that a terminal delivers.
+const ANSWER_BYTES_MAX: u64 = 4096;
 
 /// The optional `--reason` of a change.
 #[derive(Debug, clap::Args)]
@@ -55,7 +58,7 @@ pub(super) fn typed_name(globals: &Globals, name: &str, meaning: &str) -> Result
     let mut out = std::io::stderr().lock();
     write!(out, "{meaning}\nType the name '{name}' to go on: ").and_then(|()| out.flush()).map_err(unusable)?;
     let mut line = String::new();
-    std::io::stdin().lock().read_line(&mut line).map_err(unusable)?;
+    std::io::stdin().lock().take(ANSWER_BYTES_MAX).read_line(&mut line).map_err(unusable)?;
     if line.trim() == name {
         return Ok(());
     }

@@ -137,3 +137,13 @@ fn an_audit_file_is_verified_as_saved_or_the_cause_is_named() {
     assert!(verify("{\0}\0\n\0").err.contains("UTF-16"));
     assert_refused(&lab, "audit verify --offline /dev/zero", 1, "longer than the limit");
 }
+
+#[test]
+fn the_start_guard_refuses_a_definition_past_its_limit() {
+    let lab = Lab::empty();
+    let mut hook = std::process::Command::new(env!("CARGO_BIN_EXE_quorumfence"));
+    hook.args(["agent", "guard", "hook"]).arg(lab.path("a1")).arg("prepare");
+    let output = hook.stdin(fs::File::open("/dev/zero").expect("it exists")).output().expect("it runs");
+    assert_eq!(output.status.code(), Some(1));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("33554432 bytes"), "{output:?}");
+}

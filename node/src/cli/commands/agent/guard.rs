@@ -1,11 +1,12 @@
 //! `quorumfence agent guard`: installs and overrides the start guard, and is what its hook script calls.
 
 use std::fs::{self, Permissions};
-use std::io::{self, Read};
+use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::hypervisor::guard::{GuardFiles, Hook, OVERRIDE_LIFE};
+use quorumfence_drivers::input;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_server::config;
@@ -16,7 +17,7 @@ use crate::cli::{Globals, paths};
 const QEMU_HOOK: &str = include_str!("../../../../../deploy/libvirt/qemu-hook.sh");
 const DAEMON_HOOK: &str = include_str!("../../../../../deploy/libvirt/daemon-hook.sh");
 
-/// libvirt's largest message. A definition that is cut here does not parse.
+/// libvirt's largest message.
 const INPUT_BYTES_MAX: u64 = 32 << 20;
 
 /// Subcommands.
@@ -111,7 +112,9 @@ fn install(data_dir: &Path, hooks_dir: &Path) -> io::Result<()> {
 /// The script tells a refusal from a failure by its exit code.
 fn hook(data_dir: &Path, phase: &str) -> Result<(), Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
-    let xml = io::read_to_string(io::stdin().take(INPUT_BYTES_MAX)).map_err(|error| failed(&error))?;
+    let xml = input::text(io::stdin().lock(), INPUT_BYTES_MAX).map_err(|error| {
+        Failure::new(Exit::Failed, "cannot read the guest's definition from standard input").because(Some(&error))
+    })?;
     let boot = quorumfence_node_server::daemon::agent::boot(Path::new(config::BOOT_ID_FILE))
         .map_err(|error| failed(&error))?;
     let files = GuardFiles::new(data_dir);
