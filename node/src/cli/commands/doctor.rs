@@ -70,6 +70,7 @@ pub(super) enum Devices {
 struct Patient {
     settings: Settings,
     version: Version,
+    is_armed: bool,
     is_laboratory: bool,
     is_changing_members: bool,
     members: Vec<Member>,
@@ -172,6 +173,8 @@ struct Check {
 #[serde(rename_all = "camelCase")]
 pub(super) struct Diagnosis {
     safe_to_arm: bool,
+    #[serde(skip)]
+    is_armed: bool,
     checks: Vec<Check>,
     controllers: Vec<ControllerRow>,
     hosts: Vec<HostRow>,
@@ -217,20 +220,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if let Some(Subject::OpenStack(args)) = args.of {
         return openstack::run(&args, globals).await;
     }
-    let stops = std::cell::Cell::new(0);
+    let refusal = std::cell::Cell::new(None);
     let ask = async |client: &mut Client| {
         let diagnosis = examine(client, Devices::TestDoubtful).await?;
-        stops.set(diagnosis.stops().len());
+        refusal.set(diagnosis.refusal());
         Ok(vec![diagnosis])
     };
     args.look.print(globals, ask, |all| all.iter().map(|one| one.text(globals.output)).collect()).await?;
-    match stops.get() {
-        0 => Ok(()),
-        count => Err(Failure::new(
-            Exit::Held,
-            format!("it is not safe to arm the cluster: {count} finding(s) must be fixed first"),
-        )),
-    }
+    refusal.take().map_or(Ok(()), |message| Err(Failure::new(Exit::Held, message)))
 }
 
 /// Collects every controller's observations and runs the checks.
@@ -287,6 +284,7 @@ impl Diagnosis {
         });
         Self {
             safe_to_arm: is_safe,
+            is_armed: patient.is_armed,
             guests: patient.targets.clone(),
             controllers: controllers.collect(),
             hosts: patient.hosts.iter().filter_map(|host| HostRow::of(patient, host)).collect(),
@@ -297,6 +295,15 @@ impl Diagnosis {
     /// Returns the findings that block arming.
     pub(super) fn stops(&self) -> Vec<String> {
         grouped(self.findings(Grade::Stop)).into_iter().map(|finding| finding.what).collect()
+    }
+
+    /// Returns the command's error message, if any finding is a stop.
+    fn refusal(&self) -> Option<String> {
+        match self.stops().len() {
+            0 => None,
+            count if self.is_armed => Some(format!("the cluster is armed, and {count} finding(s) need attention now")),
+            count => Some(format!("it is not safe to arm the cluster: {count} finding(s) must be fixed first")),
+        }
     }
 
     /// Returns how many warnings the text shows.
@@ -404,4 +411,20 @@ fn short_table(columns: &[&str], mut rows: Vec<Vec<String>>, none: &str, format:
     }
     let more = rows.drain(HOSTS_SHOWN..).len();
     format!("{}{more} more; '-o wide' lists them.\n", table(columns, rows, none))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_armed_cluster_is_not_called_unsafe_to_arm() {
+        let refusal = |is_armed| {
+            let mut patient = Patient { is_armed, ..sample::patient() };
+            patient.members[1].answers = false;
+            Diagnosis::of(&patient).refusal().expect("a voter is down")
+        };
+        assert_eq!(refusal(true), "the cluster is armed, and 1 finding(s) need attention now");
+        assert_eq!(refusal(false), "it is not safe to arm the cluster: 1 finding(s) must be fixed first");
+    }
 }

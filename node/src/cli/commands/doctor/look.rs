@@ -60,6 +60,7 @@ pub(super) async fn look(client: &mut Client, devices: Devices) -> Result<Patien
     Ok(Patient {
         settings: cluster.settings,
         version: cluster.version,
+        is_armed: cluster.armed,
         is_laboratory: status.laboratory,
         is_changing_members: status.members_changing,
         members,

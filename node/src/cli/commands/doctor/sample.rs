@@ -23,6 +23,7 @@ pub(super) fn patient() -> Patient {
     Patient {
         settings: log.state.settings(),
         version: log.state.version(),
+        is_armed: false,
         is_laboratory: false,
         is_changing_members: false,
         members: ids.map(member).into(),
