@@ -147,3 +147,15 @@ fn the_start_guard_refuses_a_definition_past_its_limit() {
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("33554432 bytes"), "{output:?}");
 }
+
+#[test]
+fn switching_a_location_off_names_the_segments_that_still_fence() {
+    let (lab, _) = Lab::with_one_controller();
+    lab.must(&["location", "create", "dc"]);
+    lab.must(&["segment", "create", "a", "--location", "dc", "--ha", "on"]);
+    lab.must(&["segment", "create", "b", "--location", "dc", "--ha", "off"]);
+    assert_refused(&lab, "location set dc --ha off", 2, "Segments with their own value are not affected");
+    let printed = lab.must(&["location", "set", "dc", "--ha", "off", "--yes"]);
+    let expected = "segment a keeps its own value, so its hosts can still be fenced; segment b keeps its own value (";
+    assert!(printed.contains(expected), "{printed}");
+}

@@ -1,6 +1,8 @@
 //! `quorumfence location`: groups of segments that inherit a policy.
 
-use quorumfence_machine::{Change, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, Segment};
+use quorumfence_machine::{
+    Change, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Segment,
+};
 use quorumfence_node_client::client::{Client, understood};
 use quorumfence_node_client::view::location::LocationView;
 use quorumfence_node_client::view::print_change;
@@ -25,8 +27,10 @@ pub enum Verb {
     /// List the locations.
     List(ListArgs),
     /// Change a location, and the segments that inherit from it.
-    #[command(after_help = "A segment that has set a value itself keeps it.\n\n\
-                            Example:\n  quorumfence location set dc1 --ha off --reason \"core switch upgrade\"")]
+    #[command(
+        after_help = "A segment that has set a value itself keeps it: one with its own --ha on still fences.\n\n\
+                            Example:\n  quorumfence location set dc1 --ha off --reason \"core switch upgrade\""
+    )]
     Set(ValueArgs),
     /// Delete a location that has no segment.
     #[command(after_help = "Take its segments out first, with 'quorumfence segment set SEGMENT --no-location'.")]
@@ -114,8 +118,13 @@ async fn set(target: Target, patch: Inheritable, globals: &Globals) -> Result<()
     let exceptions = segments
         .iter()
         .filter(|segment| segment.policy.location.as_ref() == Some(id) && !segment.policy.own.is_disjoint(&fields));
-    let exceptions: String =
-        exceptions.map(|segment| format!("; segment {} keeps its own value", segment.id)).collect();
+    let describe = |segment: &Segment| {
+        let has_own_ha_on = segment.policy.enabled && segment.policy.own.contains(&PolicyField::Enabled);
+        let effect =
+            if patch.enabled == Some(false) && has_own_ha_on { ", so its hosts can still be fenced" } else { "" };
+        format!("; segment {} keeps its own value{effect}", segment.id)
+    };
+    let exceptions: String = exceptions.map(describe).collect();
     print_change(globals.output, at, format!("{}{exceptions}", PolicyEvent::Location(patched(known, patch))))
 }
 

@@ -57,7 +57,8 @@ pub(super) fn confirm(globals: &Globals, kind: &str, name: &str, values: Inherit
     } else {
         return Ok(());
     };
-    typed_name(globals, name, &format!("When a host of {kind} {name} dies, {effect}."))
+    let exception = if kind == "location" { " Segments with their own value are not affected." } else { "" };
+    typed_name(globals, name, &format!("When a host of {kind} {name} dies, {effect}.{exception}"))
 }
 
 /// Commits a change, and returns its log index.
