@@ -78,7 +78,11 @@ fn text(explained: &Explained, format: Format) -> String {
         text += &(instance_facts(instance) + "\n");
     }
     if let Some(host) = &explained.host {
-        text += &(host_facts(host) + "\n" + &listing(format, &host.votes) + "\n");
+        text += &(host_facts(host) + "\n" + &listing(format, &host.votes));
+        if !host.votes.is_empty() {
+            text += "This evidence is from the time of each vote, not from now.\n";
+        }
+        text += "\n";
     }
     if !explained.fences.is_empty() {
         text += &(listing(format, &explained.fences) + "\n");
