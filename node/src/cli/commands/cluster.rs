@@ -1,13 +1,13 @@
 //! `quorumfence cluster`: the cluster as a whole.
 
 mod backup;
-mod gone;
-mod heritage;
+mod dead;
 mod init;
+mod rebuild;
 mod recover;
 mod restore;
 mod status;
-mod successor;
+mod trust;
 mod upgrade;
 
 use quorumfence_node_client::Failure;

@@ -4,12 +4,12 @@
 
 mod capacity;
 mod clocks;
+mod collect;
 mod controllers;
 mod fencing;
 mod grouping;
 mod guests;
 mod hosts;
-mod look;
 mod openstack;
 mod probes;
 #[cfg(test)]
@@ -232,7 +232,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 /// Collects every controller's observations and runs the checks.
 pub(super) async fn examine(client: &mut Client, devices: Devices) -> Result<Diagnosis, Failure> {
-    Ok(Diagnosis::of(&look::look(client, devices).await?))
+    Ok(Diagnosis::of(&collect::collect(client, devices).await?))
 }
 
 impl Finding {

@@ -9,8 +9,8 @@ use quorumfence_raft::offline;
 
 use super::super::super::Globals;
 use super::super::store::Whose;
-use super::heritage::Heritage;
-use super::successor::{Successor, Vouched};
+use super::rebuild::{Successor, Vouched};
+use super::trust::Heritage;
 use crate::cli::dry_run::DryRun;
 
 /// Where the old store is kept, below the data directory.

@@ -7,8 +7,8 @@ use quorumfence_node_server::daemon::controller;
 
 use super::super::super::Globals;
 use super::backup;
-use super::heritage::Heritage;
-use super::successor::{Successor, Vouched};
+use super::rebuild::{Successor, Vouched};
+use super::trust::Heritage;
 use crate::cli::dry_run::DryRun;
 use crate::cli::paths;
 

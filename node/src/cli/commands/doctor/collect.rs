@@ -31,7 +31,7 @@ struct Asked {
     after: WallMillis,
 }
 
-pub(super) async fn look(client: &mut Client, devices: Devices) -> Result<Patient, Failure> {
+pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Patient, Failure> {
     let _waiting = waiting("asking every controller what it sees");
     let status = status::asked(client, false).await?;
     let cluster: Cluster = understood(carried(status.cluster)?)?;

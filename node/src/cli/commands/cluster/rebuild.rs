@@ -20,8 +20,8 @@ use serde::Serialize;
 
 use super::super::super::Globals;
 use super::super::super::confirm::typed_name;
-use super::gone::Dead;
-use super::heritage::{self, Heritage};
+use super::dead::Dead;
+use super::trust::{self, Heritage};
 use crate::cli::dry_run::Foreseen;
 
 /// Where the definitions of instances go, below the data directory.
@@ -140,8 +140,8 @@ impl Successor {
         let at = Beginning::after(&self.backup, now).map_err(|error| failed(&error))?.at;
         let new_id = (self.heritage == Heritage::NewCluster).then(|| ClusterId(rand::random()));
         self.backup.state = match new_id {
-            Some(id) => heritage::new_cluster(&self.backup.state, id),
-            None => heritage::same_cluster(&self.backup.state, &self.signer, &self.cluster_key, at)
+            Some(id) => trust::new_cluster(&self.backup.state, id),
+            None => trust::same_cluster(&self.backup.state, &self.signer, &self.cluster_key, at)
                 .map_err(|error| failed(&error))?,
         };
         let restoration = Restoration { controller: self.own, by, reason: words, now };
