@@ -35,8 +35,8 @@ use tokio::sync::{mpsc, watch};
 
 pub use self::connection::{BACK_OFF_MAX, BEATS_LOST};
 use self::custody::Guests;
-use self::journal::{Errands, Unkept};
-use self::orders::{Job, StartNote};
+use self::journal::{JournalInputs, PendingAnswer};
+use self::orders::{Job, StartRecord};
 use crate::environment::{AgentEnvironment, Stop};
 use crate::message::{AgentMessage, Controllers};
 
@@ -47,14 +47,14 @@ pub const LEASE: Millis = Millis(10_000);
 const JOBS_MAX: usize = 2048;
 
 /// Capacity of the journal's queue. The leader resends an order whose answer did not fit.
-const UNKEPT_MAX: usize = 1024;
+const UNSAVED_MAX: usize = 1024;
 
 /// Saves the changed list of controllers for the next start. It may block.
-pub type Found = Box<dyn Fn(&Controllers) + Send + Sync>;
+pub type SaveControllers = Box<dyn Fn(&Controllers) + Send + Sync>;
 
 /// Saves all refusals of this boot and returns whether they are durable. An unsaved refusal is not answered. It may
 /// block, and is never called concurrently.
-pub type Keep = Box<dyn Fn(&[Refused]) -> bool + Send + Sync>;
+pub type SaveRefusals = Box<dyn Fn(&[Refused]) -> bool + Send + Sync>;
 
 /// Configuration and dependencies of an agent.
 pub struct Setup<E: AgentEnvironment> {
@@ -77,11 +77,11 @@ pub struct Setup<E: AgentEnvironment> {
     /// The clock.
     pub clock: E::Clock,
     /// Saves the list of controllers.
-    pub found: Found,
+    pub found: SaveControllers,
     /// What an earlier process refused in this boot.
     pub refusals: Vec<Refused>,
     /// Saves refusals for the next process.
-    pub keep: Keep,
+    pub keep: SaveRefusals,
     /// Whether failpoints and a simulated hypervisor are allowed.
     pub laboratory: bool,
 }
@@ -117,7 +117,7 @@ impl<E: AgentEnvironment> Agent<E> {
     /// Starts the tasks of an agent on the environment's runtime.
     pub fn start(setup: Setup<E>) -> Self {
         let (jobs, taken) = mpsc::channel(JOBS_MAX);
-        let (unkept, refused) = mpsc::channel(UNKEPT_MAX);
+        let (unsaved, refused) = mpsc::channel(UNSAVED_MAX);
         let mut controllers = setup.controllers;
         controllers.peers.sort();
         let mut machine = quorumfence_machine::Agent::new(setup.host.clone(), setup.boot, setup.lease);
@@ -139,25 +139,30 @@ impl<E: AgentEnvironment> Agent<E> {
             clock: setup.clock,
             found: setup.found,
             keep: setup.keep,
-            kept: Mutex::new(setup.refusals),
-            unkept,
+            saved: Mutex::new(setup.refusals),
+            unsaved,
             cannot_refuse: AtomicBool::new(false),
             laboratory: setup.laboratory,
             machine: Mutex::new(machine),
             outbound: Mutex::default(),
-            signs: Mutex::new(Signs { called: now, listed: now, hypervisor_answers: false, hypervisor_down: false }),
+            activity: Mutex::new(Activity {
+                last_sent: now,
+                listed: now,
+                hypervisor_answers: false,
+                hypervisor_down: false,
+            }),
             jobs,
             report: watch::Sender::new(None),
             list_as_of: watch::Sender::new(None),
-            told: AtomicU64::new(0),
+            known_index: AtomicU64::new(0),
             renew: watch::Sender::new(None),
             stopping: watch::Sender::new(None),
             controllers: watch::Sender::new(controllers.into()),
             stop: Stop::new(),
         });
-        let errands = Errands { unkept: refused, controllers: shared.controllers.subscribe() };
+        let inputs = JournalInputs { unsaved: refused, controllers: shared.controllers.subscribe() };
         let tasks = vec![
-            E::Runtime::spawn(shared.stop.clone().guard("keeper", journal::run(Arc::clone(&shared), errands))),
+            E::Runtime::spawn(shared.stop.clone().guard("keeper", journal::run(Arc::clone(&shared), inputs))),
             E::Runtime::spawn(shared.stop.clone().guard("links", connection::run(Arc::clone(&shared)))),
             E::Runtime::spawn(shared.stop.clone().guard("orders", orders::run(Arc::clone(&shared), taken))),
             E::Runtime::spawn(shared.stop.clone().guard("inventory", inventory::run(Arc::clone(&shared)))),
@@ -172,22 +177,22 @@ impl<E: AgentEnvironment> Agent<E> {
             let machine = self.shared.machine();
             (machine.is_admitted(), machine.lease_left(now))
         };
-        let lines = self.shared.outbound();
-        let acknowledged = lines.iter().filter_map(|(id, line)| Some((*id, now - line.acknowledged?))).collect();
-        drop(lines);
+        let handles = self.shared.outbound();
+        let acknowledged = handles.iter().filter_map(|(id, handle)| Some((*id, now - handle.acknowledged?))).collect();
+        drop(handles);
         let mut instances = BTreeMap::new();
         for row in self.shared.report.borrow().iter().flat_map(|report| &report.instances) {
             *instances.entry(row.state).or_default() += 1;
         }
-        let signs = *self.shared.signs();
+        let activity = *self.shared.activity();
         Status {
             admitted,
             lease_left,
             acknowledged,
             controllers: self.shared.controllers.borrow().peers.clone(),
-            hypervisor_answers: signs.hypervisor_answers,
+            hypervisor_answers: activity.hypervisor_answers,
             instances,
-            idle: now - signs.called.min(signs.listed),
+            idle: now - activity.last_sent.min(activity.listed),
         }
     }
 
@@ -246,11 +251,11 @@ struct Shared<E: AgentEnvironment> {
     hypervisor: E::Hypervisor,
     link: E::Link,
     clock: E::Clock,
-    found: Found,
-    keep: Keep,
+    found: SaveControllers,
+    keep: SaveRefusals,
     /// The refusals that are known to be durable.
-    kept: Mutex<Vec<Refused>>,
-    unkept: mpsc::Sender<Unkept>,
+    saved: Mutex<Vec<Refused>>,
+    unsaved: mpsc::Sender<PendingAnswer>,
     cannot_refuse: AtomicBool,
     laboratory: bool,
     jobs: mpsc::Sender<Job>,
@@ -258,7 +263,7 @@ struct Shared<E: AgentEnvironment> {
     /// The log entry as of which a controller wants an inventory.
     list_as_of: watch::Sender<Option<LogIndex>>,
     /// The highest log index received from any controller.
-    told: AtomicU64,
+    known_index: AtomicU64,
     /// The log entry that the issuer of this agent's certificate must have applied.
     renew: watch::Sender<Option<LogIndex>>,
     /// The stop that its heartbeats announce.
@@ -266,19 +271,19 @@ struct Shared<E: AgentEnvironment> {
     controllers: watch::Sender<Arc<Controllers>>,
     stop: Stop,
     machine: Mutex<quorumfence_machine::Agent>,
-    outbound: Mutex<BTreeMap<ControllerId, Line>>,
-    signs: Mutex<Signs>,
+    outbound: Mutex<BTreeMap<ControllerId, ConnectionHandle>>,
+    activity: Mutex<Activity>,
     guests: Guests,
-    starts: Mutex<BTreeMap<InstanceId, StartNote>>,
+    starts: Mutex<BTreeMap<InstanceId, StartRecord>>,
     /// The results of requests that the log still has as open.
     results: Mutex<BTreeMap<(InstanceId, Token), RequestResult>>,
 }
 
 /// Last activity of the loops, for health checks.
 #[derive(Debug, Clone, Copy)]
-struct Signs {
+struct Activity {
     /// Time of the last connection attempt or heartbeat.
-    called: Millis,
+    last_sent: Millis,
     /// When the last inventory call finished or timed out.
     listed: Millis,
     hypervisor_answers: bool,
@@ -288,7 +293,7 @@ struct Signs {
 
 /// Handle to an open controller connection.
 #[derive(Debug)]
-struct Line {
+struct ConnectionHandle {
     messages: mpsc::Sender<AgentMessage>,
     /// When the controller last acknowledged a heartbeat.
     acknowledged: Option<Millis>,
@@ -301,15 +306,15 @@ impl<E: AgentEnvironment> Shared<E> {
         self.machine.lock().expect("nothing panics while it holds the machine")
     }
 
-    fn outbound(&self) -> MutexGuard<'_, BTreeMap<ControllerId, Line>> {
+    fn outbound(&self) -> MutexGuard<'_, BTreeMap<ControllerId, ConnectionHandle>> {
         self.outbound.lock().expect("nothing panics while it holds the lines")
     }
 
-    fn signs(&self) -> MutexGuard<'_, Signs> {
-        self.signs.lock().expect("nothing panics while it holds the signs")
+    fn activity(&self) -> MutexGuard<'_, Activity> {
+        self.activity.lock().expect("nothing panics while it holds the signs")
     }
 
-    fn starts(&self) -> MutexGuard<'_, BTreeMap<InstanceId, StartNote>> {
+    fn starts(&self) -> MutexGuard<'_, BTreeMap<InstanceId, StartRecord>> {
         self.starts.lock().expect("nothing panics while it holds the starts")
     }
 
@@ -317,8 +322,8 @@ impl<E: AgentEnvironment> Shared<E> {
         self.results.lock().expect("nothing panics while it holds the results")
     }
 
-    fn kept(&self) -> MutexGuard<'_, Vec<Refused>> {
-        self.kept.lock().expect("nothing panics while it holds the refusals")
+    fn saved(&self) -> MutexGuard<'_, Vec<Refused>> {
+        self.saved.lock().expect("nothing panics while it holds the refusals")
     }
 
     /// Feeds one input to the pure agent and dispatches its outputs. Never blocks.
@@ -327,19 +332,19 @@ impl<E: AgentEnvironment> Shared<E> {
         for output in outputs {
             match output {
                 Output::AskHolder { instance } => {
-                    if self.jobs.try_send(Job::Ask { instance }).is_err() {
+                    if self.jobs.try_send(Job::ReadHolder { instance }).is_err() {
                         let (asked, holding) = (self.clock.now(), Outcome::Unknown(Doubt::Busy));
                         self.handle(Input::Holder { instance, asked, holding });
                     }
                 }
                 Output::Carry { order } => {
                     let (instance, token) = (order.instance, order.token);
-                    if self.jobs.try_send(Job::Carry { order }).is_err() {
+                    if self.jobs.try_send(Job::Execute { order }).is_err() {
                         self.handle(Input::Hypervisor { instance, token, outcome: Outcome::Unknown(Doubt::Busy) });
                     }
                 }
-                Output::Answer { to, answer } if self.is_unkept(&answer) => {
-                    let waits = self.unkept.try_send(Unkept { to, answer }).is_ok();
+                Output::Answer { to, answer } if self.needs_journaling(&answer) => {
+                    let waits = self.unsaved.try_send(PendingAnswer { to, answer }).is_ok();
                     tracing::debug!(host = %self.host, %to, waits, "an answer waits for the disk");
                 }
                 Output::Answer { to, answer } => self.answer(to, answer),
@@ -351,14 +356,14 @@ impl<E: AgentEnvironment> Shared<E> {
     }
 
     /// Returns whether an answer must be journaled before it is sent.
-    fn is_unkept(&self, answer: &Answer) -> bool {
+    fn needs_journaling(&self, answer: &Answer) -> bool {
         let refusal = match answer.outcome {
             Outcome::Refused(refusal) => Some(refusal),
             Outcome::Observed(_) => None,
             Outcome::Unknown(_) => return false,
         };
         let refused = Refused { instance: answer.instance, token: answer.token, refusal };
-        self.machine().refusals().contains(&refused) && !self.kept().contains(&refused)
+        self.machine().refusals().contains(&refused) && !self.saved().contains(&refused)
     }
 
     fn answer(&self, to: ControllerId, mut answer: Answer) {
@@ -367,19 +372,19 @@ impl<E: AgentEnvironment> Shared<E> {
         }
 
         tracing::info!(host = %self.host, %to, instance = %answer.instance, token = %answer.token, outcome = ?answer.outcome, "order answered");
-        let line = self.outbound().get(&to).map(|line| line.messages.clone());
-        let sent = line.is_some_and(|line| line.try_send(AgentMessage::Answer(answer)).is_ok());
+        let handle = self.outbound().get(&to).map(|handle| handle.messages.clone());
+        let sent = handle.is_some_and(|handle| handle.try_send(AgentMessage::Answer(answer)).is_ok());
         // The leader resends the order until it has an answer.
         tracing::debug!(host = %self.host, %to, sent, "answer handed over");
     }
 
     /// Adopts a controller's member list, unless a newer one is known.
-    fn learn(&self, controllers: &Arc<Controllers>) {
-        let is_news = {
+    fn update_controllers(&self, controllers: &Arc<Controllers>) {
+        let has_changed = {
             let known = self.controllers.borrow();
             !controllers.peers.is_empty() && controllers.at >= known.at && **known != **controllers
         };
-        if !is_news {
+        if !has_changed {
             return;
         }
         let ids = controllers.peers.iter().map(|peer| peer.id).collect();

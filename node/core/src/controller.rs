@@ -41,10 +41,10 @@ pub use self::blocked::newly_blocked;
 pub use self::counters::{DURATIONS, Durations, Noticed, Tally};
 pub use self::dry_run::Foresight;
 pub use self::local_state::Board;
-pub(crate) use self::local_state::{Errand, HungUp, Question, share_definitions};
+pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
 pub use self::phases::Phases;
-pub(crate) use self::timeline::Mark;
-use self::timeline::Moments;
+pub(crate) use self::timeline::NewTimelineEvent;
+use self::timeline::Timeline;
 pub use self::timeline::subject;
 pub use self::timeline::{Kind, Moment};
 use crate::environment::{Environment, Stop};
@@ -138,8 +138,8 @@ impl<E: Environment> Controller<E> {
             boot,
             nova,
             board: Mutex::default(),
-            moments: Moments::new(),
-            news: Notify::new(),
+            timeline: Timeline::new(),
+            evidence_changed: Notify::new(),
             reports: Notify::new(),
             report: watch::Sender::new(Arc::default()),
             stop: Stop::new(),
@@ -162,7 +162,7 @@ impl<E: Environment> Controller<E> {
     /// Stops the loops, closes all agent sessions, and waits for the loops. The caller shuts the replica down.
     pub async fn shutdown(&self) {
         self.shared.stop.stop();
-        self.shared.board_to_leave().close();
+        self.shared.local_for_cleanup().close();
         let tasks = std::mem::take(&mut *self.tasks.lock().expect("nothing panics while it holds the tasks"));
         for task in tasks {
             if let Err(error) = task.await {
@@ -223,13 +223,13 @@ impl<E: Environment> Controller<E> {
     /// Records that the acceptor thread ran. Such a thread MUST call this several times a second.
     pub fn note_listening(&self) {
         let now = self.shared.clock.now();
-        self.shared.board().listened = Some(now);
+        self.shared.board().acceptor_ran_at = Some(now);
     }
 
     /// Returns the time since the acceptor thread last ran.
     pub fn deaf(&self) -> Millis {
         let now = self.shared.clock.now();
-        self.shared.board().listened.map_or(Millis::ZERO, |at| now - at)
+        self.shared.board().acceptor_ran_at.map_or(Millis::ZERO, |at| now - at)
     }
 
     /// Returns the counters of the events applied since startup.
@@ -253,7 +253,7 @@ impl<E: Environment> Controller<E> {
 
     /// Returns what this controller sees of a host.
     pub fn sight(&self, host: &HostId) -> Glimpse {
-        self.shared.board().glimpse(host, self.shared.clock.now())
+        self.shared.board().host_health(host, self.shared.clock.now())
     }
 
     /// Returns the health of every host that this controller has observed.
@@ -264,12 +264,12 @@ impl<E: Environment> Controller<E> {
 
     /// Returns the retained timeline events from sequence number `first` on.
     pub fn moments_from(&self, first: u64) -> Vec<Moment> {
-        self.shared.moments.from(first)
+        self.shared.timeline.from(first)
     }
 
     /// Watches the sequence number of the newest timeline event.
     pub fn moments(&self) -> watch::Receiver<u64> {
-        self.shared.moments.newest()
+        self.shared.timeline.newest()
     }
 }
 
@@ -288,26 +288,28 @@ impl<E: Environment> fmt::Debug for Controller<E> {
 impl Board {
     pub fn glimpses(&self, now: Millis) -> BTreeMap<HostId, Glimpse> {
         let seen =
-            self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.attending.keys());
+            self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.sessions.keys());
         let seen: BTreeSet<&HostId> = seen.collect();
-        seen.into_iter().map(|host| (host.clone(), self.glimpse(host, now))).collect()
+        seen.into_iter().map(|host| (host.clone(), self.host_health(host, now))).collect()
     }
 
-    fn glimpse(&self, host: &HostId, now: Millis) -> Glimpse {
-        let sight = self.view.hosts.get(host);
-        let presence = self.attending.get(host);
+    fn host_health(&self, host: &HostId, now: Millis) -> Glimpse {
+        let observation = self.view.hosts.get(host);
+        let session = self.sessions.get(host);
         Glimpse {
-            heartbeat_age: sight.and_then(|sight| sight.heartbeat).map(|beat| now - beat.at),
-            lease_left: presence.map(|presence| presence.lease_left),
-            attending: presence.is_some(),
-            laboratory: presence.is_some_and(|presence| presence.laboratory),
-            autostarts: presence.map_or(0, |presence| presence.autostarts),
+            heartbeat_age: observation.and_then(|observation| observation.heartbeat).map(|beat| now - beat.at),
+            lease_left: session.map(|session| session.lease_left),
+            attending: session.is_some(),
+            laboratory: session.is_some_and(|session| session.laboratory),
+            autostarts: session.map_or(0, |session| session.autostarts),
             hypervisor_down: self.view.hypervisors_down.contains(host),
             hypervisor_down_for: self.hypervisor_down_since.get(host).map(|since| now - *since),
             probes: self.probes.get(host).cloned().unwrap_or_default(),
-            ping_age: sight.and_then(|sight| sight.ping).map(|at| now - at),
-            health_age: sight.and_then(|sight| sight.health).map(|at| now - at),
-            power: sight.and_then(|sight| sight.power).map(|reading| (now - reading.at, reading.power)),
+            ping_age: observation.and_then(|observation| observation.ping).map(|at| now - at),
+            health_age: observation.and_then(|observation| observation.health).map(|at| now - at),
+            power: observation
+                .and_then(|observation| observation.power)
+                .map(|reading| (now - reading.at, reading.power)),
             readiness: self.readiness.get(host).cloned(),
         }
     }
@@ -321,9 +323,9 @@ pub struct Shared<E: Environment> {
     pub(crate) clock: E::Clock,
     pub(crate) boot: Option<BootId>,
     pub(crate) nova: Option<Arc<E::Evacuator>>,
-    pub(crate) moments: Moments,
+    pub(crate) timeline: Timeline,
     /// Evidence arrived that may change a verdict.
-    pub(crate) news: Notify,
+    pub(crate) evidence_changed: Notify,
     /// A report arrived that the state does not hold.
     pub(crate) reports: Notify,
     pub(crate) report: watch::Sender<Arc<Report>>,
@@ -341,7 +343,7 @@ impl<E: Environment> Shared<E> {
     }
 
     /// Locks the local state for cleanup, even if a panic poisoned it. No decision may be based on the result.
-    pub(crate) fn board_to_leave(&self) -> MutexGuard<'_, Board> {
+    pub(crate) fn local_for_cleanup(&self) -> MutexGuard<'_, Board> {
         self.board.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -370,7 +372,7 @@ impl<E: Environment> Shared<E> {
             if let Event::HostLost { host, .. } = &event
                 && self.board().view.leading.is_some()
             {
-                let silence = self.board().glimpse(host, self.clock.now()).heartbeat_age;
+                let silence = self.board().host_health(host, self.clock.now()).heartbeat_age;
                 silence.into_iter().for_each(|silence| self.tally().phases.detect.add(silence));
             }
             match subject(&event) {
@@ -396,12 +398,12 @@ impl<E: Environment> Shared<E> {
 
     fn mark(&self, host: &HostId, token: Option<Token>, kind: Kind) {
         let (at, wall) = (self.clock.now(), self.clock.wall());
-        self.moments.note(Mark { at, wall, host: host.clone(), token, kind });
+        self.timeline.note(NewTimelineEvent { at, wall, host: host.clone(), token, kind });
     }
 
     /// Queues an order for an agent. Returns false if the agent is not connected or its queue is full.
     pub(crate) fn order(&self, host: &HostId, order: Order) -> bool {
-        let errands = self.board().attending.get(host).map(|presence| presence.errands.clone());
-        errands.is_some_and(|errands| errands.try_send(Errand::Order(Box::new(order))).is_ok())
+        let outbound = self.board().sessions.get(host).map(|session| session.outbound.clone());
+        outbound.is_some_and(|outbound| outbound.try_send(OutboundMessage::Order(Box::new(order))).is_ok())
     }
 }

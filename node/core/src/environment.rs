@@ -115,18 +115,18 @@ pub fn request<E: Environment>() -> RequestId {
 /// Shutdown signal for a group of tasks. They end at their next await.
 #[derive(Debug, Clone)]
 pub(crate) struct Stop {
-    told: Arc<watch::Sender<bool>>,
+    requested: Arc<watch::Sender<bool>>,
     /// The loop that panicked first.
     panicked: watch::Sender<Option<&'static str>>,
 }
 
 impl Stop {
     pub(crate) fn new() -> Self {
-        Self { told: Arc::new(watch::Sender::new(false)), panicked: watch::Sender::new(None) }
+        Self { requested: Arc::new(watch::Sender::new(false)), panicked: watch::Sender::new(None) }
     }
 
     pub(crate) fn stop(&self) {
-        self.told.send_replace(true);
+        self.requested.send_replace(true);
     }
 
     /// Runs a loop, and ends all of them if it panics: a leader that answers its peers and decides nothing would never
@@ -148,8 +148,8 @@ impl Stop {
 
     /// Returns once [`Self::stop`] was called.
     pub(crate) async fn stopped(&self) {
-        let mut told = self.told.subscribe();
-        let never_closed = told.wait_for(|stop| *stop).await.is_ok();
+        let mut requested = self.requested.subscribe();
+        let never_closed = requested.wait_for(|stop| *stop).await.is_ok();
         assert!(never_closed, "this handle holds the sender");
     }
 }

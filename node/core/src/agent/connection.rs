@@ -13,12 +13,12 @@ use quorumfence_machine::{Custody, CustodyMode, Input, LogIndex, Millis};
 use quorumfence_raft::{Clock, Peer, Point, Runtime};
 use tokio::sync::mpsc;
 
-use super::{Line, Shared};
+use super::{ConnectionHandle, Shared};
 use crate::environment::{AgentEnvironment, Link};
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage};
 
 /// Messages queued per connection. A connection this far behind is closed for its missing acknowledgements.
-const LINE_MAX: usize = 256;
+const QUEUE_MAX: usize = 256;
 
 /// Heartbeats are sent this often until a controller says otherwise.
 const INTERVAL_FIRST: Millis = Millis(1000);
@@ -33,14 +33,14 @@ const BACK_OFF_FIRST: Millis = Millis(100);
 pub const BACK_OFF_MAX: Millis = Millis(2000);
 
 /// Concurrent connections: the largest cluster, plus room for membership changes.
-const LINKS_MAX: usize = 16;
+const CONNECTIONS_MAX: usize = 16;
 
 /// Maintains a connection to every known controller until the agent stops.
 pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
     let stop = shared.stop.clone();
     let mut known = shared.controllers.subscribe();
     let mut open: BTreeMap<Peer, AbortHandle> = BTreeMap::new();
-    let mut links: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
+    let mut connections: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
     loop {
         let controllers = Arc::clone(&known.borrow_and_update());
         open.retain(|peer, handle| {
@@ -50,28 +50,28 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
             }
             stays
         });
-        for peer in controllers.peers.iter().take(LINKS_MAX) {
+        for peer in controllers.peers.iter().take(CONNECTIONS_MAX) {
             if !open.contains_key(peer) {
                 let (handle, registration) = AbortHandle::new_pair();
                 open.insert(peer.clone(), handle);
-                let link = keep(Arc::clone(&shared), peer.clone());
-                links.push(Abortable::new(link, registration).map(drop).boxed());
+                let link = reconnect_loop(Arc::clone(&shared), peer.clone());
+                connections.push(Abortable::new(link, registration).map(drop).boxed());
             }
         }
         tokio::select! {
             biased;
             () = stop.stopped() => return,
             changed = known.changed() => assert!(changed.is_ok(), "this task holds the sender"),
-            Some(()) = links.next(), if !links.is_empty() => {}
+            Some(()) = connections.next(), if !connections.is_empty() => {}
         }
     }
 }
 
 /// Connects and reconnects to one controller. Never returns.
-async fn keep<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
+async fn reconnect_loop<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
     let mut back_off = BACK_OFF_FIRST;
     loop {
-        let was_acknowledged = attend(&shared, &peer).await;
+        let was_acknowledged = run_connection(&shared, &peer).await;
         back_off = if was_acknowledged { BACK_OFF_FIRST } else { (back_off + back_off).min(BACK_OFF_MAX) };
         let jitter = E::random() % (back_off.0 / 2 + 1);
         E::Runtime::sleep(Duration::from_millis(back_off.0 / 2 + jitter)).await;
@@ -79,23 +79,23 @@ async fn keep<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer) {
 }
 
 /// Runs one connection to its end. Returns whether the controller acknowledged any heartbeat.
-async fn attend<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Peer) -> bool {
-    let (messages, outbound) = mpsc::channel(LINE_MAX);
-    let (deliver, inbound) = mpsc::channel(LINE_MAX);
+async fn run_connection<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Peer) -> bool {
+    let (messages, outbound) = mpsc::channel(QUEUE_MAX);
+    let (deliver, inbound) = mpsc::channel(QUEUE_MAX);
     E::pass(Point::AgentBeforeCall).await;
-    shared.signs().called = shared.clock.now();
-    let mut conversation = Conversation::begin(shared, peer, messages, inbound);
+    shared.activity().last_sent = shared.clock.now();
+    let mut connection = Connection::begin(shared, peer, messages, inbound);
     let ended = tokio::select! {
         biased;
         ended = shared.link.attend(peer, outbound, deliver) => ended.map_or_else(|error| error.to_string(), |()| "closed".into()),
-        why = conversation.talk() => why.to_owned(),
+        why = connection.exchange() => why.to_owned(),
     };
     tracing::debug!(host = %shared.host, controller = %peer, %ended, "a line to a controller ended");
-    conversation.acknowledged.is_some()
+    connection.acknowledged.is_some()
 }
 
 /// The state of one connection. Dropping it unregisters its handle.
-struct Conversation<'a, E: AgentEnvironment> {
+struct Connection<'a, E: AgentEnvironment> {
     shared: &'a Arc<Shared<E>>,
     peer: &'a Peer,
     messages: mpsc::Sender<AgentMessage>,
@@ -109,26 +109,26 @@ struct Conversation<'a, E: AgentEnvironment> {
     custody: Option<Arc<Custody>>,
 }
 
-impl<E: AgentEnvironment> Drop for Conversation<'_, E> {
+impl<E: AgentEnvironment> Drop for Connection<'_, E> {
     fn drop(&mut self) {
         // A second panic on the way out of the first would abort the process.
         let Ok(mut outbound) = self.shared.outbound.lock() else { return };
-        let is_mine = outbound.get(&self.peer.id).is_some_and(|line| line.messages.same_channel(&self.messages));
+        let is_mine = outbound.get(&self.peer.id).is_some_and(|handle| handle.messages.same_channel(&self.messages));
         if is_mine {
             outbound.remove(&self.peer.id);
         }
     }
 }
 
-impl<'a, E: AgentEnvironment> Conversation<'a, E> {
+impl<'a, E: AgentEnvironment> Connection<'a, E> {
     fn begin(
         shared: &'a Arc<Shared<E>>,
         peer: &'a Peer,
         messages: mpsc::Sender<AgentMessage>,
         inbound: mpsc::Receiver<ControllerMessage>,
     ) -> Self {
-        let line = Line { messages: messages.clone(), acknowledged: None, stop_logged: None };
-        shared.outbound().insert(peer.id, line);
+        let handle = ConnectionHandle { messages: messages.clone(), acknowledged: None, stop_logged: None };
+        shared.outbound().insert(peer.id, handle);
         let now = shared.clock.now();
         let (interval, acknowledged) = (INTERVAL_FIRST, None);
         Self {
@@ -146,7 +146,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
     }
 
     /// Exchanges messages until acknowledgements time out or the queue is full.
-    async fn talk(&mut self) -> &'static str {
+    async fn exchange(&mut self) -> &'static str {
         let mut report = self.shared.report.subscribe();
         report.mark_changed();
         let mut stopping = self.shared.stopping.subscribe();
@@ -162,7 +162,7 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
             tokio::select! {
                 biased;
                 message = self.inbound.recv() => match message {
-                    Some(message) => self.hear(message),
+                    Some(message) => self.receive(message),
                     None => return "closed by the controller",
                 },
                 () = E::Runtime::sleep(wait.into()) => {}
@@ -182,12 +182,12 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         self.sequence += 1;
         let stop = *self.shared.stopping.borrow();
         self.next_beat = now + if stop.is_some() { super::stop::INTERVAL } else { self.interval };
-        self.shared.signs().called = now;
+        self.shared.activity().last_sent = now;
         let lease_left = self.shared.machine().lease_left(now);
         let Shared { boot, laboratory, .. } = **self.shared;
         let next_within = self.interval;
         let (sequence, autostarts) = (self.sequence, self.shared.hypervisor.autostarts());
-        let hypervisor_down = self.shared.signs().hypervisor_down;
+        let hypervisor_down = self.shared.activity().hypervisor_down;
         let beat =
             Beat { sequence, boot, sent: now, lease_left, laboratory, next_within, autostarts, hypervisor_down, stop };
         self.messages.try_send(AgentMessage::Beat(beat)).is_ok()
@@ -211,14 +211,14 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
         }
     }
 
-    fn hear(&mut self, message: ControllerMessage) {
+    fn receive(&mut self, message: ControllerMessage) {
         let from = self.peer.id;
         match message {
             ControllerMessage::Ack(ack) => {
                 let now = self.shared.clock.now();
-                if let Some(line) = self.shared.outbound().get_mut(&from) {
-                    line.acknowledged = Some(now);
-                    line.stop_logged = ack.stop_logged;
+                if let Some(handle) = self.shared.outbound().get_mut(&from) {
+                    handle.acknowledged = Some(now);
+                    handle.stop_logged = ack.stop_logged;
                 }
                 self.acknowledged = Some(now);
                 if ack.heartbeat_interval != self.interval && ack.heartbeat_interval > Millis::ZERO {
@@ -226,16 +226,18 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
                     self.next_beat = self.next_beat.min(now + self.interval);
                 }
                 self.shared.handle(Input::Acknowledged { from, sent: ack.sent, admitted: ack.admitted });
-                self.shared.learn(&ack.controllers);
-                self.shared.told.fetch_max(ack.applied.max(ack.list_as_of.unwrap_or_default()).0, Ordering::SeqCst);
-                self.shared.list_as_of.send_if_modified(|known| is_later(ack.list_as_of, known));
-                self.shared.renew.send_if_modified(|known| is_later(ack.renew, known));
+                self.shared.update_controllers(&ack.controllers);
+                self.shared
+                    .known_index
+                    .fetch_max(ack.applied.max(ack.list_as_of.unwrap_or_default()).0, Ordering::SeqCst);
+                self.shared.list_as_of.send_if_modified(|known| advance(ack.list_as_of, known));
+                self.shared.renew.send_if_modified(|known| advance(ack.renew, known));
                 self.take_custody(ack);
             }
             ControllerMessage::Order(order) => {
                 tracing::info!(host = %self.shared.host, %from, instance = %order.instance, token = %order.token, "order received");
                 // An order's token is always a committed index.
-                self.shared.told.fetch_max(order.token.0.0, Ordering::SeqCst);
+                self.shared.known_index.fetch_max(order.token.0.0, Ordering::SeqCst);
                 self.shared.handle(Input::Order { from, order });
             }
         }
@@ -243,8 +245,8 @@ impl<'a, E: AgentEnvironment> Conversation<'a, E> {
 }
 
 /// Raises `known` to a later index, and returns whether it changed.
-fn is_later(told: Option<LogIndex>, known: &mut Option<LogIndex>) -> bool {
-    let is_later = told > *known;
-    *known = told.max(*known);
-    is_later
+fn advance(received: Option<LogIndex>, known: &mut Option<LogIndex>) -> bool {
+    let advance = received > *known;
+    *known = received.max(*known);
+    advance
 }

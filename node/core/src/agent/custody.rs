@@ -87,9 +87,9 @@ impl Guests {
 
 /// Applies changes of custody and inventory. Failures are retried after the next inventory. Never returns.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
-    let (mut told, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
+    let (mut custody_updates, mut listed) = (shared.guests.custody.subscribe(), shared.guests.local.subscribe());
     loop {
-        let (as_of, custody) = told.borrow_and_update().clone();
+        let (as_of, custody) = custody_updates.borrow_and_update().clone();
         let local = listed.borrow_and_update().clone();
         let is_defined = |id: &InstanceId| local.as_ref().is_none_or(|local| local.contains_key(id));
         if custody.takes_details
@@ -120,7 +120,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         }
         let changed = tokio::select! {
             biased;
-            changed = told.changed() => changed,
+            changed = custody_updates.changed() => changed,
             changed = listed.changed() => changed,
         };
         assert!(changed.is_ok(), "the agent holds the senders");

@@ -61,7 +61,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
 ///
 /// An unchanged inventory is never resent, unless a controller asked for a later one.
 async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) {
-    let as_of = LogIndex(shared.told.load(Ordering::SeqCst));
+    let as_of = LogIndex(shared.known_index.load(Ordering::SeqCst));
     E::pass(Point::AgentBeforeInventory).await;
     // Taken before the list, which then shows what they did. Successes leave the log at once, so they go first.
     let mut results: Vec<RequestResult> = shared.results().values().cloned().collect();
@@ -71,12 +71,12 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     let listed = E::Runtime::timeout(DEADLINE + GRACE, shared.hypervisor.inventory(DEADLINE)).await;
     let listed = listed.unwrap_or(Outcome::Unknown(Doubt::Timeout));
     {
-        let mut signs = shared.signs();
-        signs.listed = shared.clock.now();
-        signs.hypervisor_answers = matches!(listed, Outcome::Observed(_));
+        let mut activity = shared.activity();
+        activity.listed = shared.clock.now();
+        activity.hypervisor_answers = matches!(listed, Outcome::Observed(_));
         // A driver is busy both with slow starts and with calls that hang, so that changes nothing.
         if listed != Outcome::Unknown(Doubt::Busy) {
-            signs.hypervisor_down = !signs.hypervisor_answers;
+            activity.hypervisor_down = !activity.hypervisor_answers;
         }
     }
     let mut domains = match listed {
@@ -116,10 +116,10 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
             as_of: Some(as_of),
             details: Added(Some(Arc::new(details))),
         };
-        let says_the_same = |last: &AgentReport| {
+        let is_unchanged = |last: &AgentReport| {
             last.as_of >= asked && *last == AgentReport { listed: last.listed, as_of: last.as_of, ..report.clone() }
         };
-        let differs = must_report || !last.as_deref().is_some_and(says_the_same);
+        let differs = must_report || !last.as_deref().is_some_and(is_unchanged);
         if differs {
             *last = Some(Arc::new(report));
         }

@@ -23,14 +23,14 @@ use crate::environment::AgentEnvironment;
 use crate::message::Controllers;
 
 /// A slower write excludes the host as a recovery target.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval between retries of a failed write, even without a new refusal.
-const TRY_AGAIN: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// A refusal that waits for the disk.
 #[derive(Debug)]
-pub(crate) struct Unkept {
+pub(crate) struct PendingAnswer {
     /// The controller that sent the order.
     pub(crate) to: ControllerId,
     /// The answer to send.
@@ -39,37 +39,37 @@ pub(crate) struct Unkept {
 
 /// The journal's input channels.
 #[derive(Debug)]
-pub(crate) struct Errands {
+pub(crate) struct JournalInputs {
     /// Answers to save and then send.
-    pub(crate) unkept: mpsc::Receiver<Unkept>,
+    pub(crate) unsaved: mpsc::Receiver<PendingAnswer>,
     /// The controllers to remember for the next start.
     pub(crate) controllers: watch::Receiver<Arc<Controllers>>,
 }
 
 /// Runs the journal until the agent stops. A write in progress then finishes in the background.
-pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) {
+pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, inputs: JournalInputs) {
     let stop = shared.stop.clone();
     tokio::select! {
         biased;
         () = stop.stopped() => {}
-        () = keep_on(shared, errands).boxed() => {}
+        () = serve(shared, inputs).boxed() => {}
     }
 }
 
-async fn keep_on<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) {
-    let Errands { mut unkept, mut controllers } = errands;
+async fn serve<E: AgentEnvironment>(shared: Arc<Shared<E>>, inputs: JournalInputs) {
+    let JournalInputs { mut unsaved, mut controllers } = inputs;
     // Tests the disk before the first order arrives.
-    keep(&shared).await;
+    save(&shared).await;
     loop {
         tokio::select! {
             biased;
-            Some(first) = unkept.recv() => {
+            Some(first) = unsaved.recv() => {
                 let mut refused = vec![first];
-                while let Ok(next) = unkept.try_recv() {
+                while let Ok(next) = unsaved.try_recv() {
                     refused.push(next);
                 }
-                if keep(&shared).await {
-                    refused.into_iter().for_each(|Unkept { to, answer }| shared.answer(to, answer));
+                if save(&shared).await {
+                    refused.into_iter().for_each(|PendingAnswer { to, answer }| shared.answer(to, answer));
                 } else {
                     tracing::error!(host = %shared.host, refusals = refused.len(), "refusals cannot be kept, so they are not answered; look at the disk of this host");
                 }
@@ -77,46 +77,46 @@ async fn keep_on<E: AgentEnvironment>(shared: Arc<Shared<E>>, errands: Errands) 
             changed = controllers.changed() => {
                 assert!(changed.is_ok(), "the agent holds the sender");
                 let newest = Arc::clone(&controllers.borrow_and_update());
-                remember(&shared, newest).await;
+                save_controller_list(&shared, newest).await;
             }
-            () = E::Runtime::sleep(TRY_AGAIN), if shared.cannot_refuse.load(Ordering::SeqCst) => {
-                keep(&shared).await;
+            () = E::Runtime::sleep(RETRY_INTERVAL), if shared.cannot_refuse.load(Ordering::SeqCst) => {
+                save(&shared).await;
             }
         }
     }
 }
 
 /// Saves all refusals, and returns whether they are durable.
-async fn keep<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
+async fn save<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
     let refusals = shared.machine().refusals();
-    let (keeps, list) = (Arc::clone(shared), refusals.clone());
-    let mut keeping = async move {
+    let (writer, list) = (Arc::clone(shared), refusals.clone());
+    let mut saving = async move {
         E::pass(Point::AgentBeforeKeep).await;
-        let kept = E::Runtime::spawn_blocking(move || (keeps.keep)(&list)).await;
+        let saved = E::Runtime::spawn_blocking(move || (writer.keep)(&list)).await;
         E::pass(Point::AgentAfterKeep).await;
-        kept.unwrap_or_else(|error| {
+        saved.unwrap_or_else(|error| {
             tracing::error!(%error, "the thread that keeps refusals failed");
             false
         })
     }
     .boxed();
-    let soon = E::Runtime::timeout(PATIENCE, &mut keeping).await;
-    let is_kept = match soon {
-        Ok(is_kept) => is_kept,
+    let soon = E::Runtime::timeout(WRITE_TIMEOUT, &mut saving).await;
+    let is_saved = match soon {
+        Ok(is_saved) => is_saved,
         Err(_) => {
-            can_refuse(shared, false);
-            keeping.await
+            set_can_refuse(shared, false);
+            saving.await
         }
     };
-    if is_kept {
-        *shared.kept() = refusals;
+    if is_saved {
+        *shared.saved() = refusals;
     }
-    can_refuse(shared, is_kept);
-    is_kept
+    set_can_refuse(shared, is_saved);
+    is_saved
 }
 
 /// Updates `cannot_refuse` in the report.
-fn can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
+fn set_can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
     if shared.cannot_refuse.swap(!can, Ordering::SeqCst) != can {
         return;
     }
@@ -132,9 +132,9 @@ fn can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
     });
 }
 
-async fn remember<E: AgentEnvironment>(shared: &Arc<Shared<E>>, controllers: Arc<Controllers>) {
-    let remembers = Arc::clone(shared);
-    if let Err(error) = E::Runtime::spawn_blocking(move || (remembers.found)(&controllers)).await {
+async fn save_controller_list<E: AgentEnvironment>(shared: &Arc<Shared<E>>, controllers: Arc<Controllers>) {
+    let writer = Arc::clone(shared);
+    if let Err(error) = E::Runtime::spawn_blocking(move || (writer.found)(&controllers)).await {
         tracing::error!(%error, "the thread that remembers controllers failed");
     }
 }

@@ -15,13 +15,13 @@ use super::Shared;
 use crate::environment::{AgentEnvironment, Link};
 
 /// Concurrent jobs. The hypervisor has a lower limit of its own; reads from controllers are cheap.
-const AT_ONCE_MAX: usize = 16;
+const CONCURRENCY_MAX: usize = 16;
 
 /// Timeout for a linearizable read through one controller.
 const HOLDER_DEADLINE: Duration = Duration::from_millis(2000);
 
 /// Timeout for one start or stop.
-const CARRY_DEADLINE: Duration = Duration::from_secs(30);
+const EXECUTE_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Time past its deadline after which a driver call is abandoned.
 const GRACE: Duration = Duration::from_millis(500);
@@ -31,7 +31,7 @@ const PING_DEADLINE: Duration = Duration::from_secs(2);
 
 /// What the agent remembers about the ordered starts of one instance.
 #[derive(Debug, Default)]
-pub(crate) struct StartNote {
+pub(crate) struct StartRecord {
     plan: StartPlan,
     /// The last order that was given to the hypervisor.
     given: Option<Token>,
@@ -43,22 +43,22 @@ pub(crate) struct StartNote {
 #[derive(Debug)]
 pub(crate) enum Job {
     /// Read the instance's holder.
-    Ask { instance: InstanceId },
+    ReadHolder { instance: InstanceId },
     /// Execute the order on the hypervisor.
-    Carry { order: Order },
+    Execute { order: Order },
 }
 
 /// Runs jobs until the agent stops.
 pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc::Receiver<Job>) {
     let stop = shared.stop.clone();
     let jobs = stream::unfold(jobs, |mut jobs| async move { jobs.recv().await.map(|job| (job, jobs)) });
-    let all = jobs.for_each_concurrent(AT_ONCE_MAX, |job| {
+    let all = jobs.for_each_concurrent(CONCURRENCY_MAX, |job| {
         let shared = Arc::clone(&shared);
         async move {
             let input = match job {
-                Job::Ask { instance } => {
+                Job::ReadHolder { instance } => {
                     E::pass(Point::AgentBeforeHolder).await;
-                    let (asked, holding) = ask(&shared, instance).await;
+                    let (asked, holding) = read_holder(&shared, instance).await;
                     if let Outcome::Observed(holding) = &holding {
                         shared.starts().entry(instance).or_default().plan =
                             holding.guest.as_deref().map(StartPlan::of).unwrap_or_default();
@@ -66,9 +66,9 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc:
                     E::pass(Point::AgentAfterHolder).await;
                     Input::Holder { instance, asked, holding }
                 }
-                Job::Carry { order } => {
+                Job::Execute { order } => {
                     let (instance, token) = (order.instance, order.token);
-                    Input::Hypervisor { instance, token, outcome: carry(&shared, order).await }
+                    Input::Hypervisor { instance, token, outcome: execute(&shared, order).await }
                 }
             };
             shared.handle(input);
@@ -82,11 +82,12 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc:
 }
 
 /// Tries each controller until a linearizable read succeeds. Also returns the time at which that read began.
-async fn ask<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (Millis, Outcome<Holding>) {
+async fn read_holder<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (Millis, Outcome<Holding>) {
     let known = Arc::clone(&shared.controllers.borrow());
-    let acknowledged = |peer: &Peer| shared.outbound().get(&peer.id).is_some_and(|line| line.acknowledged.is_some());
-    let (near, far): (Vec<&Peer>, Vec<&Peer>) = known.peers.iter().partition(|peer| acknowledged(peer));
-    for peer in near.into_iter().chain(far) {
+    let acknowledged =
+        |peer: &Peer| shared.outbound().get(&peer.id).is_some_and(|handle| handle.acknowledged.is_some());
+    let (connected, unconnected): (Vec<&Peer>, Vec<&Peer>) = known.peers.iter().partition(|peer| acknowledged(peer));
+    for peer in connected.into_iter().chain(unconnected) {
         let asked = shared.clock.now();
         match shared.link.holder(peer, instance, HOLDER_DEADLINE).await {
             answer @ Outcome::Observed(_) => return (asked, answer),
@@ -101,7 +102,7 @@ async fn ask<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> (
 
 /// Reads through a quorum what the log says about a guest.
 pub(crate) async fn guest_record<E: AgentEnvironment>(shared: &Shared<E>, instance: InstanceId) -> Option<GuestRecord> {
-    match ask(shared, instance).await.1 {
+    match read_holder(shared, instance).await.1 {
         Outcome::Observed(holding) => holding.guest.0.map(|record| *record),
         Outcome::Refused(_) | Outcome::Unknown(_) => None,
     }
@@ -116,13 +117,13 @@ async fn is_refused_unsent<E: AgentEnvironment>(shared: &Shared<E>, instance: In
     }
     let is_down = match shared.hypervisor.operate(instance, Operation::Ping, PING_DEADLINE).await {
         Outcome::Observed(()) => false,
-        Outcome::Unknown(Doubt::Busy) => shared.signs().hypervisor_down,
+        Outcome::Unknown(Doubt::Busy) => shared.activity().hypervisor_down,
         Outcome::Refused(_) | Outcome::Unknown(_) => true,
     };
     is_down && is_unsent()
 }
 
-async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome<InstanceState> {
+async fn execute<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome<InstanceState> {
     let Order { token, instance, boot: _, action } = order;
     let hypervisor = &shared.hypervisor;
     let (before, after) = match &action {
@@ -138,7 +139,7 @@ async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome
         tracing::warn!(host = %shared.host, %instance, %token, "this process was held up: the order is done already, or the log must be asked again");
         return Outcome::Unknown(Doubt::Timeout);
     };
-    let carried = async {
+    let execution = async {
         match action {
             Action::Start { definition } => {
                 let plan = {
@@ -148,14 +149,14 @@ async fn carry<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outcome
                     note.plan.clone()
                 };
                 let order = StartOrder { instance, definition, token, send_within: left.into(), plan };
-                let outcome = hypervisor.start(order, CARRY_DEADLINE).await;
+                let outcome = hypervisor.start(order, EXECUTE_DEADLINE).await;
                 shared.starts().entry(instance).or_default().reason = hypervisor.failure(instance).unwrap_or_default();
                 outcome
             }
-            Action::Stop => hypervisor.stop(instance, CARRY_DEADLINE).await,
+            Action::Stop => hypervisor.stop(instance, EXECUTE_DEADLINE).await,
         }
     };
-    let carried = E::Runtime::timeout(CARRY_DEADLINE + GRACE, carried).await;
+    let execution = E::Runtime::timeout(EXECUTE_DEADLINE + GRACE, execution).await;
     E::pass(after).await;
-    carried.unwrap_or(Outcome::Unknown(Doubt::Timeout))
+    execution.unwrap_or(Outcome::Unknown(Doubt::Timeout))
 }

@@ -27,12 +27,12 @@ type Outgoing<'a> = Option<((InstanceId, Token), BoxFuture<'a, Option<Millis>>)>
 /// Carries out requests one after another, as libvirt's own autostart does, and a migration beside them. Never ends by
 /// itself.
 pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
-    let mut told = shared.guests.custody.subscribe();
+    let mut custody_updates = shared.guests.custody.subscribe();
     // When a request is tried next; `None` once it is finished.
     let mut next_try: BTreeMap<(InstanceId, Token), Option<Millis>> = BTreeMap::new();
     let mut outgoing: Outgoing<'_> = None;
     loop {
-        let open = told.borrow_and_update().1.requests.clone();
+        let open = custody_updates.borrow_and_update().1.requests.clone();
         next_try.retain(|request, _| open.contains(request));
         shared.results().retain(|request, _| open.contains(request));
         outgoing = outgoing.filter(|(request, _)| open.contains(request));
@@ -60,7 +60,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: &Shared<E>) {
         };
         tokio::select! {
             biased;
-            changed = told.changed() => assert!(changed.is_ok(), "the agent holds the sender"),
+            changed = custody_updates.changed() => assert!(changed.is_ok(), "the agent holds the sender"),
             (request, pause) = migrated => {
                 next_try.insert(request, pause.map(|pause| shared.clock.now() + pause));
                 outgoing = None;
@@ -81,19 +81,19 @@ async fn attempt<'a, E: AgentEnvironment>(
         return Some(RETRY_UNANSWERED);
     };
     let Operation::Migrate(plan) = &operation else {
-        return carry_out(shared, instance, token, operation, DEADLINE, is_automatic).await;
+        return execute(shared, instance, token, operation, DEADLINE, is_automatic).await;
     };
     if outgoing.is_some() {
         return Some(RETRY_UNANSWERED);
     }
     let deadline = DEADLINE + Duration::from(plan.migration.timeout);
-    *outgoing = Some(((instance, token), carry_out(shared, instance, token, operation, deadline, false).boxed()));
+    *outgoing = Some(((instance, token), execute(shared, instance, token, operation, deadline, false).boxed()));
     None
 }
 
 /// Gives an operation to the hypervisor and reports its result. Returns the pause before the next try, if there is to
 /// be one.
-async fn carry_out<E: AgentEnvironment>(
+async fn execute<E: AgentEnvironment>(
     shared: &Shared<E>,
     instance: InstanceId,
     token: Token,

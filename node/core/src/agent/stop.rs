@@ -26,8 +26,8 @@ impl<E: AgentEnvironment> Agent<E> {
             let answers: Vec<Option<bool>> = shared
                 .outbound()
                 .values()
-                .filter(|line| line.acknowledged.is_some())
-                .map(|line| line.stop_logged)
+                .filter(|handle| handle.acknowledged.is_some())
+                .map(|handle| handle.stop_logged)
                 .collect();
             if (answers.contains(&Some(true)) && !answers.contains(&None)) || shared.clock.now() >= until {
                 return answers.iter().flatten().count();

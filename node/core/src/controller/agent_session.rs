@@ -13,21 +13,21 @@ use quorumfence_machine::{
 use quorumfence_raft::Clock;
 use tokio::sync::mpsc;
 
-use super::local_state::{Errand, HungUp, Question, share_definitions};
+use super::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
 use super::{Backlog, Shared};
 use crate::environment::Environment;
 use crate::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 
 /// Messages queued per session. The leader resends an order that did not fit.
-const ERRANDS_MAX: usize = 256;
+const OUTBOUND_MAX: usize = 256;
 
 /// One agent's session with this controller. Dropping it ends the session.
 pub struct Attendance<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
-    number: u64,
-    errands: mpsc::Receiver<Errand>,
-    told: Option<Arc<Controllers>>,
+    session_id: u64,
+    outbound: mpsc::Receiver<OutboundMessage>,
+    sent_controllers: Option<Arc<Controllers>>,
     /// Its last heartbeat.
     last: Option<Beat>,
     /// When this session last read a heartbeat after a gap that made the host suspect.
@@ -42,7 +42,7 @@ pub struct Attendance<E: Environment> {
 
 impl<E: Environment> Drop for Attendance<E> {
     fn drop(&mut self) {
-        self.shared.board_to_leave().leave(&self.host, self.number);
+        self.shared.local_for_cleanup().remove_session(&self.host, self.session_id);
     }
 }
 
@@ -53,7 +53,7 @@ impl<E: Environment> fmt::Debug for Attendance<E> {
 }
 
 /// The values from the replicated state that an acknowledgement needs.
-struct Facts {
+struct AckInputs {
     guards_guests: bool,
     admitted: Option<BootId>,
     heartbeat_interval: Millis,
@@ -68,17 +68,18 @@ struct Facts {
 
 impl<E: Environment> Attendance<E> {
     pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId, backlog: Backlog) -> Self {
-        let (sender, errands) = mpsc::channel(ERRANDS_MAX);
+        let (sender, outbound) = mpsc::channel(OUTBOUND_MAX);
         // An agent that timed out before may also have abandoned this connection before any of it was read.
-        let was_kept_waiting = shared.board().hung_up.get(&host).is_some_and(|hung_up| hung_up.was_kept_waiting);
+        let was_kept_waiting =
+            shared.board().disconnected.get(&host).is_some_and(|disconnected| disconnected.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
-        let number = shared.board().sit(&host, sender, backlog);
+        let session_id = shared.board().add_session(&host, sender, backlog);
         Self {
             shared,
             host,
-            number,
-            errands,
-            told: None,
+            session_id,
+            outbound,
+            sent_controllers: None,
             last: None,
             overdue,
             listed: Vec::new(),
@@ -92,10 +93,10 @@ impl<E: Environment> Attendance<E> {
     /// Returns `None` when the host opens a newer session, and at shutdown. The connection MUST then be closed.
     pub async fn errand(&mut self) -> Option<ControllerMessage> {
         loop {
-            match self.errands.recv().await? {
-                Errand::Order(order) => return Some(ControllerMessage::Order(*order)),
-                Errand::List => {
-                    if let Some(ack) = self.say_again() {
+            match self.outbound.recv().await? {
+                OutboundMessage::Order(order) => return Some(ControllerMessage::Order(*order)),
+                OutboundMessage::RequestInventory => {
+                    if let Some(ack) = self.repeat_ack() {
                         return Some(ControllerMessage::Ack(ack));
                     }
                 }
@@ -117,9 +118,9 @@ impl<E: Environment> Attendance<E> {
     pub fn hang_up(self) {
         let now = self.shared.clock.now();
         let mut board = self.shared.board();
-        if board.is_seated(&self.host, self.number) {
+        if board.is_current_session(&self.host, self.session_id) {
             let was_kept_waiting = self.overdue.is_some_and(|overdue| now - overdue <= CALL_AGAIN);
-            board.hung_up.insert(self.host.clone(), HungUp { at: now, was_kept_waiting });
+            board.disconnected.insert(self.host.clone(), Disconnect { at: now, was_kept_waiting });
         }
     }
 
@@ -128,11 +129,11 @@ impl<E: Environment> Attendance<E> {
         let applied = *self.shared.replica.applied().borrow();
         let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
         let at = self.shared.clock.now();
-        self.note_an_outage(facts.late_after, at);
-        let is_news = {
+        self.detect_outage(facts.late_after, at);
+        let has_changed = {
             let mut board = self.shared.board();
-            let last = board.view.hosts.get(&self.host).and_then(|sight| sight.heartbeat);
-            let is_news = last.is_none_or(|last| last.boot != beat.boot || at - last.at > facts.suspect_after);
+            let last = board.view.hosts.get(&self.host).and_then(|observation| observation.heartbeat);
+            let has_changed = last.is_none_or(|last| last.boot != beat.boot || at - last.at > facts.suspect_after);
             if let Some(last) = last.filter(|last| last.boot == beat.boot) {
                 board.noticed.heartbeat_gaps.add(at - last.at);
             }
@@ -140,7 +141,7 @@ impl<E: Environment> Attendance<E> {
             board.view.next_within(&self.host, beat.next_within);
             board.view.announced(&self.host, beat.sent, beat.stop);
             if last.is_some_and(|last| last.stop != beat.stop) {
-                self.shared.news.notify_one();
+                self.shared.evidence_changed.notify_one();
             }
             if beat.hypervisor_down && facts.guards_guests {
                 board.view.hypervisors_down.insert(self.host.clone());
@@ -149,40 +150,41 @@ impl<E: Environment> Attendance<E> {
                 board.view.hypervisors_down.remove(&self.host);
                 board.hypervisor_down_since.remove(&self.host);
             }
-            if let Some(presence) = board.attending.get_mut(&self.host)
-                && presence.seat == self.number
+            if let Some(session) = board.sessions.get_mut(&self.host)
+                && session.session_id == self.session_id
             {
-                presence.lease_left = beat.lease_left;
-                presence.laboratory = beat.laboratory;
-                presence.autostarts = beat.autostarts;
+                session.lease_left = beat.lease_left;
+                session.laboratory = beat.laboratory;
+                session.autostarts = beat.autostarts;
             }
-            is_news
+            has_changed
         };
-        if is_news {
-            self.shared.news.notify_one();
+        if has_changed {
+            self.shared.evidence_changed.notify_one();
             self.overdue = self.last.map(|_| at).or(self.overdue);
         }
         self.last = Some(beat);
-        self.answer_beat(&beat, &facts, applied)
+        self.acknowledge(&beat, &facts, applied)
     }
 
     /// Repeats the last acknowledgement with current values, to request an inventory.
-    fn say_again(&mut self) -> Option<Ack> {
+    fn repeat_ack(&mut self) -> Option<Ack> {
         let beat = self.last?;
         let applied = *self.shared.replica.applied().borrow();
         let facts = self.shared.replica.read(|state| facts(state, &self.host, beat.boot, beat.sequence));
-        Some(self.answer_beat(&beat, &facts, applied))
+        Some(self.acknowledge(&beat, &facts, applied))
     }
 
-    fn answer_beat(&mut self, beat: &Beat, facts: &Facts, applied: LogIndex) -> Ack {
+    fn acknowledge(&mut self, beat: &Beat, facts: &AckInputs, applied: LogIndex) -> Ack {
         let (peers, list_as_of) = {
             let board = self.shared.board();
             let unlisted = board.unlisted.get(&self.host).copied();
             (Arc::clone(&board.peers), unlisted.max(facts.new_boot_since))
         };
-        let known = self.told.as_ref().is_some_and(|told| Arc::ptr_eq(told, &peers));
+        let known =
+            self.sent_controllers.as_ref().is_some_and(|sent_controllers| Arc::ptr_eq(sent_controllers, &peers));
         let controllers = if known { Arc::default() } else { Arc::clone(&peers) };
-        self.told = Some(peers);
+        self.sent_controllers = Some(peers);
         Ack {
             sequence: beat.sequence,
             sent: beat.sent,
@@ -208,9 +210,9 @@ impl<E: Environment> Attendance<E> {
     }
 
     /// Checks whether most hosts were late, before a late host's heartbeat is recorded.
-    fn note_an_outage(&self, late_after: Millis, at: Millis) {
-        let comes_back = self.shared.board().comes_back(&self.host, late_after, at);
-        if comes_back {
+    fn detect_outage(&self, late_after: Millis, at: Millis) {
+        let outage_check_due = self.shared.board().outage_check_due(&self.host, late_after, at);
+        if outage_check_due {
             self.shared.replica.read(|state| {
                 let mut board = self.shared.board();
                 if let Some(outage) = outage(state, &board.view, at) {
@@ -221,24 +223,24 @@ impl<E: Environment> Attendance<E> {
     }
 
     fn report(&mut self, mut report: Arc<AgentReport>) {
-        if !self.shared.board().is_seated(&self.host, self.number) {
+        if !self.shared.board().is_current_session(&self.host, self.session_id) {
             // The agent has reconnected, and reports in its newer session.
             return;
         }
         (self.listed, self.custody_at) = (report.instances.iter().map(|row| row.id).collect(), None);
-        let (is_news, machine, listed) = self.shared.replica.read(|state| {
+        let (has_changed, machine, listed) = self.shared.replica.read(|state| {
             let known = state.host(&self.host).and_then(|host| host.agent.as_ref()).and_then(|facts| facts.system_uuid);
 
             share_definitions(state, &mut report);
             let listed = inventory::listed_in(state, &self.host, report.boot);
             (inventory::differs(state, &self.host, &report), known, listed)
         });
-        if !is_news && inventory::contradict(machine, report.system_uuid) {
+        if !has_changed && inventory::contradict(machine, report.system_uuid) {
             tracing::warn!(host = %self.host, "the agent reports from another machine than the host's; it is not heard until the host is fenced and enrolled again");
         }
-        if is_news {
-            self.shared.board().file(&self.host, report);
-            self.shared.news.notify_one();
+        if has_changed {
+            self.shared.board().queue_report(&self.host, report);
+            self.shared.evidence_changed.notify_one();
             self.shared.reports.notify_one();
         } else {
             self.shared.board().settle(&self.host, report, listed);
@@ -247,15 +249,15 @@ impl<E: Environment> Attendance<E> {
 
     fn answer(&self, answer: Answer) {
         let Answer { token, instance, .. } = answer;
-        let question = Question { host: self.host.clone(), instance, token };
-        let waits = self.shared.board().waiting.get(&question).cloned();
+        let key = OrderKey { host: self.host.clone(), instance, token };
+        let waits = self.shared.board().waiting.get(&key).cloned();
         // A dropped answer is harmless: the order is resent while an answer is still needed.
         let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
         tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");
     }
 }
 
-fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
+fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> AckInputs {
     let (heartbeat_interval, suspect_after) = match state.cluster() {
         Some(cluster) => (cluster.settings.heartbeat_interval, cluster.settings.suspect_after),
         None => {
@@ -264,7 +266,7 @@ fn facts(state: &State, host: &HostId, boot: BootId, sequence: u64) -> Facts {
         }
     };
     let admitted = state.host(host).and_then(|host| host.up_boot());
-    Facts {
+    AckInputs {
         admitted,
         heartbeat_interval,
         suspect_after,

@@ -34,8 +34,8 @@ impl<E: Environment> Controller<E> {
     /// Only the leader has the full view for deciding, so a follower may predict fewer effects. Copying the state
     /// blocks the caller and the apply loop, some milliseconds for ten thousand instances.
     pub fn foresee(&self, by: Actor, change: Change) -> Result<Foresight, Rejected> {
-        self.foresee_after(|ahead| {
-            let applied = ahead.apply(by, change);
+        self.project(|projection| {
+            let applied = projection.apply(by, change);
             applied.reply.map(|_| applied.events)
         })
     }
@@ -47,13 +47,13 @@ impl<E: Environment> Controller<E> {
         voters: Option<&BTreeSet<ControllerId>>,
         leaver: Option<ControllerId>,
     ) -> Result<Foresight, Rejected> {
-        self.foresee_after(|ahead| {
-            let at = ahead.next();
-            let mut events = voters.map(|voters| ahead.state.apply_voters(at, voters)).unwrap_or_default();
+        self.project(|projection| {
+            let at = projection.next();
+            let mut events = voters.map(|voters| projection.state.apply_voters(at, voters)).unwrap_or_default();
             let retire = leaver.map(|controller| Change::ControllerRetire { controller });
             // Older cluster versions lack this command.
-            if let Some(retire) = retire.filter(|retire| ahead.state.version() >= retire.since()) {
-                let retired = ahead.apply(by, retire);
+            if let Some(retire) = retire.filter(|retire| projection.state.version() >= retire.since()) {
+                let retired = projection.apply(by, retire);
                 retired.reply?;
                 events.extend(retired.events);
             }
@@ -61,7 +61,7 @@ impl<E: Environment> Controller<E> {
         })
     }
 
-    fn foresee_after(
+    fn project(
         &self,
         begin: impl FnOnce(&mut Projection) -> Result<Vec<Event>, Rejected>,
     ) -> Result<Foresight, Rejected> {
@@ -72,20 +72,23 @@ impl<E: Environment> Controller<E> {
         let (at, clock) =
             state.cluster().map_or((LogIndex(0), ClusterTime::default()), |cluster| (cluster.applied, cluster.clock));
         let clock = view.cluster_time(clock, now);
-        let anyhow = decide(&state, &view, now).changes;
-        let before = arming::Before::of(&state);
-        let mut ahead = Projection { state, at, wall, clock };
-        let events = begin(&mut ahead)?;
+        let baseline = decide(&state, &view, now).changes;
+        let before = arming::Baseline::of(&state);
+        let mut projection = Projection { state, at, wall, clock };
+        let events = begin(&mut projection)?;
         let (leader, mut next) = (Actor::Controller(shared.replica.id()), Vec::new());
         for _ in 0..DECISIONS_MAX {
-            let decided = decide(&ahead.state, &view, now).changes;
-            for change in decided.into_iter().filter(|change| !anyhow.contains(change)) {
-                next.extend(ahead.apply(leader.clone(), change).events);
+            let decided = decide(&projection.state, &view, now).changes;
+            for change in decided.into_iter().filter(|change| !baseline.contains(change)) {
+                next.extend(projection.apply(leader.clone(), change).events);
             }
         }
         let arms = events.iter().any(|event| matches!(event, Event::Armed { .. }));
-        let arm_effects =
-            if arms { before.effects(&ahead.state, &decide(&ahead.state, &view, now).report) } else { Vec::new() };
+        let arm_effects = if arms {
+            before.effects(&projection.state, &decide(&projection.state, &view, now).report)
+        } else {
+            Vec::new()
+        };
         Ok(Foresight { events, next, arm_effects })
     }
 }

@@ -20,20 +20,20 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{Millis, Work, WorkId};
 
-pub(crate) use self::assignment::{Post, of_deputy, of_leader};
+pub(crate) use self::assignment::{ExecutorRole, assigned_attempts, leader_work};
 
 /// Concurrent tasks. The settings limit fences and starts; this limits stops after a large storm.
 const TASKS_MAX: usize = 1024;
 
 /// A task that ended while its work is still wanted starts again after this long.
-const REST: Millis = Millis(500);
+const RESTART_DELAY: Millis = Millis(500);
 
 /// Running tasks, by work item.
 #[derive(Default)]
 pub(crate) struct Tasks {
     running: BTreeMap<WorkId, AbortHandle>,
     ended: FuturesUnordered<BoxFuture<'static, WorkId>>,
-    resting: BTreeMap<WorkId, Millis>,
+    backoff_until: BTreeMap<WorkId, Millis>,
 }
 
 impl Tasks {
@@ -41,7 +41,7 @@ impl Tasks {
     pub(crate) fn reconcile(&mut self, wanted: Vec<Work>, now: Millis, start: impl Fn(Work) -> BoxFuture<'static, ()>) {
         let mut wanted: BTreeMap<WorkId, Work> = wanted.into_iter().map(|work| (work.id(), work)).collect();
         self.running.iter().filter(|(id, _)| !wanted.contains_key(id)).for_each(|(_, handle)| handle.abort());
-        self.resting.retain(|id, until| wanted.contains_key(id) && *until > now);
+        self.backoff_until.retain(|id, until| wanted.contains_key(id) && *until > now);
         for id in self.to_start(wanted.keys()) {
             let Some(work) = wanted.remove(&id) else { continue };
             let (handle, registration) = AbortHandle::new_pair();
@@ -62,7 +62,7 @@ impl Tasks {
     /// Forgets a task that ended.
     pub(crate) fn ended(&mut self, id: WorkId, now: Millis) {
         self.running.remove(&id);
-        self.resting.insert(id, now + REST);
+        self.backoff_until.insert(id, now + RESTART_DELAY);
     }
 
     /// Returns the wanted work that has no task. A fence waits for its previous attempt's task to end: two tasks of one
@@ -84,7 +84,7 @@ impl Tasks {
             | WorkId::Restart { .. } => !self.running.contains_key(id),
         };
         let room = TASKS_MAX.saturating_sub(self.running.len());
-        wanted.filter(is_free).filter(|id| !self.resting.contains_key(id)).take(room).cloned().collect()
+        wanted.filter(is_free).filter(|id| !self.backoff_until.contains_key(id)).take(room).cloned().collect()
     }
 }
 

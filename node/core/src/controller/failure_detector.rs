@@ -24,10 +24,10 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, Leadership, Members, Point, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
 
-use self::overload_guard::Behind;
-use self::pending_votes::Ballot;
+use self::overload_guard::OverloadGuard;
+use self::pending_votes::PendingVotes;
 use super::probes::{bmc, network};
-use crate::controller::{Kind, Mark, Shared, share_definitions};
+use crate::controller::{Kind, NewTimelineEvent, Shared, share_definitions};
 use crate::environment::Environment;
 use crate::message::Controllers;
 
@@ -47,7 +47,7 @@ const TICKS_MISSED_MAX: u64 = 4;
 const JUDGE_PAUSE: Millis = Millis(10);
 
 /// After a slow judgement, new evidence waits this multiple of its duration, since judging blocks heartbeats.
-const REST: u64 = 3;
+const BACKOFF_FACTOR: u64 = 3;
 
 /// Inventory checks pause one millisecond per this many hosts: a second at ten thousand, where a check costs more than
 /// a judgement. Verdicts are not delayed, only recoveries that wait for an inventory.
@@ -64,55 +64,55 @@ const MEMBERS_INTERVAL: Millis = Millis(1000);
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
     let mut events = shared.replica.events();
     let mut leadership = shared.replica.leadership();
-    let mut watch = Watch::new(shared, &leadership);
-    let stop = watch.shared.stop.clone();
+    let mut detector = FailureDetector::new(shared, &leadership);
+    let stop = detector.shared.stop.clone();
     loop {
-        let wait = watch.wait();
+        let wait = detector.wait();
         tokio::select! {
             biased;
             () = stop.stopped() => return,
             () = E::Runtime::sleep(wait) => {}
-            Some(cast) = watch.casts.next(), if !watch.casts.is_empty() => watch.cast(cast),
-            Some(seen) = watch.bmc_looks.next(), if !watch.bmc_looks.is_empty() => watch.bmc_seen(&seen),
-            Some(seen) = watch.looks.next(), if !watch.looks.is_empty() => watch.reach_seen(&seen),
+            Some(cast) = detector.casts.next(), if !detector.casts.is_empty() => detector.cast(cast),
+            Some(result) = detector.bmc_probes.next(), if !detector.bmc_probes.is_empty() => detector.on_bmc_result(&result),
+            Some(result) = detector.network_probes.next(), if !detector.network_probes.is_empty() => detector.on_network_result(&result),
             changed = events.changed() => match changed {
-                Ok(()) => watch.shared.follow_events(),
+                Ok(()) => detector.shared.follow_events(),
                 Err(_) => return,
             },
             changed = leadership.changed() => match changed {
-                Ok(()) => watch.follow_leader(&leadership),
+                Ok(()) => detector.follow_leader(&leadership),
                 Err(_) => return,
             },
-            () = watch.shared.news.notified() => watch.news(),
+            () = detector.shared.evidence_changed.notified() => detector.evidence_changed(),
         }
-        let now = watch.shared.clock.now();
-        if now >= watch.next_judgement {
-            watch.tick(now);
+        let now = detector.shared.clock.now();
+        if now >= detector.next_judgement {
+            detector.tick(now);
         }
     }
 }
 
-type Cast = (Vec<Vote>, Option<Result<LogIndex, ProposeError>>);
+type VoteResult = (Vec<Vote>, Option<Result<LogIndex, ProposeError>>);
 
-struct Watch<E: Environment> {
+struct FailureDetector<E: Environment> {
     shared: Arc<Shared<E>>,
     me: ControllerId,
-    ballot: Ballot,
-    behind: Behind,
-    casts: FuturesUnordered<BoxFuture<'static, Cast>>,
-    bmc: bmc::Plan,
-    bmc_looks: FuturesUnordered<BoxFuture<'static, bmc::Seen>>,
-    reach: network::Plan,
-    looks: FuturesUnordered<BoxFuture<'static, network::Seen>>,
+    pending_votes: PendingVotes,
+    overload_guard: OverloadGuard,
+    casts: FuturesUnordered<BoxFuture<'static, VoteResult>>,
+    bmc: bmc::Scheduler,
+    bmc_probes: FuturesUnordered<BoxFuture<'static, bmc::ProbeResult>>,
+    network: network::Scheduler,
+    network_probes: FuturesUnordered<BoxFuture<'static, network::ProbeResult>>,
     suspected: Vec<HostId>,
     /// The applied index at the last search for missing inventories.
     unlisted_at: Option<LogIndex>,
     /// Earliest time of the next inventory check.
-    lists_rested: Millis,
+    next_inventory_check: Millis,
     leader: Option<ControllerId>,
     last_judgement: Millis,
     /// Earliest time at which new evidence triggers a judgement.
-    rested: Millis,
+    earliest_judgement: Millis,
     next_judgement: Millis,
     /// The interval between judgements, from the settings at the last one.
     tick: Millis,
@@ -120,34 +120,34 @@ struct Watch<E: Environment> {
 }
 
 /// The result of one tick, computed under the locks.
-struct Judged {
+struct Judgement {
     votes: Vec<Vote>,
-    bmc: Vec<bmc::Ask>,
-    reach: Vec<network::Ask>,
+    bmc: Vec<bmc::ProbeRequest>,
+    network: Vec<network::ProbeRequest>,
     suspects: Vec<HostId>,
     settings: Settings,
     stagger_ends: Option<Millis>,
 }
 
-impl<E: Environment> Watch<E> {
+impl<E: Environment> FailureDetector<E> {
     fn new(shared: Arc<Shared<E>>, leadership: &Receiver<Leadership>) -> Self {
         let now = shared.clock.now();
         let leader = leadership.borrow().leader.as_ref().map(|leader| leader.id);
         Self {
             me: shared.replica.id(),
-            ballot: Ballot::default(),
-            behind: Behind::default(),
+            pending_votes: PendingVotes::default(),
+            overload_guard: OverloadGuard::default(),
             casts: FuturesUnordered::new(),
-            bmc: bmc::Plan::default(),
-            bmc_looks: FuturesUnordered::new(),
-            reach: network::Plan::default(),
-            looks: FuturesUnordered::new(),
+            bmc: bmc::Scheduler::default(),
+            bmc_probes: FuturesUnordered::new(),
+            network: network::Scheduler::default(),
+            network_probes: FuturesUnordered::new(),
             suspected: Vec::new(),
             unlisted_at: None,
-            lists_rested: now,
+            next_inventory_check: now,
             leader,
             last_judgement: now,
-            rested: now,
+            earliest_judgement: now,
             next_judgement: now,
             tick: TICK_MAX,
             next_members: now,
@@ -159,8 +159,8 @@ impl<E: Environment> Watch<E> {
         (self.next_judgement - self.shared.clock.now()).max(Millis(1)).into()
     }
 
-    fn news(&mut self) {
-        self.next_judgement = self.next_judgement.min(self.rested);
+    fn evidence_changed(&mut self) {
+        self.next_judgement = self.next_judgement.min(self.earliest_judgement);
     }
 
     fn tick(&mut self, now: Millis) {
@@ -169,41 +169,41 @@ impl<E: Environment> Watch<E> {
             self.shared.board().view.since = now;
         }
         self.follow_members(now);
-        self.follow_lists(now);
+        self.check_inventories(now);
         let judged = self.judge(now);
         self.last_judgement = now;
         let took = self.shared.clock.now() - now;
-        self.rested = now + JUDGE_PAUSE.max(took.times(1 + REST));
+        self.earliest_judgement = now + JUDGE_PAUSE.max(took.times(1 + BACKOFF_FACTOR));
         self.tick = tick(&judged.settings);
         self.next_judgement = now + self.tick;
         if let Some(due) = judged.stagger_ends {
-            self.next_judgement = self.next_judgement.min(due.max(self.rested));
+            self.next_judgement = self.next_judgement.min(due.max(self.earliest_judgement));
         }
         self.note_suspects(judged.suspects, now);
         self.propose(judged.votes);
         let deadline: Duration = judged.settings.device_deadline.into();
-        for ask in judged.bmc {
-            if ask.why == bmc::Why::Suspect {
-                self.shared.note(&ask.host, None, Kind::BmcAsked);
+        for request in judged.bmc {
+            if request.trigger == bmc::Trigger::Suspect {
+                self.shared.note(&request.host, None, Kind::BmcAsked);
             }
             let devices = self.shared.devices.clone();
-            let look = async move {
+            let probe = async move {
                 E::pass(Point::EvidenceBeforeLook).await;
-                let seen = bmc::look(devices, ask, deadline).await;
+                let result = bmc::probe(devices, request, deadline).await;
                 E::pass(Point::EvidenceAfterLook).await;
-                seen
+                result
             };
-            self.bmc_looks.push(look.boxed());
+            self.bmc_probes.push(probe.boxed());
         }
-        for ask in judged.reach {
-            self.looks.push(network::look(self.shared.probes.clone(), ask).boxed());
+        for request in judged.network {
+            self.network_probes.push(network::probe(self.shared.probes.clone(), request).boxed());
         }
     }
 
     /// Requests missing inventories, and sets aside reports that the state already holds. Every controller does this,
     /// because an agent may be cut off from the leader.
-    fn follow_lists(&mut self, now: Millis) {
-        if now < self.lists_rested {
+    fn check_inventories(&mut self, now: Millis) {
+        if now < self.next_inventory_check {
             return;
         }
         let shared = &self.shared;
@@ -214,55 +214,62 @@ impl<E: Environment> Watch<E> {
             let unlisted = has_changed.then(|| state.unlisted());
             let mut board = shared.board();
             if let Some(unlisted) = unlisted {
-                board.ask(unlisted);
+                board.request_inventories(unlisted);
             }
-            board.sort_reports(
+            board.reconcile_reports(
                 state.cluster().map(|cluster| cluster.applied).unwrap_or_default(),
                 |host, report| differs(state, host, report),
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
         });
-        self.lists_rested = now + Millis(shared.board().attending.len() as u64 / HOSTS_PER_MILLISECOND);
+        self.next_inventory_check = now + Millis(shared.board().sessions.len() as u64 / HOSTS_PER_MILLISECOND);
     }
 
-    fn judge(&mut self, now: Millis) -> Judged {
+    fn judge(&mut self, now: Millis) -> Judgement {
         let shared = Arc::clone(&self.shared);
         shared.replica.read(|state| {
             let mut board = shared.board();
             let mut verdicts = judge_changes(state, &board.view, self.me, now);
-            let is_unprobed =
-                |id: &HostId, sight: &Sight| state.host(id).is_some_and(|host| self.reach.may_answer(host, sight));
+            let is_unprobed = |id: &HostId, observation: &Sight| {
+                state.host(id).is_some_and(|host| self.network.may_answer(host, observation))
+            };
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
-            self.behind.withhold(uncast, &mut board, is_unprobed, now);
+            self.overload_guard.withhold(uncast, &mut board, is_unprobed, now);
             board.judged = now;
             if let Some(outage) = outage(state, &board.view, now) {
                 board.view.outage = Some(outage);
             }
             let view = &board.view;
             let may_vote = self.casts.len() < CASTS_MAX;
-            let votes = if may_vote { self.ballot.changed(state, self.me, verdicts, now) } else { Vec::new() };
+            let votes = if may_vote { self.pending_votes.changed(state, self.me, verdicts, now) } else { Vec::new() };
             let suspects = suspects(state, view, now);
             let named = suspects
                 .iter()
-                .filter_map(|id| Some((state.host(id)?, view.hosts.get(id).and_then(|sight| sight.power))));
+                .filter_map(|id| Some((state.host(id)?, view.hosts.get(id).and_then(|observation| observation.power))));
             let rank = rank(state, self.me);
             let mut bmc = self.bmc.suspects(&named.collect::<Vec<_>>(), rank, now);
             bmc.extend(self.bmc.sweep(state, rank, now));
-            let reach = self.reach.due(state, view, now);
+            let network = self.network.due(state, view, now);
             let stagger_ends = self.bmc.stagger_ends(&suspects, rank, now);
-            Judged { votes, bmc, reach, suspects, settings: state.settings(), stagger_ends }
+            Judgement { votes, bmc, network, suspects, settings: state.settings(), stagger_ends }
         })
     }
 
     fn note_suspects(&mut self, suspects: Vec<HostId>, now: Millis) {
         for host in suspects.iter().filter(|host| self.suspected.binary_search(host).is_err()) {
-            let heard = self.shared.board().view.hosts.get(host).and_then(|sight| sight.heartbeat);
+            let heard = self.shared.board().view.hosts.get(host).and_then(|observation| observation.heartbeat);
             let Some(at) = heard.map(|beat| beat.at) else { continue };
             let wall = quorumfence_machine::WallMillis(self.shared.clock.wall().0.saturating_sub((now - at).0));
-            self.shared.moments.note(Mark { at, wall, host: host.clone(), token: None, kind: Kind::LastHeartbeat });
+            self.shared.timeline.note(NewTimelineEvent {
+                at,
+                wall,
+                host: host.clone(),
+                token: None,
+                kind: Kind::LastHeartbeat,
+            });
             tracing::info!(%host, silent_for = %(now - at), "heartbeats are late");
         }
         self.suspected = suspects;
@@ -287,54 +294,54 @@ impl<E: Environment> Watch<E> {
         self.casts.push(cast.boxed());
     }
 
-    fn cast(&mut self, (votes, ended): Cast) {
+    fn cast(&mut self, (votes, ended): VoteResult) {
         match ended {
-            Some(Ok(at)) => self.ballot.committed(&votes, at),
+            Some(Ok(at)) => self.pending_votes.committed(&votes, at),
             Some(Err(error)) => {
                 tracing::debug!(%error, votes = votes.len(), "votes were not cast");
-                self.ballot.failed(&votes);
+                self.pending_votes.failed(&votes);
             }
-            None => self.ballot.failed(&votes),
+            None => self.pending_votes.failed(&votes),
         }
     }
 
-    fn bmc_seen(&mut self, seen: &bmc::Seen) {
+    fn on_bmc_result(&mut self, result: &bmc::ProbeResult) {
         let (now, wall) = (self.shared.clock.now(), self.shared.clock.wall());
-        let host = &seen.ask.host;
+        let host = &result.request.host;
         let enrolment = self.shared.replica.read(|state| state.host(host).and_then(|row| row.enrolment.clone()));
-        self.bmc.ended(seen, enrolment.as_ref(), now);
+        self.bmc.ended(result, enrolment.as_ref(), now);
         {
             let mut board = self.shared.board();
-            if let Some(reading) = seen.reading() {
+            if let Some(reading) = result.reading() {
                 board.view.read_power(host, reading);
             }
             let was_unfenceable = board.readiness.get(host).is_some_and(|last| last.unfenceable_since.is_some());
-            if seen.is_complete() || (was_unfenceable && seen.is_fenceable()) {
-                let readiness = seen.readiness(wall, board.readiness.get(host));
+            if result.is_complete() || (was_unfenceable && result.is_fenceable()) {
+                let readiness = result.readiness(wall, board.readiness.get(host));
                 board.readiness.insert(host.clone(), readiness);
             }
         }
-        match seen.ask.why {
-            bmc::Why::Suspect => {
-                if let Some(power) = seen.power() {
+        match result.request.trigger {
+            bmc::Trigger::Suspect => {
+                if let Some(power) = result.power() {
                     self.shared.note(host, None, Kind::BmcRead(power));
                 }
-                self.news();
+                self.evidence_changed();
             }
-            bmc::Why::Sweep if !seen.is_fenceable() => {
-                tracing::warn!(%host, outcome = ?seen.power(), "no fencing level of this host answers; it could not be fenced");
+            bmc::Trigger::Sweep if !result.is_fenceable() => {
+                tracing::warn!(%host, outcome = ?result.power(), "no fencing level of this host answers; it could not be fenced");
             }
-            bmc::Why::Sweep => {}
+            bmc::Trigger::Sweep => {}
         }
     }
 
-    fn reach_seen(&mut self, seen: &network::Seen) {
-        self.reach.ended(&seen.ask);
+    fn on_network_result(&mut self, result: &network::ProbeResult) {
+        self.network.ended(&result.request);
         let mut board = self.shared.board();
-        seen.enter(&mut board.view);
-        let results = board.probes.entry(seen.ask.host.clone()).or_default();
-        results.retain(|(address, _)| *address != seen.ask.address);
-        results.push((seen.ask.address.clone(), seen.outcome.clone()));
+        result.record(&mut board.view);
+        let results = board.probes.entry(result.request.host.clone()).or_default();
+        results.retain(|(address, _)| *address != result.request.address);
+        results.push((result.request.address.clone(), result.outcome.clone()));
     }
 
     /// Silence during an election is not a host's silence (rule 19 in deploy/docs/safety.md).

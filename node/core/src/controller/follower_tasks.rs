@@ -21,8 +21,8 @@ use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{Actor, AgentReport, Change, ClusterTime, FenceWork, HostId, Millis, Work, WorkId};
 use quorumfence_raft::{Clock, Point, Replica, Runtime};
 
-use self::agents::Undone;
-use super::executor::{Post, Tasks, fence, of_deputy, start, stop};
+use self::agents::TakeoverTimers;
+use super::executor::{ExecutorRole, Tasks, assigned_attempts, fence, start, stop};
 use super::failure_detector::rank;
 use crate::controller::Shared;
 use crate::environment::Environment;
@@ -31,7 +31,7 @@ use crate::environment::Environment;
 const TICK: Millis = Millis(100);
 
 /// Poll interval for overdue orders and reports.
-const LOOK: Millis = Millis(500);
+const POLL_INTERVAL: Millis = Millis(500);
 
 /// Timeout for forwarding a report; it is retried later.
 const REPORT_DEADLINE: Millis = Millis(3000);
@@ -53,26 +53,28 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
 async fn serve<E: Environment>(shared: Arc<Shared<E>>) {
     let (me, boot) = (shared.replica.id(), shared.boot);
     let mut applied = shared.replica.applied();
-    let (mut turns, mut tasks, mut undone) = (Turns::default(), Tasks::default(), Undone::default());
+    let (mut assignments, mut tasks, mut timers) =
+        (Assignments::default(), Tasks::default(), TakeoverTimers::default());
     let mut reports: FuturesUnordered<BoxFuture<'static, ()>> = FuturesUnordered::new();
-    let (mut orders, mut next_look) = (Vec::new(), Millis::ZERO);
+    let (mut orders, mut next_poll) = (Vec::new(), Millis::ZERO);
     loop {
         let now = shared.clock.now();
-        if now >= next_look {
-            let look = look(&shared, &mut undone, REPORTS_MAX - reports.len(), now);
-            orders = look.orders;
-            reports
-                .extend(look.reports.into_iter().map(|(host, report)| pass_on(shared.replica.clone(), host, report)));
-            next_look = now + if reports.len() == REPORTS_MAX { TICK } else { LOOK };
+        if now >= next_poll {
+            let overdue = overdue(&shared, &mut timers, REPORTS_MAX - reports.len(), now);
+            orders = overdue.orders;
+            reports.extend(
+                overdue.reports.into_iter().map(|(host, report)| forward(shared.replica.clone(), host, report)),
+            );
+            next_poll = now + if reports.len() == REPORTS_MAX { TICK } else { POLL_INTERVAL };
         }
         let (attempts, clock) = shared.replica.read(|state| {
             let clock = state.cluster().map_or(ClusterTime::default(), |cluster| cluster.clock);
-            (of_deputy(state, me, boot), clock)
+            (assigned_attempts(state, me, boot), clock)
         });
-        let pause = if attempts.is_empty() { next_look - now } else { TICK.min(next_look - now) };
-        let mut wanted = turns.take(attempts, clock, now);
+        let pause = if attempts.is_empty() { next_poll - now } else { TICK.min(next_poll - now) };
+        let mut wanted = assignments.take(attempts, clock, now);
         wanted.extend(orders.iter().cloned());
-        tasks.reconcile(wanted, now, |work| carry_out(Arc::clone(&shared), turns.due(&work, now), work));
+        tasks.reconcile(wanted, now, |work| execute(Arc::clone(&shared), assignments.due(&work, now), work));
         tokio::select! {
             biased;
             changed = applied.changed() => if changed.is_err() {
@@ -87,30 +89,30 @@ async fn serve<E: Environment>(shared: Arc<Shared<E>>) {
 
 /// Orders and reports that the leader has not handled in time.
 #[derive(Default)]
-struct Look {
+struct Overdue {
     orders: Vec<Work>,
     reports: Vec<(HostId, Arc<AgentReport>)>,
 }
 
 /// Finds overdue work. Empty on the leader, whose own loop handles it, and on non-voters.
-fn look<E: Environment>(shared: &Shared<E>, undone: &mut Undone, room: usize, now: Millis) -> Look {
+fn overdue<E: Environment>(shared: &Shared<E>, timers: &mut TakeoverTimers, room: usize, now: Millis) -> Overdue {
     let me = shared.replica.id();
     let leads = shared.replica.leadership().borrow().lead_term.is_some();
     shared.replica.read(|state| {
         if leads || state.cluster().is_none_or(|cluster| !cluster.voters.contains(&me)) {
-            *undone = Undone::default();
-            return Look::default();
+            *timers = TakeoverTimers::default();
+            return Overdue::default();
         }
         let (board, rank) = (shared.board(), rank(state, me));
-        Look {
-            orders: undone.orders(state.work(), &board, rank, now),
-            reports: undone.reports(state, &board, rank, room, now),
+        Overdue {
+            orders: timers.orders(state.work(), &board, rank, now),
+            reports: timers.reports(state, &board, rank, room, now),
         }
     })
 }
 
 /// Proposes a report on its agent's behalf. Generic, like [`execute`], so that the future is `Send`.
-fn pass_on<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentReport>) -> BoxFuture<'static, ()> {
+fn forward<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentReport>) -> BoxFuture<'static, ()> {
     async move {
         let report = replica.read(|state| state.storable(&report)).into_owned();
         let change = Change::AgentReport { host: host.clone(), report };
@@ -129,9 +131,9 @@ fn pass_on<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentR
 /// Only the leader advances the cluster's clock between entries. A follower therefore counts the remaining time from
 /// when it first saw the assignment.
 #[derive(Debug, Default)]
-struct Turns(BTreeMap<WorkId, Millis>);
+struct Assignments(BTreeMap<WorkId, Millis>);
 
-impl Turns {
+impl Assignments {
     /// Records the current assignments at cluster time `clock`, and returns them as work.
     fn take(&mut self, attempts: Vec<FenceWork>, clock: ClusterTime, now: Millis) -> Vec<Work> {
         let due = |work: &FenceWork| now + work.not_before.since(clock);
@@ -153,11 +155,11 @@ impl Turns {
     }
 }
 
-fn carry_out<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> BoxFuture<'static, ()> {
+fn execute<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> BoxFuture<'static, ()> {
     async move {
         E::pass(Point::WorkBeforeBegin).await;
         match work {
-            Work::Fence(work) => fence::run(shared, Post::Deputy { due }, work).await,
+            Work::Fence(work) => fence::run(shared, ExecutorRole::Assignee { due }, work).await,
             Work::Start(work) => start::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,
             // Only the leader calls Nova and runs power jobs.
@@ -194,17 +196,17 @@ mod tests {
 
     #[test]
     fn a_turn_is_due_as_long_after_it_was_first_seen_as_the_clusters_clock_says() {
-        let mut turns = Turns::default();
+        let mut assignments = Assignments::default();
         let work = |number, not_before| Work::Fence(attempt(number, not_before));
-        let take = |turns: &mut Turns, number, clock, now| {
-            let wanted = turns.take(vec![attempt(number, 10_000)], ClusterTime(clock), Millis(now));
+        let take = |assignments: &mut Assignments, number, clock, now| {
+            let wanted = assignments.take(vec![attempt(number, 10_000)], ClusterTime(clock), Millis(now));
             assert_eq!(wanted, [work(number, 10_000)]);
-            turns.due(&wanted[0], Millis(0))
+            assignments.due(&wanted[0], Millis(0))
         };
-        assert_eq!(take(&mut turns, 2, 9000, 500), Millis(1500));
-        assert_eq!(take(&mut turns, 2, 9000, 900), Millis(1500), "the clock stands still, and time passes");
-        assert_eq!(take(&mut turns, 3, 11_000, 900), Millis(900), "it is late");
-        assert_eq!(turns.take(Vec::new(), ClusterTime(0), Millis(0)), []);
-        assert_eq!(take(&mut turns, 3, 9000, 2000), Millis(3000), "it is another turn");
+        assert_eq!(take(&mut assignments, 2, 9000, 500), Millis(1500));
+        assert_eq!(take(&mut assignments, 2, 9000, 900), Millis(1500), "the clock stands still, and time passes");
+        assert_eq!(take(&mut assignments, 3, 11_000, 900), Millis(900), "it is late");
+        assert_eq!(assignments.take(Vec::new(), ClusterTime(0), Millis(0)), []);
+        assert_eq!(take(&mut assignments, 3, 9000, 2000), Millis(3000), "it is another turn");
     }
 }

@@ -5,7 +5,7 @@
 //! local.reports ──▶ Change::AgentReport
 //! ```
 //!
-//! All work in progress belongs to [`Leading`], which is dropped when the leadership ends. The next leader finds
+//! All work in progress belongs to [`LeaderTerm`], which is dropped when the leadership ends. The next leader finds
 //! unfinished work in the state.
 
 mod proposals;
@@ -24,8 +24,8 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, Leadership, Point, ProposeError, Replica, Runtime, Term};
 use tokio::sync::watch::Receiver;
 
-use self::proposals::{About, Ended, Proposals};
-use super::executor::{Post, Tasks, evacuate, fence, of_leader, power, restart, service, start, stop};
+use self::proposals::{ProposalKey, ProposalResult, Proposals};
+use super::executor::{ExecutorRole, Tasks, evacuate, fence, leader_work, power, restart, service, start, stop};
 use crate::controller::{Shared, newly_blocked};
 use crate::environment::Environment;
 
@@ -37,16 +37,16 @@ const PAUSE: Millis = Millis(2);
 
 /// After a slow decision (ten thousand hosts), the next waits this multiple of its duration, at most one tick: the
 /// leader must also apply entries and process heartbeats.
-const REST: u64 = 3;
+const BACKOFF_FACTOR: u64 = 3;
 
 /// Pause before the leadership is offered again.
 const HANDOVER_PAUSE: Duration = Duration::from_millis(100);
 
 /// A membership change that lasts this long under one leader was abandoned by an earlier one.
-const CHANGE_PATIENCE: Millis = Millis(2000);
+const JOINT_CONSENSUS_TIMEOUT: Millis = Millis(2000);
 
 /// A report that changed nothing although it should have is proposed again after this long.
-const REPORT_AGAIN: Millis = Millis(5000);
+const REPORT_RETRY_DELAY: Millis = Millis(5000);
 /// Between two handovers of one controller whose host is lost. The pause grows while that lasts.
 const HANDOVER_PAUSE_MIN: Millis = Millis(2000);
 const HANDOVER_PAUSE_MAX: Millis = Millis(600_000);
@@ -68,7 +68,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
             biased;
             () = stop.stopped() => return,
             () = ended(leadership.clone(), term) => {}
-            () = Leading::new(Arc::clone(&shared), term).lead() => {}
+            () = LeaderTerm::new(Arc::clone(&shared), term).lead() => {}
         }
     }
 }
@@ -86,24 +86,24 @@ async fn ended(mut leadership: Receiver<Leadership>, term: Term) {
 }
 
 /// The state of one term of leadership.
-struct Leading<E: Environment> {
+struct LeaderTerm<E: Environment> {
     shared: Arc<Shared<E>>,
     term: Term,
     proposals: Proposals,
     tasks: Tasks,
     /// A leadership transfer in progress.
-    leaving: Option<BoxFuture<'static, ()>>,
+    transfer: Option<BoxFuture<'static, ()>>,
     /// Since when the group has been in joint consensus.
-    between: Option<Millis>,
+    joint_since: Option<Millis>,
     /// The completion of an abandoned membership change.
     finishing: Option<BoxFuture<'static, ()>>,
     /// Each host's last proposed report, with the host's state and the time.
     forwarded: BTreeMap<HostId, (Arc<AgentReport>, HostState, Millis)>,
 }
 
-impl<E: Environment> Drop for Leading<E> {
+impl<E: Environment> Drop for LeaderTerm<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.board_to_leave();
+        let mut board = self.shared.local_for_cleanup();
         board.view.leading = None;
         board.view.answering.clear();
         drop(board);
@@ -111,7 +111,7 @@ impl<E: Environment> Drop for Leading<E> {
     }
 }
 
-impl<E: Environment> Leading<E> {
+impl<E: Environment> LeaderTerm<E> {
     fn new(shared: Arc<Shared<E>>, term: Term) -> Self {
         tracing::info!(controller = %shared.replica.id(), %term, "leadership began");
         let applied = || shared.replica.read(|state| state.cluster().map_or(ClusterTime::default(), |row| row.clock));
@@ -122,8 +122,8 @@ impl<E: Environment> Leading<E> {
             term,
             proposals: Proposals::default(),
             tasks: Tasks::default(),
-            leaving: None,
-            between: None,
+            transfer: None,
+            joint_since: None,
             finishing: None,
             forwarded: BTreeMap::new(),
         }
@@ -140,10 +140,10 @@ impl<E: Environment> Leading<E> {
             if is_due && now >= next {
                 is_due = false;
                 self.decide(now);
-                self.leave_without_a_vote();
-                self.finish_a_change_of_voters(now);
+                self.hand_over_if_not_voter();
+                self.finish_membership_change(now);
                 let done = shared.clock.now();
-                next = done + (done - now).times(REST).clamp(PAUSE, TICK);
+                next = done + (done - now).times(BACKOFF_FACTOR).clamp(PAUSE, TICK);
             }
             let wait = if is_due { next - now } else { TICK };
             tokio::select! {
@@ -161,11 +161,11 @@ impl<E: Environment> Leading<E> {
                     is_due = true;
                 }
                 () = shared.reports.notified() => is_due = true,
-                () = async { self.leaving.as_mut().expect("the condition below").await }, if self.leaving.is_some() => {
-                    self.leaving = None;
+                () = async { self.transfer.as_mut().expect("the condition below").await }, if self.transfer.is_some() => {
+                    self.transfer = None;
                 }
                 () = async { self.finishing.as_mut().expect("the condition below").await }, if self.finishing.is_some() => {
-                    (self.finishing, self.between) = (None, None);
+                    (self.finishing, self.joint_since) = (None, None);
                 }
                 () = E::Runtime::sleep(wait.into()) => is_due = true,
             }
@@ -176,13 +176,13 @@ impl<E: Environment> Leading<E> {
     ///
     /// Raft lets a leader without a vote go on: one that was elected before the entry that took its vote was committed.
     /// No permit is granted to it, so nothing would ever be fenced.
-    fn leave_without_a_vote(&mut self) {
+    fn hand_over_if_not_voter(&mut self) {
         let me = self.shared.replica.id();
         let votes = self.shared.replica.read(|state| {
             state.cluster().is_none_or(|cluster| cluster.voters.is_empty() || cluster.voters.contains(&me))
         });
         if !votes {
-            self.leave("this leader has no vote; it hands over", None);
+            self.start_handover("this leader has no vote; it hands over", None);
         }
     }
 
@@ -190,25 +190,25 @@ impl<E: Environment> Leading<E> {
     fn may_hand_over(&self, now: Millis) -> bool {
         let mut board = self.shared.board();
         let (last, pause) = board.handover.unwrap_or_default();
-        let is_due = self.leaving.is_none() && now - last >= pause;
+        let is_due = self.transfer.is_none() && now - last >= pause;
         if is_due {
             board.handover = Some((now, pause.times(4).clamp(HANDOVER_PAUSE_MIN, HANDOVER_PAUSE_MAX)));
         }
         is_due
     }
 
-    fn leave(&mut self, why: &'static str, to: Option<ControllerId>) {
-        self.leaving.get_or_insert_with(|| hand_over(self.shared.replica.clone(), why, to));
+    fn start_handover(&mut self, why: &'static str, to: Option<ControllerId>) {
+        self.transfer.get_or_insert_with(|| hand_over(self.shared.replica.clone(), why, to));
     }
 
     /// Completes a membership change that an earlier leader abandoned. A normal change ends much sooner.
-    fn finish_a_change_of_voters(&mut self, now: Millis) {
+    fn finish_membership_change(&mut self, now: Millis) {
         if !self.shared.replica.is_between_members() {
-            self.between = None;
+            self.joint_since = None;
             return;
         }
-        let since = *self.between.get_or_insert(now);
-        if self.finishing.is_none() && now - since >= CHANGE_PATIENCE {
+        let since = *self.joint_since.get_or_insert(now);
+        if self.finishing.is_none() && now - since >= JOINT_CONSENSUS_TIMEOUT {
             self.finishing = Some(finish_change(self.shared.replica.clone()));
         }
     }
@@ -219,20 +219,23 @@ impl<E: Environment> Leading<E> {
         let me = shared.replica.id();
         let answering: BTreeSet<ControllerId> = shared.replica.answering().into_iter().chain([me]).collect();
         shared.board().view.answering.clone_from(&answering);
-        let (decision, mut work, under_me) = shared.replica.read(|state| {
+        let (decision, mut work, own_lost_host) = shared.replica.read(|state| {
             let decision = decide(state, &shared.board().view, now);
-            let under_me = shared.boot.and_then(|boot| lost_under(state, boot)).cloned();
-            (decision, of_leader(state.work(), me), under_me)
+            let own_lost_host = shared.boot.and_then(|boot| lost_under(state, boot)).cloned();
+            (decision, leader_work(state.work(), me), own_lost_host)
         });
-        let is_under_me = |host: &HostId| under_me.as_ref() == Some(host);
-        work.retain(|work| !matches!(work, Work::Fence(work) if is_under_me(&work.host)));
-        if under_me.is_some() {
+        let is_own_host = |host: &HostId| own_lost_host.as_ref() == Some(host);
+        work.retain(|work| !matches!(work, Work::Fence(work) if is_own_host(&work.host)));
+        if own_lost_host.is_some() {
             let able = shared.replica.read(successors);
             // Without a successor it keeps leading for all other hosts.
             if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id))
                 && self.may_hand_over(now)
             {
-                self.leave("the host under this leader is lost; it hands over before that is fenced", Some(to));
+                self.start_handover(
+                    "the host under this leader is lost; it hands over before that is fenced",
+                    Some(to),
+                );
             }
         } else {
             shared.board().handover = None;
@@ -242,7 +245,7 @@ impl<E: Environment> Leading<E> {
         let is_planning = self.proposals.is_planning();
         let waits = |change: &Change| {
             (is_planning && matches!(change, Change::RecoveryPlan { .. }))
-                || matches!(change, Change::FenceDecide { host, .. } if is_under_me(host))
+                || matches!(change, Change::FenceDecide { host, .. } if is_own_host(host))
         };
         for change in decision.changes.into_iter().filter(|change| !waits(change)) {
             self.proposals.offer(&shared.replica, by.clone(), change, now);
@@ -250,7 +253,7 @@ impl<E: Environment> Leading<E> {
         self.publish(decision.report);
         self.forward_reports(now);
         let term = self.term;
-        self.tasks.reconcile(work, now, |work| carry_out(Arc::clone(&shared), term, work));
+        self.tasks.reconcile(work, now, |work| execute(Arc::clone(&shared), term, work));
     }
 
     fn publish(&self, report: Report) {
@@ -271,7 +274,8 @@ impl<E: Environment> Leading<E> {
             let board = shared.board();
             let suspect_after = state.settings().suspect_after;
             let unsettled = board.reports.iter().filter(|(host, report)| differs(state, host, report));
-            let unsettled = unsettled.filter(|(host, report)| board.hears(host, report, suspect_after, now));
+            let unsettled =
+                unsettled.filter(|(host, report)| board.is_report_current(host, report, suspect_after, now));
             unsettled
                 .filter_map(|(host, report)| Some((host.clone(), (Arc::clone(report), state.host(host)?.state))))
                 .collect()
@@ -279,7 +283,7 @@ impl<E: Environment> Leading<E> {
         self.forwarded.retain(|host, _| reports.contains_key(host));
         for (host, (report, row)) in reports {
             let is_new = self.forwarded.get(&host).is_none_or(|(known, in_state, at)| {
-                !Arc::ptr_eq(known, &report) || *in_state != row || now - *at >= REPORT_AGAIN
+                !Arc::ptr_eq(known, &report) || *in_state != row || now - *at >= REPORT_RETRY_DELAY
             });
             if !is_new {
                 continue;
@@ -292,8 +296,8 @@ impl<E: Environment> Leading<E> {
         }
     }
 
-    fn proposed(&mut self, ended: Ended) {
-        if let (About::Report(host), Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_))) =
+    fn proposed(&mut self, ended: ProposalResult) {
+        if let (ProposalKey::Report(host), Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_))) =
             (&ended.about, &ended.result)
         {
             self.forwarded.remove(host);
@@ -329,11 +333,11 @@ fn finish_change<E: Environment>(replica: Replica<E>) -> BoxFuture<'static, ()> 
     .boxed()
 }
 
-fn carry_out<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> BoxFuture<'static, ()> {
+fn execute<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> BoxFuture<'static, ()> {
     async move {
         E::pass(Point::WorkBeforeBegin).await;
         match work {
-            Work::Fence(work) => fence::run(shared, Post::Leader(term), work).await,
+            Work::Fence(work) => fence::run(shared, ExecutorRole::Leader(term), work).await,
             Work::Start(work) => start::run(shared, work).await,
             Work::Power(work) => power::run(shared, work).await,
             Work::Stop(work) => stop::run(shared, work).await,

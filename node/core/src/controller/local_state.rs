@@ -12,7 +12,7 @@ use super::{Backlog, Noticed, Readiness};
 use crate::message::Controllers;
 
 /// Shortest interval between checks for a local network outage when late hosts return. A check scans all hosts.
-const OUTAGE_LOOKS: Millis = Millis(100);
+const OUTAGE_CHECK_INTERVAL: Millis = Millis(100);
 
 /// What one controller knows and does not replicate.
 #[derive(Debug, Default)]
@@ -22,18 +22,18 @@ pub struct Board {
     /// When the failure detector last ran.
     pub(crate) judged: Millis,
     /// When the acceptor thread last ran; `None` if there is no such thread.
-    pub(crate) listened: Option<Millis>,
+    pub(crate) acceptor_ran_at: Option<Millis>,
     /// The connected agents.
-    pub(crate) attending: BTreeMap<HostId, Presence>,
+    pub(crate) sessions: BTreeMap<HostId, SessionHandle>,
     /// Hosts whose agent recently closed its connection and has not reconnected. A power loss closes nothing.
-    pub(crate) hung_up: BTreeMap<HostId, HungUp>,
+    pub(crate) disconnected: BTreeMap<HostId, Disconnect>,
     /// The newest report of each host that the state does not hold yet.
     pub(crate) reports: BTreeMap<HostId, Arc<AgentReport>>,
     /// The newest report of each other connected host. An older one may still be on its way into the log.
     settled: BTreeMap<HostId, Settled>,
     /// The entry as of which those were compared with the state; `None` when they or `unlisted` have changed since.
     compared: Option<LogIndex>,
-    next_outage_look: Millis,
+    next_outage_check: Millis,
     /// Hosts that owe an inventory, each with the log entry that it must cover.
     pub(crate) unlisted: BTreeMap<HostId, LogIndex>,
     /// Result of the periodic check of each host's fencing devices.
@@ -46,21 +46,21 @@ pub struct Board {
     /// again.
     pub(crate) handover: Option<(Millis, Millis)>,
     /// Tasks that wait for an agent's answer, by order.
-    pub(crate) waiting: BTreeMap<Question, mpsc::Sender<Answer>>,
+    pub(crate) waiting: BTreeMap<OrderKey, mpsc::Sender<Answer>>,
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
     /// Counters for metrics.
     pub(crate) noticed: Noticed,
     /// Whether the controller ended.
     pub(crate) closed: bool,
-    seats: u64,
+    last_session_id: u64,
 }
 
 /// Handle to an agent's session.
 #[derive(Debug)]
-pub(crate) struct Presence {
-    pub(crate) seat: u64,
-    pub(crate) errands: mpsc::Sender<Errand>,
+pub(crate) struct SessionHandle {
+    pub(crate) session_id: u64,
+    pub(crate) outbound: mpsc::Sender<OutboundMessage>,
     pub(crate) backlog: Backlog,
     pub(crate) lease_left: Millis,
     pub(crate) laboratory: bool,
@@ -69,7 +69,7 @@ pub(crate) struct Presence {
 
 /// A connection that the agent closed.
 #[derive(Debug)]
-pub(crate) struct HungUp {
+pub(crate) struct Disconnect {
     pub(crate) at: Millis,
     /// Just before, a heartbeat was read so late that the agent will have given up on the answer.
     pub(crate) was_kept_waiting: bool,
@@ -77,11 +77,11 @@ pub(crate) struct HungUp {
 
 /// An unsolicited message to an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Errand {
+pub(crate) enum OutboundMessage {
     /// Execute an order. Boxed, because every session reserves room for many messages.
     Order(Box<Order>),
     /// Take the inventory that `LocalState::unlisted` asks for, without waiting for the next heartbeat.
-    List,
+    RequestInventory,
 }
 
 /// A report that matched the replicated state.
@@ -94,7 +94,7 @@ struct Settled {
 
 /// Identifies the order that an answer belongs to.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Question {
+pub(crate) struct OrderKey {
     pub(crate) host: HostId,
     pub(crate) instance: InstanceId,
     pub(crate) token: Token,
@@ -102,76 +102,87 @@ pub(crate) struct Question {
 
 impl Board {
     /// Registers a session and returns its id. Dropping the previous session's sender ends that session.
-    pub(crate) fn sit(&mut self, host: &HostId, errands: mpsc::Sender<Errand>, backlog: Backlog) -> u64 {
-        self.seats += 1;
-        self.hung_up.remove(host);
+    pub(crate) fn add_session(
+        &mut self,
+        host: &HostId,
+        outbound: mpsc::Sender<OutboundMessage>,
+        backlog: Backlog,
+    ) -> u64 {
+        self.last_session_id += 1;
+        self.disconnected.remove(host);
         // The previous session's report may be stale, and the agent sends a new one on connect.
         self.drop_report(host);
         if !self.closed {
-            let presence = Presence {
-                seat: self.seats,
-                errands,
+            let session = SessionHandle {
+                session_id: self.last_session_id,
+                outbound,
                 backlog,
                 lease_left: Millis::ZERO,
                 laboratory: false,
                 autostarts: 0,
             };
-            self.attending.insert(host.clone(), presence);
+            self.sessions.insert(host.clone(), session);
         }
-        self.seats
+        self.last_session_id
     }
 
     /// Returns the newest session id. Ids start at 1.
-    pub(crate) fn newest_seat(&self) -> u64 {
-        self.seats
+    pub(crate) fn newest_session_id(&self) -> u64 {
+        self.last_session_id
     }
 
     /// Records which hosts owe an inventory, and sends the requests that are new. Until the inventory arrives, a guest
     /// that moved there belongs to its old host.
-    pub(crate) fn ask(&mut self, unlisted: BTreeMap<HostId, LogIndex>) {
+    pub(crate) fn request_inventories(&mut self, unlisted: BTreeMap<HostId, LogIndex>) {
         self.compared = None;
         let asked = std::mem::replace(&mut self.unlisted, unlisted);
         for (host, since) in &self.unlisted {
             if asked.get(host) < Some(since)
-                && let Some(presence) = self.attending.get(host)
+                && let Some(session) = self.sessions.get(host)
             {
                 // If the queue is full, the next acknowledgement carries the request.
-                drop(presence.errands.try_send(Errand::List));
+                drop(session.outbound.try_send(OutboundMessage::RequestInventory));
             }
         }
     }
 
     /// Returns whether this is the host's newest session.
-    pub(crate) fn is_seated(&self, host: &HostId, seat: u64) -> bool {
-        self.attending.get(host).is_some_and(|presence| presence.seat == seat)
+    pub(crate) fn is_current_session(&self, host: &HostId, session_id: u64) -> bool {
+        self.sessions.get(host).is_some_and(|session| session.session_id == session_id)
     }
 
     /// Returns whether the host has a recent heartbeat from this report's boot. A half-open connection may have left a
     /// stale report behind.
-    pub(crate) fn hears(&self, host: &HostId, report: &AgentReport, suspect_after: Millis, now: Millis) -> bool {
-        let beat = self.view.hosts.get(host).and_then(|sight| sight.heartbeat);
+    pub(crate) fn is_report_current(
+        &self,
+        host: &HostId,
+        report: &AgentReport,
+        suspect_after: Millis,
+        now: Millis,
+    ) -> bool {
+        let beat = self.view.hosts.get(host).and_then(|observation| observation.heartbeat);
         beat.is_some_and(|beat| beat.boot == report.boot && now - beat.at <= suspect_after)
     }
 
     /// Returns whether a heartbeat arriving now is late, and an outage check is due.
-    pub(crate) fn comes_back(&mut self, host: &HostId, late_after: Millis, now: Millis) -> bool {
-        let beat = self.view.hosts.get(host).and_then(|sight| sight.heartbeat);
-        if beat.is_none_or(|beat| now - beat.at <= late_after) || now < self.next_outage_look {
+    pub(crate) fn outage_check_due(&mut self, host: &HostId, late_after: Millis, now: Millis) -> bool {
+        let beat = self.view.hosts.get(host).and_then(|observation| observation.heartbeat);
+        if beat.is_none_or(|beat| now - beat.at <= late_after) || now < self.next_outage_check {
             return false;
         }
-        self.next_outage_look = now + OUTAGE_LOOKS;
+        self.next_outage_check = now + OUTAGE_CHECK_INTERVAL;
         true
     }
 
-    pub(crate) fn leave(&mut self, host: &HostId, seat: u64) {
-        if self.is_seated(host, seat) {
-            self.attending.remove(host);
+    pub(crate) fn remove_session(&mut self, host: &HostId, session_id: u64) {
+        if self.is_current_session(host, session_id) {
+            self.sessions.remove(host);
             self.drop_report(host);
         }
     }
 
     /// Queues a host's newest report, which the state lacks.
-    pub(crate) fn file(&mut self, host: &HostId, report: Arc<AgentReport>) {
+    pub(crate) fn queue_report(&mut self, host: &HostId, report: Arc<AgentReport>) {
         self.settled.remove(host);
         self.reports.insert(host.clone(), report);
     }
@@ -189,7 +200,7 @@ impl Board {
     ///
     /// `applied` is the state's index. `listed` returns the time of the state's inventory for the report's boot.
     /// `settles` is called on each report that is set aside.
-    pub(crate) fn sort_reports(
+    pub(crate) fn reconcile_reports(
         &mut self,
         applied: LogIndex,
         differs: impl Fn(&HostId, &AgentReport) -> bool,
@@ -236,7 +247,7 @@ impl Board {
             self.view.hypervisors_down.remove(host);
             self.hypervisor_down_since.remove(host);
             self.readiness.remove(host);
-            self.attending.remove(host);
+            self.sessions.remove(host);
             self.drop_report(host);
         }
     }
@@ -244,7 +255,7 @@ impl Board {
     /// Ends all sessions and refuses new ones.
     pub(crate) fn close(&mut self) {
         self.closed = true;
-        self.attending.clear();
+        self.sessions.clear();
     }
 }
 
@@ -278,14 +289,14 @@ mod tests {
     /// Reconciles the reports with a changed state whose inventory was taken at `listed`.
     fn sort(board: &mut Board, differs: bool, listed: u64) -> Option<u64> {
         let applied = LogIndex(board.compared.map_or(0, |at| at.0 + 1));
-        board.sort_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
+        board.reconcile_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
         newest(board)
     }
 
     #[test]
     fn what_the_state_held_once_is_news_again_when_an_older_list_was_committed_late() {
         let mut board = Board::default();
-        board.file(&host("a"), report(5));
+        board.queue_report(&host("a"), report(5));
         board.settle(&host("a"), report(9), Some(Millis(1)));
         assert_eq!(newest(&board), None, "the state holds what the newer one says");
         assert_eq!(sort(&mut board, true, 5), Some(9), "the older one was committed");
@@ -295,21 +306,21 @@ mod tests {
     #[test]
     fn what_is_put_aside_is_compared_again_only_when_something_has_changed() {
         let mut board = Board::default();
-        let looks = |board: &mut Board, applied| {
-            let looks = std::cell::Cell::new(0);
+        let comparisons = |board: &mut Board, applied| {
+            let comparisons = std::cell::Cell::new(0);
             let listed = |_: &HostId, _: &AgentReport| {
-                looks.set(looks.get() + 1);
+                comparisons.set(comparisons.get() + 1);
                 None
             };
-            board.sort_reports(LogIndex(applied), |_, _| false, listed, |_| {});
-            looks.get()
+            board.reconcile_reports(LogIndex(applied), |_, _| false, listed, |_| {});
+            comparisons.get()
         };
         board.settle(&host("a"), report(9), None);
-        assert_eq!([7, 7, 8].map(|applied| looks(&mut board, applied)), [1, 0, 1]);
-        board.ask(BTreeMap::new());
-        assert_eq!(looks(&mut board, 8), 1);
+        assert_eq!([7, 7, 8].map(|applied| comparisons(&mut board, applied)), [1, 0, 1]);
+        board.request_inventories(BTreeMap::new());
+        assert_eq!(comparisons(&mut board, 8), 1);
         board.settle(&host("a"), report(10), None);
-        assert_eq!(looks(&mut board, 8), 1);
+        assert_eq!(comparisons(&mut board, 8), 1);
     }
 
     #[test]
@@ -322,7 +333,7 @@ mod tests {
         assert_eq!(sort(&mut board, false, 6), None, "an older one says the same");
         assert_eq!(sort(&mut board, true, 6), None, "and something else changed the state");
         assert_eq!(sort(&mut board, true, 7), Some(9));
-        board.sort_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
+        board.reconcile_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
         assert_eq!(sort(&mut board, true, 8), Some(9));
     }
 
@@ -344,12 +355,12 @@ mod tests {
     fn what_an_agent_said_over_a_former_line_is_not_taken_out_again() {
         for leaves in [false, true] {
             let mut board = Board::default();
-            let seat = board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
+            let session_id = board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
             board.settle(&host("a"), report(9), None);
             if leaves {
-                board.leave(&host("a"), seat);
+                board.remove_session(&host("a"), session_id);
             } else {
-                board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
+                board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
             }
             assert_eq!(sort(&mut board, true, 1), None);
         }
@@ -358,11 +369,11 @@ mod tests {
     #[test]
     fn a_host_comes_back_when_it_was_late_and_one_look_serves_for_a_while() {
         let mut board = Board::default();
-        assert!(!board.comes_back(&host("a"), LATE, Millis(9000)), "it was never heard");
+        assert!(!board.outage_check_due(&host("a"), LATE, Millis(9000)), "it was never heard");
         board.view.heard(&host("a"), boot(1), Millis(1000), LATE);
-        assert!(!board.comes_back(&host("a"), LATE, Millis(2500)));
-        assert!(board.comes_back(&host("a"), LATE, Millis(2501)));
-        assert!(!board.comes_back(&host("a"), LATE, Millis(2600)));
-        assert!(board.comes_back(&host("a"), LATE, Millis(2601)));
+        assert!(!board.outage_check_due(&host("a"), LATE, Millis(2500)));
+        assert!(board.outage_check_due(&host("a"), LATE, Millis(2501)));
+        assert!(!board.outage_check_due(&host("a"), LATE, Millis(2600)));
+        assert!(board.outage_check_due(&host("a"), LATE, Millis(2601)));
     }
 }

@@ -18,7 +18,11 @@ const STRIDE: usize = 512;
 /// `None` after a full round.
 ///
 /// Always starting at the first host would starve the last ones when a round outlasts its interval.
-fn go_round(state: &State, first: Option<HostId>, mut visit: impl FnMut(&Host) -> ControlFlow<()>) -> Option<HostId> {
+fn round_robin(
+    state: &State,
+    first: Option<HostId>,
+    mut visit: impl FnMut(&Host) -> ControlFlow<()>,
+) -> Option<HostId> {
     let first = first.or_else(|| Some(state.hosts().next()?.id.clone()))?;
     let next =
         state.hosts_around(&first).enumerate().find(|(passed, host)| *passed == STRIDE || visit(host).is_break());

@@ -11,7 +11,7 @@ use quorumfence_machine::{
 use tokio::sync::watch;
 
 /// Retained events; the oldest are dropped first. A fence with its recovery produces about thirty.
-const MOMENTS_MAX: usize = 4096;
+const EVENTS_MAX: usize = 4096;
 
 /// One event of the timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +92,7 @@ pub enum Kind {
 
 /// An event that has no sequence number yet.
 #[derive(Debug)]
-pub(crate) struct Mark {
+pub(crate) struct NewTimelineEvent {
     pub(crate) at: Millis,
     pub(crate) wall: WallMillis,
     pub(crate) host: HostId,
@@ -102,25 +102,25 @@ pub(crate) struct Mark {
 
 /// Ring buffer of the newest events.
 #[derive(Debug)]
-pub(crate) struct Moments {
-    kept: Mutex<VecDeque<Moment>>,
+pub(crate) struct Timeline {
+    events: Mutex<VecDeque<Moment>>,
     newest: watch::Sender<u64>,
 }
 
-impl Moments {
+impl Timeline {
     pub(crate) fn new() -> Self {
-        Self { kept: Mutex::default(), newest: watch::Sender::new(0) }
+        Self { events: Mutex::default(), newest: watch::Sender::new(0) }
     }
 
-    pub(crate) fn note(&self, mark: Mark) {
-        let Mark { at, wall, host, token, kind } = mark;
+    pub(crate) fn note(&self, mark: NewTimelineEvent) {
+        let NewTimelineEvent { at, wall, host, token, kind } = mark;
         let sequence = {
-            let mut kept = self.kept();
-            if kept.len() >= MOMENTS_MAX {
-                kept.pop_front();
+            let mut events = self.events();
+            if events.len() >= EVENTS_MAX {
+                events.pop_front();
             }
-            let sequence = kept.back().map_or(0, |last| last.sequence) + 1;
-            kept.push_back(Moment { sequence, at, wall, host, token, kind });
+            let sequence = events.back().map_or(0, |last| last.sequence) + 1;
+            events.push_back(Moment { sequence, at, wall, host, token, kind });
             sequence
         };
         // Two tasks may record concurrently; the newest number never decreases.
@@ -136,13 +136,13 @@ impl Moments {
     }
 
     pub(crate) fn from(&self, first: u64) -> Vec<Moment> {
-        self.kept().iter().filter(|moment| moment.sequence >= first).cloned().collect()
+        self.events().iter().filter(|entry| entry.sequence >= first).cloned().collect()
     }
 
-    /// Returns when this controller applied the newest entry about `host` that `is_it` picks.
-    pub(crate) fn committed_at(&self, host: &HostId, is_it: impl Fn(&Event) -> bool) -> Option<Millis> {
-        let picks = |moment: &&Moment| match &moment.kind {
-            Kind::Committed { event, .. } => moment.host == *host && is_it(event),
+    /// Returns when this controller applied the newest entry about `host` that `predicate` picks.
+    pub(crate) fn committed_at(&self, host: &HostId, predicate: impl Fn(&Event) -> bool) -> Option<Millis> {
+        let picks = |entry: &&Moment| match &entry.kind {
+            Kind::Committed { event, .. } => entry.host == *host && predicate(event),
             Kind::LastHeartbeat
             | Kind::BmcAsked
             | Kind::BmcRead(_)
@@ -154,11 +154,11 @@ impl Moments {
             | Kind::StartOrdered { .. }
             | Kind::StartAnswered { .. } => false,
         };
-        self.kept().iter().rev().find(picks).map(|moment| moment.at)
+        self.events().iter().rev().find(picks).map(|entry| entry.at)
     }
 
-    fn kept(&self) -> MutexGuard<'_, VecDeque<Moment>> {
-        self.kept.lock().expect("nothing panics while it holds the moments")
+    fn events(&self) -> MutexGuard<'_, VecDeque<Moment>> {
+        self.events.lock().expect("nothing panics while it holds the moments")
     }
 }
 

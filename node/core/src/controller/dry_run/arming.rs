@@ -6,7 +6,7 @@ use quorumfence_machine::{GuestAction, Host, HostId, HostState, Instance, Power,
 use quorumfence_proto::pb;
 
 /// What was waiting, and what was under way, before the cluster was armed.
-pub(super) struct Before {
+pub(super) struct Baseline {
     armed: bool,
     /// Hosts that were lost, or whose fence was paused.
     waiting: BTreeSet<HostId>,
@@ -14,7 +14,7 @@ pub(super) struct Before {
     switching: BTreeSet<HostId>,
 }
 
-impl Before {
+impl Baseline {
     pub(super) fn of(state: &State) -> Self {
         let is_paused = |host: &Host| host.fence().and_then(|token| state.fence_hold(state.fence(&token)?)).is_some();
         let waiting = state.hosts().filter(|host| matches!(host.state, HostState::Lost { .. }) || is_paused(host));
@@ -113,13 +113,13 @@ mod tests {
             log.apply(me(), Change::HostAdmit { host: host(name), boot: boot(number) }).expect("it is heard");
         }
         log.vote(["a", "b", "c"].map(|name| vote(name, Verdict::Unreachable)).into());
-        let (before, lost_at) = (Before::of(&log.state), log.last());
+        let (before, lost_at) = (Baseline::of(&log.state), log.last());
         for name in ["a", "b"] {
             log.apply(me(), Change::FenceDecide { host: host(name), lost_at }).expect("two may be in flight");
         }
         let effects = before.effects(&log.state, &decide(&log.state, &View::default(), Millis(0)).report);
-        let words = |it: &pb::ArmEffect| format!("{} {} {}; {}", it.action, it.host, it.guests.concat(), it.why);
+        let describe = |it: &pb::ArmEffect| format!("{} {} {}; {}", it.action, it.host, it.guests.concat(), it.why);
         let last = "power_off c vm3; after other fences, as far as the limits allow";
-        assert_eq!(Vec::from_iter(effects.iter().map(words)), ["power_off a vm1; ", "power_off b vm2; ", last]);
+        assert_eq!(Vec::from_iter(effects.iter().map(describe)), ["power_off a vm1; ", "power_off b vm2; ", last]);
     }
 }

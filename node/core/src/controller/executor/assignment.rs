@@ -17,19 +17,19 @@ use crate::controller::Shared;
 use crate::environment::Environment;
 
 /// The leader takes over a due attempt if its voter has not requested a permit within this time.
-const PATIENCE: Millis = Millis(2000);
+const TAKEOVER_DELAY: Millis = Millis(2000);
 
 /// The role in which a controller runs an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Post {
+pub(crate) enum ExecutorRole {
     /// It leads in this term, and acts only while it does.
     Leader(Term),
     /// It is the assigned voter; `due` is on its own clock. Only the permit bounds its actions.
-    Deputy { due: Millis },
+    Assignee { due: Millis },
 }
 
 /// Returns the leader's work: all but the attempts assigned to it, which it runs like any other voter.
-pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
+pub(crate) fn leader_work(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
     let is_mine = |work: &Work| match work {
         Work::Fence(work) => work.executor == Some(me),
         Work::Start(_)
@@ -46,7 +46,7 @@ pub(crate) fn of_leader(work: Vec<Work>, me: ControllerId) -> Vec<Work> {
 
 /// Returns the attempts assigned to this controller, except those against its own machine (`boot`). The leader takes
 /// those over (rule 27 in deploy/docs/safety.md).
-pub(crate) fn of_deputy(state: &State, me: ControllerId, boot: Option<BootId>) -> Vec<FenceWork> {
+pub(crate) fn assigned_attempts(state: &State, me: ControllerId, boot: Option<BootId>) -> Vec<FenceWork> {
     // Fast path: this runs for every applied entry, and assignments are rare.
     if state.fences().all(|fence| fence.executor != Some(me)) {
         return Vec::new();
@@ -62,25 +62,25 @@ pub(crate) fn of_deputy(state: &State, me: ControllerId, boot: Option<BootId>) -
         | Work::Power(_)
         | Work::Restart(_) => None,
     });
-    let is_under_me = |work: &FenceWork| {
+    let is_own_host = |work: &FenceWork| {
         let fenced = state.fence(&work.token).and_then(|fence| fence.boot);
         fenced.is_some() && fenced == boot
     };
-    attempts.filter(|work| work.executor == Some(me) && !is_under_me(work)).collect()
+    attempts.filter(|work| work.executor == Some(me) && !is_own_host(work)).collect()
 }
 
 /// Waits until this controller may ask for the attempt's permit.
-pub(super) async fn wait<E: Environment>(shared: &Shared<E>, post: Post, work: &FenceWork) {
+pub(super) async fn wait<E: Environment>(shared: &Shared<E>, role: ExecutorRole, work: &FenceWork) {
     let me = shared.replica.id();
-    match post {
-        Post::Leader(_) if work.executor.is_none() => log::reach_cluster_time(shared, work.not_before).await,
-        Post::Leader(_) => {
+    match role {
+        ExecutorRole::Leader(_) if work.executor.is_none() => log::wait_for_cluster_time(shared, work.not_before).await,
+        ExecutorRole::Leader(_) => {
             let free = || shared.replica.read(|state| free_from(state, work, me));
-            let reach = |moment| log::reach_cluster_time(shared, moment);
-            stand_in(free, reach, |time| E::Runtime::sleep(time.into())).await;
+            let reach = |moment| log::wait_for_cluster_time(shared, moment);
+            wait_for_takeover(free, reach, |time| E::Runtime::sleep(time.into())).await;
             tracing::info!(host = %work.host, token = %work.token, attempt = work.attempt, "the leader stands in for a voter that is away");
         }
-        Post::Deputy { due } => {
+        ExecutorRole::Assignee { due } => {
             sleep_until(shared, due).await;
             let mut newest = LogIndex(0);
             let next = |newest| shared.replica.read(|state| others_permit(state, work, me, newest));
@@ -94,13 +94,13 @@ pub(super) async fn wait<E: Environment>(shared: &Shared<E>, post: Post, work: &
 
 /// Waits until the attempt is due and other permits have ended, then for the assigned voter, then for a permit that the
 /// voter obtained meanwhile. It waits only once, so that a crash-looping voter cannot block the fence.
-pub(super) async fn stand_in<R: Future<Output = ()>, P: Future<Output = ()>>(
+pub(super) async fn wait_for_takeover<R: Future<Output = ()>, P: Future<Output = ()>>(
     free: impl Fn() -> ClusterTime,
     reach: impl Fn(ClusterTime) -> R,
     pause: impl FnOnce(Millis) -> P,
 ) {
     reach(free()).await;
-    pause(PATIENCE).await;
+    pause(TAKEOVER_DELAY).await;
     reach(free()).await;
 }
 

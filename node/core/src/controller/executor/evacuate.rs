@@ -31,7 +31,7 @@ const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
 const TAGS_DEADLINE: Duration = Duration::from_secs(30);
 
 /// Timeout for one poll.
-pub(super) const LOOK_DEADLINE: Duration = Duration::from_secs(10);
+pub(super) const POLL_DEADLINE: Duration = Duration::from_secs(10);
 
 /// Timeout for fetching Nova's fault message, which delays the result.
 const FAULT_DEADLINE: Duration = Duration::from_secs(2);
@@ -40,13 +40,13 @@ const FAULT_DEADLINE: Duration = Duration::from_secs(2);
 const CALL_DEADLINE: Millis = Millis(10_000);
 
 /// Poll interval. An evacuation takes seconds.
-pub(super) const LOOK_AGAIN: Duration = Duration::from_secs(1);
+pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Nova says `failed` a moment before it says whether the guest may run there.
 const FAILED_FOR: Millis = Millis(60_000);
 
 /// A live compute service reports to Nova within this time.
-const SPEAKS_WITHIN: Duration = Duration::from_secs(25);
+const SERVICE_REPORT_WAIT: Duration = Duration::from_secs(25);
 
 /// An evacuation still in progress this long after its call's latest possible arrival is stuck.
 const STUCK_AFTER: Millis = Millis(900_000);
@@ -66,7 +66,7 @@ pub(super) struct Intent {
 
 impl Intent {
     /// Returns a send deadline that expires with the intent.
-    pub(super) fn leave<E: Environment>(&self, shared: &Shared<E>) -> Leave {
+    pub(super) fn send_deadline<E: Environment>(&self, shared: &Shared<E>) -> Leave {
         let (clock, until) = (shared.clock.clone(), self.until);
         Leave::new(move || clock.now() < until)
     }
@@ -74,7 +74,7 @@ impl Intent {
 
 /// Forces the host's compute service down, unless the host is back, and lists its instances.
 pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyWork) {
-    log::reach_cluster_time(&shared, work.not_before).await;
+    log::wait_for_cluster_time(&shared, work.not_before).await;
     let (settled, instances) = match nova(&shared, &work.host) {
         Some(nova) if work.takes_down => {
             let Some((intent, taken)) = take_down(&shared, nova, &work).await else { return };
@@ -87,12 +87,12 @@ pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyW
         Some(nova) => (None, nova.survey(&work, SURVEY_DEADLINE).await),
         None => (None, Outcome::Refused(Refusal::Unsupported)),
     };
-    let instances = said_in(shared.replica.version(), instances);
+    let instances = for_version(shared.replica.version(), instances);
     log::report_result(&shared, Change::EvacuationPlan { token: work.token, instances, settled }).await;
 }
 
 /// Adapts a survey to the cluster version. An older release may lead next, and it moves instances with unread tags.
-fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outcome<Vec<NovaInstance>> {
+fn for_version(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outcome<Vec<NovaInstance>> {
     if let Outcome::Observed(instances) = &mut instances
         && version < Version::READS_TAGS_AGAIN
     {
@@ -109,7 +109,7 @@ fn said_in(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> Outco
 
 /// Reads the tags that a survey could not, under the rules as they are by then.
 pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: TagsWork) {
-    log::reach_cluster_time(&shared, work.not_before).await;
+    log::wait_for_cluster_time(&shared, work.not_before).await;
     let rules = shared.replica.read(|state| state.segment_of(&work.host).map(|segment| segment.rules.clone()));
     let takes_part = match nova(&shared, &work.host).zip(rules) {
         Some((nova, rules)) => nova.takes_part(&work, &rules, TAGS_DEADLINE).await,
@@ -127,11 +127,11 @@ async fn take_down<E: Environment>(
     work: &SurveyWork,
 ) -> Option<(LogIndex, Outcome<()>)> {
     let of_life = |life| Change::EvacuationIntent { token: work.token, instance: None, life };
-    let intent = ask_intent(shared, &work.host, of_life).await?;
+    let intent = request_intent(shared, &work.host, of_life).await?;
     if shared.clock.now() >= intent.until {
         return None;
     }
-    Some((intent.at, nova.take_down(work, &intent.leave(shared), intent.deadline.into()).await))
+    Some((intent.at, nova.take_down(work, &intent.send_deadline(shared), intent.deadline.into()).await))
 }
 
 /// Carries out one evacuation, or reads back what became of one.
@@ -141,11 +141,15 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
     let (intent, outcome, is_settled) = match (work.intent, nova) {
         (Some(intent), _) => (intent, follow(&shared, nova, &work).await.map(Outcome::Observed), false),
         (None, Some(nova)) => {
-            log::reach_cluster_time(&shared, work.not_before).await;
-            let is_up = if work.is_retry { speaks::<E>(nova, &work.host).await } else { Outcome::Observed(false) };
+            log::wait_for_cluster_time(&shared, work.not_before).await;
+            let is_up = if work.is_retry {
+                service_is_reporting::<E>(nova, &work.host).await
+            } else {
+                Outcome::Observed(false)
+            };
             let of_life = |life| Change::EvacuationIntent { token, instance: Some(instance), life };
             // An unknown outcome is committed too, or this instance would stay first in the queue and block the rest.
-            let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
+            let Some(intent) = request_intent(&shared, &work.host, of_life).await else { return };
             let called = match is_up {
                 Outcome::Observed(false) => call(&shared, nova, &work, &intent).await,
                 Outcome::Observed(true) | Outcome::Unknown(_) => Called::NotSent,
@@ -173,10 +177,10 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
 }
 
 /// Returns whether the host's compute service reports again, in which case its guests may be running.
-async fn speaks<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
-    let before = nova.heard(host, LOOK_DEADLINE).await;
-    E::Runtime::sleep(SPEAKS_WITHIN).await;
-    match (before, nova.heard(host, LOOK_DEADLINE).await) {
+async fn service_is_reporting<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
+    let before = nova.heard(host, POLL_DEADLINE).await;
+    E::Runtime::sleep(SERVICE_REPORT_WAIT).await;
+    match (before, nova.heard(host, POLL_DEADLINE).await) {
         (Outcome::Observed(before), Outcome::Observed(after)) => Outcome::Observed(before != after),
         (Outcome::Refused(refusal), _) | (_, Outcome::Refused(refusal)) => Outcome::Refused(refusal),
         (Outcome::Unknown(doubt), _) | (_, Outcome::Unknown(doubt)) => Outcome::Unknown(doubt),
@@ -191,7 +195,7 @@ pub(super) fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> 
 }
 
 /// Commits the intent that `of_life` makes.
-pub(super) async fn ask_intent<E: Environment>(
+pub(super) async fn request_intent<E: Environment>(
     shared: &Shared<E>,
     host: &HostId,
     of_life: impl FnOnce(Millis) -> Change,
@@ -216,13 +220,13 @@ pub(super) async fn ask_intent<E: Environment>(
 /// Calls Nova once, unless the intent ends first. A move already in progress, from any caller, counts as accepted.
 async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &EvacuateWork, intent: &Intent) -> Called {
     let disks = loop {
-        match nova.look(work, LOOK_DEADLINE).await {
+        match nova.look(work, POLL_DEADLINE).await {
             Outcome::Observed(Sight::Untouched(Disks::WantedBack)) => return Called::Refused(Refusal::PermitEnded),
             Outcome::Observed(Sight::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
             Outcome::Observed(Sight::Moving | Sight::Ended(_)) => return Called::Taken,
             Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return Called::Refused(refusal),
             Outcome::Unknown(_) if shared.clock.now() >= intent.until => return Called::NotSent,
-            Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(LOOK_AGAIN).await,
+            Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(POLL_INTERVAL).await,
         }
     };
     if shared.clock.now() >= intent.until || shared.replica.read(|state| state.lives_again(&work.host)) {
@@ -238,7 +242,7 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Ev
         let EvacuateWork { host, instance, token, .. } = work;
         tracing::warn!(%host, %instance, %token, "Nova is asked to move it also without its disks, which its owner gave up");
     }
-    nova.evacuate(work, to.as_ref(), &intent.leave(shared), intent.deadline.into()).await
+    nova.evacuate(work, to.as_ref(), &intent.send_deadline(shared), intent.deadline.into()).await
 }
 
 /// Polls until the evacuation's outcome is known or a timeout passes; `None` if it is no longer in the state.
@@ -254,14 +258,14 @@ async fn follow<E: Environment>(
         // Read the time first: a call that the poll does not show had not arrived by then.
         let now = shared.replica.cluster_time().unwrap_or_default();
         let seen = match nova {
-            Some(nova) => nova.look(work, LOOK_DEADLINE).await,
+            Some(nova) => nova.look(work, POLL_DEADLINE).await,
             None => Outcome::Refused(Refusal::Unsupported),
         };
         let pause = match seen {
             Outcome::Observed(Sight::Ended(Ending::Failed(_) | Ending::Unclear))
                 if now < failed_at.get_or_insert(now).after(FAILED_FOR) =>
             {
-                LOOK_AGAIN
+                POLL_INTERVAL
             }
             Outcome::Observed(Sight::Ended(ending)) => return Some(ending),
             Outcome::Observed(Sight::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
@@ -269,7 +273,7 @@ async fn follow<E: Environment>(
             Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
                 return Some(Ending::Unclear);
             }
-            Outcome::Observed(Sight::Untouched(_) | Sight::Moving) | Outcome::Unknown(_) => LOOK_AGAIN,
+            Outcome::Observed(Sight::Untouched(_) | Sight::Moving) | Outcome::Unknown(_) => POLL_INTERVAL,
             Outcome::Refused(_) => REFUSED_PAUSE,
         };
         E::Runtime::sleep(pause).await;
@@ -296,7 +300,7 @@ mod tests {
             tags_unread: true,
         };
         for version in [Version(2), Version(3)] {
-            let instances = said_in(version, Outcome::Observed(vec![unread.clone()]));
+            let instances = for_version(version, Outcome::Observed(vec![unread.clone()]));
             assert_eq!(
                 Change::EvacuationPlan { token: Token(LogIndex(41)), instances, settled: None }.since(),
                 version

@@ -19,7 +19,7 @@ use quorumfence_machine::{
 };
 use quorumfence_raft::{Clock, Point, Runtime};
 
-use super::assignment::Post;
+use super::assignment::ExecutorRole;
 use super::{assignment, log};
 use crate::controller::{Kind, Shared};
 use crate::environment::{Devices, Environment};
@@ -38,14 +38,14 @@ struct Permit {
 }
 
 /// Carries out one attempt. Ends early, and changes nothing, when the permit is not granted.
-pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, post: Post, work: FenceWork) {
-    assignment::wait(&shared, post, &work).await;
+pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRole, work: FenceWork) {
+    assignment::wait(&shared, role, &work).await;
     let settings = shared.replica.read(|state| state.settings());
     E::pass(Point::FenceBeforePermit).await;
     let Some(permit) = ask_permit(&shared, &work, &settings).await else { return };
     E::pass(Point::FenceAfterPermit).await;
     let outcomes =
-        join_all(work.devices.iter().map(|device| switch_off(&shared, post, &work, device, permit, &settings)));
+        join_all(work.devices.iter().map(|device| switch_off(&shared, role, &work, device, permit, &settings)));
     let outcomes = outcomes.await;
     tracing::info!(host = %work.host, token = %work.token, level = work.level, attempt = work.attempt, ?outcomes, "fencing devices answered");
     E::pass(Point::FenceBeforeResult).await;
@@ -78,7 +78,7 @@ async fn ask_permit<E: Environment>(shared: &Shared<E>, work: &FenceWork, settin
 
 async fn switch_off<E: Environment>(
     shared: &Shared<E>,
-    post: Post,
+    role: ExecutorRole,
     work: &FenceWork,
     device: &Device,
     permit: Permit,
@@ -90,9 +90,9 @@ async fn switch_off<E: Environment>(
         Outcome::Unknown(doubt) => return Outcome::Unknown(doubt),
     };
     let leadership = shared.replica.leadership();
-    let holds_post = || match post {
-        Post::Leader(term) => leadership.borrow().lead_term == Some(term),
-        Post::Deputy { .. } => true,
+    let holds_role = || match role {
+        ExecutorRole::Leader(term) => leadership.borrow().lead_term == Some(term),
+        ExecutorRole::Assignee { .. } => true,
     };
     let begun = shared.clock.now();
     let is_automatic = shared
@@ -104,7 +104,7 @@ async fn switch_off<E: Environment>(
         E::pass(Point::FenceBeforePermitCheck).await;
         let waits = !read_on.swap(true, Ordering::Relaxed) && is_automatic && has_failed();
         let is_wanted = !permit.read_only && !waits && shared.replica.read(|state| state.may_power_off(work.token));
-        is_wanted && holds_post() && shared.clock.now() < permit.until
+        is_wanted && holds_role() && shared.clock.now() < permit.until
     };
     let sequence = || async {
         let answer = Duration::from(settings.device_deadline);
@@ -136,7 +136,7 @@ fn kind<E: Environment>(shared: &Shared<E>, work: &FenceWork, device: &Device, m
     let device = device.address.clone();
     match moment {
         sequence::Moment::OffSent => {
-            let lost = shared.moments.committed_at(&work.host, |event| matches!(event, Event::HostLost { .. }));
+            let lost = shared.timeline.committed_at(&work.host, |event| matches!(event, Event::HostLost { .. }));
             let since_lost = lost.map(|lost| shared.clock.now() - lost);
             Kind::OffSent { device, since_lost }
         }

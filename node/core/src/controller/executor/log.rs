@@ -15,7 +15,7 @@ const RESULT_PAUSE: Duration = Duration::from_millis(100);
 const CLOCK_POLL: Millis = Millis(100);
 
 /// Waits until `moment` on the cluster's clock, as this leader continues it.
-pub(crate) async fn reach_cluster_time<E: Environment>(shared: &Shared<E>, moment: ClusterTime) {
+pub(crate) async fn wait_for_cluster_time<E: Environment>(shared: &Shared<E>, moment: ClusterTime) {
     loop {
         // No cluster time means that this node does not lead, so this task is about to be dropped.
         let left = shared.replica.cluster_time().map_or(CLOCK_POLL, |time| moment.since(time));

@@ -14,7 +14,7 @@ use crate::environment::{Devices, Environment};
 
 /// Carries out one attempt. Ends early, and changes nothing, when the permit is not granted.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork) {
-    log::reach_cluster_time(&shared, work.not_before).await;
+    log::wait_for_cluster_time(&shared, work.not_before).await;
     let (executor, settings) = (shared.replica.id(), shared.replica.read(|state| state.settings()));
     let change = |step| Change::Host { host: work.host.clone(), step };
     // An order at the last moment still has its answer's deadline inside the permit.

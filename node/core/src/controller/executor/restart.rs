@@ -7,28 +7,30 @@ use quorumfence_drivers::order::{Called, Condition, Leave, Restarter};
 use quorumfence_machine::{Change, LogIndex, Outcome, RestartStep, RestartWork};
 use quorumfence_raft::{Clock, Runtime};
 
-use super::evacuate::{LOOK_AGAIN, LOOK_DEADLINE, REFUSED_PAUSE, ask_intent, nova};
+use super::evacuate::{POLL_DEADLINE, POLL_INTERVAL, REFUSED_PAUSE, nova, request_intent};
 use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
 /// No call is based on an older poll: the instance's owner may have stopped it since.
-const LOOK_COUNTS_FOR: Duration = Duration::from_secs(20);
+const POLL_MAX_AGE: Duration = Duration::from_secs(20);
 
 /// Polls an instance, and takes the step that is due.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWork) {
     let Some(nova) = nova(&shared, &work.host) else { return E::Runtime::sleep(REFUSED_PAUSE).await };
     // Checked first: if it is due, a call that the poll does not show can no longer arrive.
     let is_due = shared.replica.cluster_time().is_some_and(|now| now >= work.restart.not_before);
-    let (clock, looked) = (shared.clock.clone(), shared.clock.now());
-    let is_fresh = Leave::new(move || Duration::from(clock.now() - looked) < LOOK_COUNTS_FOR);
-    let step = match nova.condition(&work, LOOK_DEADLINE).await {
-        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
+    let (clock, polled_at) = (shared.clock.clone(), shared.clock.now());
+    let is_fresh = Leave::new(move || Duration::from(clock.now() - polled_at) < POLL_MAX_AGE);
+    let step = match nova.condition(&work, POLL_DEADLINE).await {
+        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => {
+            RestartStep::NewTimelineEvent(mark)
+        }
         Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, nova, &work, is_fresh).await,
         Outcome::Observed(Condition::Runs { mark }) => RestartStep::Runs(mark),
         Outcome::Observed(Condition::Ended(ending)) => RestartStep::End(ending),
         Outcome::Observed(Condition::Untouched { .. } | Condition::Busy) | Outcome::Unknown(_) => {
-            return E::Runtime::sleep(LOOK_AGAIN).await;
+            return E::Runtime::sleep(POLL_INTERVAL).await;
         }
         Outcome::Refused(_) => return E::Runtime::sleep(REFUSED_PAUSE).await,
     };
@@ -38,11 +40,11 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
 /// Calls Nova once, under an intent. The next poll shows the outcome, unless the call certainly had no effect.
 async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: Leave) {
     let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
-    let Some(intent) = ask_intent(shared, &work.host, of_life).await else { return };
-    let (in_time, replica, host) = (intent.leave(shared), shared.replica.clone(), work.host.clone());
-    let leave =
+    let Some(intent) = request_intent(shared, &work.host, of_life).await else { return };
+    let (in_time, replica, host) = (intent.send_deadline(shared), shared.replica.clone(), work.host.clone());
+    let send_deadline =
         Leave::new(move || in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host)));
-    let called = nova.remedy(work, &leave, intent.deadline.into()).await;
+    let called = nova.remedy(work, &send_deadline, intent.deadline.into()).await;
     let (instance, remedy) = (work.restart.instance, work.restart.remedy);
     tracing::info!(host = %work.host, %instance, %remedy, ?called, "Nova was asked to mend an instance that crashed");
     match called {

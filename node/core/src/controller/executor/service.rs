@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use quorumfence_drivers::order::{ComputeServices, Leave};
 use quorumfence_machine::{Change, Host, Outcome, Refusal, ServiceStep, ServiceWork};
 
-use super::evacuate::{ask_intent, nova};
+use super::evacuate::{nova, request_intent};
 use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
@@ -18,17 +18,17 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWor
     }
     let change = |step| Change::HostService { host: work.host.clone(), step };
     let of_life = |life| change(ServiceStep::Intent { errand: work.errand, life });
-    let Some(intent) = ask_intent(&shared, &work.host, of_life).await else { return };
-    let (in_time, replica, host) = (intent.leave(&shared), shared.replica.clone(), work.host.clone());
+    let Some(intent) = request_intent(&shared, &work.host, of_life).await else { return };
+    let (in_time, replica, host) = (intent.send_deadline(&shared), shared.replica.clone(), work.host.clone());
     let was_sent = Arc::new(AtomicBool::new(false));
     let sends = Arc::clone(&was_sent);
-    let leave = Leave::new(move || {
+    let send_deadline = Leave::new(move || {
         let lasts = in_time.lasts() && replica.read(|state| state.host(&host).and_then(Host::up_boot).is_some());
         sends.fetch_or(lasts, Ordering::SeqCst);
         lasts
     });
     let outcome = match nova(&shared, &work.host) {
-        Some(nova) => match nova.tend(&work, &leave, intent.deadline.into()).await {
+        Some(nova) => match nova.tend(&work, &send_deadline, intent.deadline.into()).await {
             // Nothing was sent, so nothing can arrive late: a slow login must not delay the next update for minutes.
             Outcome::Unknown(_) if !was_sent.load(Ordering::SeqCst) => Outcome::Refused(Refusal::PermitEnded),
             outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome,

@@ -9,21 +9,21 @@ use quorumfence_raft::{Clock, Point, Runtime};
 use tokio::sync::mpsc;
 
 use super::log;
-use crate::controller::{Kind, Question, Shared};
+use crate::controller::{Kind, OrderKey, Shared};
 use crate::environment::Environment;
 
 /// An order without an answer is sent again after this long.
 const RESEND: Duration = Duration::from_millis(1000);
 
 /// Poll interval while the agent is not connected.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Carries out one assignment.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StartWork) {
     let StartWork { token, instance, host, boot, definition } = work;
     let order = Order { token, instance, boot, action: Action::Start { definition } };
     E::pass(Point::StartBeforeOrder).await;
-    let Answer { outcome, reason, .. } = ask(&shared, &host, &order).await;
+    let Answer { outcome, reason, .. } = send_until_answered(&shared, &host, &order).await;
     E::pass(Point::StartBeforeResult).await;
     shared.note(&host, Some(token), Kind::StartAnswered { instance, to: host.clone(), outcome: outcome.clone() });
     let reason = if shared.replica.read(State::guards_guests) { one_line(&reason) } else { String::new() };
@@ -31,12 +31,16 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StartWork)
 }
 
 /// Resends an order until the agent's answer has a known outcome.
-pub(super) async fn ask<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId, order: &Order) -> Answer {
-    let mut answers = Waiting::begin(shared, host, order);
+pub(super) async fn send_until_answered<E: Environment>(
+    shared: &Arc<Shared<E>>,
+    host: &HostId,
+    order: &Order,
+) -> Answer {
+    let mut answers = AnswerWaiter::begin(shared, host, order);
     let mut is_noted = false;
     loop {
         if !shared.order(host, order.clone()) {
-            E::Runtime::sleep(LOOK_AGAIN).await;
+            E::Runtime::sleep(POLL_INTERVAL).await;
             continue;
         }
         if !is_noted {
@@ -64,25 +68,25 @@ fn note_order<E: Environment>(shared: &Shared<E>, host: &HostId, order: &Order) 
     tracing::info!(%host, %instance, %token, "start ordered");
     let owner = shared.replica.read(|state| state.instance(instance).map(|row| row.owner.clone()));
     let owner = owner.unwrap_or_else(|| host.clone());
-    let proof = shared.moments.committed_at(&owner, |event| matches!(event, Event::HostFenced { .. }));
+    let proof = shared.timeline.committed_at(&owner, |event| matches!(event, Event::HostFenced { .. }));
     let since_proof = proof.map(|proof| shared.clock.now() - proof);
     shared.note(&owner, Some(*token), Kind::StartOrdered { instance: *instance, to: host.clone(), since_proof });
 }
 
 /// A registration for an agent's answer. Dropping it unregisters.
-struct Waiting<E: Environment> {
+struct AnswerWaiter<E: Environment> {
     shared: Arc<Shared<E>>,
-    question: Question,
+    key: OrderKey,
     sender: mpsc::Sender<Answer>,
     answers: mpsc::Receiver<Answer>,
 }
 
-impl<E: Environment> Waiting<E> {
+impl<E: Environment> AnswerWaiter<E> {
     fn begin(shared: &Arc<Shared<E>>, host: &HostId, order: &Order) -> Self {
-        let question = Question { host: host.clone(), instance: order.instance, token: order.token };
+        let key = OrderKey { host: host.clone(), instance: order.instance, token: order.token };
         let (sender, answers) = mpsc::channel(1);
-        shared.board().waiting.insert(question.clone(), sender.clone());
-        Self { shared: Arc::clone(shared), question, sender, answers }
+        shared.board().waiting.insert(key.clone(), sender.clone());
+        Self { shared: Arc::clone(shared), key, sender, answers }
     }
 
     async fn next(&mut self) -> Answer {
@@ -90,12 +94,12 @@ impl<E: Environment> Waiting<E> {
     }
 }
 
-impl<E: Environment> Drop for Waiting<E> {
+impl<E: Environment> Drop for AnswerWaiter<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.board_to_leave();
-        let is_mine = board.waiting.get(&self.question).is_some_and(|sender| sender.same_channel(&self.sender));
+        let mut board = self.shared.local_for_cleanup();
+        let is_mine = board.waiting.get(&self.key).is_some_and(|sender| sender.same_channel(&self.sender));
         if is_mine {
-            board.waiting.remove(&self.question);
+            board.waiting.remove(&self.key);
         }
     }
 }

@@ -18,7 +18,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StopWork) 
     let StopWork { token, instance, host, boot } = work;
     let order = Order { token, instance, boot, action: Action::Stop };
     E::pass(Point::StopBeforeOrder).await;
-    let outcome = start::ask(&shared, &host, &order).await.outcome;
+    let outcome = start::send_until_answered(&shared, &host, &order).await.outcome;
     tracing::info!(%host, %instance, %token, ?outcome, "a stray copy was ordered to stop");
     E::Runtime::sleep(REPORT_WAIT).await;
 }

@@ -155,11 +155,11 @@ fn an_attempt_is_its_executors_and_the_leader_has_the_rest() {
     let fencing = Fencing::begun();
     let attempt = fencing.attempt();
     assert_eq!(attempt.executor, Some(OTHER));
-    assert_eq!(of_deputy(&fencing.log.state, OTHER, None), std::slice::from_ref(&attempt));
-    assert_eq!(of_deputy(&fencing.log.state, THIRD, None), []);
+    assert_eq!(assigned_attempts(&fencing.log.state, OTHER, None), std::slice::from_ref(&attempt));
+    assert_eq!(assigned_attempts(&fencing.log.state, THIRD, None), []);
     let all = || vec![Work::Fence(attempt.clone()), fence(1, 1), stop(1)];
-    assert_eq!(of_leader(all(), ME), all(), "it stands in, should controller 2 be away");
-    assert_eq!(of_leader(all(), OTHER), [fence(1, 1), stop(1)], "it is its own deputy");
+    assert_eq!(leader_work(all(), ME), all(), "it stands in, should controller 2 be away");
+    assert_eq!(leader_work(all(), OTHER), [fence(1, 1), stop(1)], "it is its own deputy");
 }
 
 #[test]
@@ -167,8 +167,12 @@ fn nobody_cuts_the_power_under_its_own_feet() {
     let fencing = Fencing::begun();
     let fenced = fencing.log.state.fences().next().unwrap().boot;
     assert!(fenced.is_some(), "the host was admitted");
-    assert_eq!(of_deputy(&fencing.log.state, OTHER, fenced), []);
-    assert_eq!(of_deputy(&fencing.log.state, OTHER, Some(boot(99))), [fencing.attempt()], "it runs somewhere else");
+    assert_eq!(assigned_attempts(&fencing.log.state, OTHER, fenced), []);
+    assert_eq!(
+        assigned_attempts(&fencing.log.state, OTHER, Some(boot(99))),
+        [fencing.attempt()],
+        "it runs somewhere else"
+    );
 }
 
 #[test]
@@ -208,7 +212,7 @@ fn waits(mut meanwhile: impl FnMut(&mut Fencing)) -> (Vec<Wait>, Fencing) {
         meanwhile(&mut fencing.borrow_mut());
         std::future::ready(())
     };
-    assignment::stand_in(free, reach, pause).now_or_never().expect("nothing waits");
+    assignment::wait_for_takeover(free, reach, pause).now_or_never().expect("nothing waits");
     (waits.into_inner(), fencing.into_inner())
 }
 

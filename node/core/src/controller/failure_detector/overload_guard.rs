@@ -21,47 +21,47 @@ use std::ops::Range;
 
 use quorumfence_machine::{CALL_AGAIN, HostId, Millis, Sight, Uncertainty, Verdict, Vote};
 
-use crate::controller::{Board, HungUp};
+use crate::controller::{Board, Disconnect};
 
 /// Time to reconnect for an agent that timed out. Its connection attempts queue as its heartbeats did.
-const EXCUSED: Millis = CALL_AGAIN.times(3);
+const RECONNECT_GRACE: Millis = CALL_AGAIN.times(3);
 
 /// This many hosts are a storm if they connect within [`CALL_AGAIN`] or disconnect within [`RECONNECT_GRACE`]. A
 /// controller accepts a hundred connections a second on a tenth of a core. Hosts are counted, not connections, so that
 /// a few agents cannot delay a verdict.
-const CROWD: usize = 32;
+const STORM_HOSTS: usize = 32;
 
 /// Ten thousand agents need minutes to reconnect on two cores that also run them. A longer storm is a reconnect loop,
 /// and must not shield a dead host for ever.
-const CROWD_LASTS_MAX: Millis = Millis(300_000);
+const STORM_DURATION_MAX: Millis = Millis(300_000);
 
 /// A connection needs the acceptor thread to run four times, and an agent times out after two seconds.
-const TURN_MAX: Millis = Millis(500);
+const ACCEPTOR_LAG_MAX: Millis = Millis(500);
 
 /// Interval between warnings.
-const TELL_AGAIN: Millis = Millis(60_000);
+const WARN_INTERVAL: Millis = Millis(60_000);
 
 /// Tracks signs that this controller is overloaded.
 #[derive(Debug, Default)]
-pub(super) struct Behind {
+pub(super) struct OverloadGuard {
     /// Hosts that connected recently, and when.
-    callers: BTreeMap<HostId, Millis>,
+    recent_connects: BTreeMap<HostId, Millis>,
     /// Start of the current reconnect storm.
-    crowded: Option<Millis>,
+    storm_since: Option<Millis>,
     /// The period in which the acceptor thread lagged. Timed separately, so that a controller that always lags a little
     /// still makes allowance for the next storm.
     late: Option<Range<Millis>>,
     /// Hosts that left in a mass disconnect and have not reconnected, and when. At a starved controller every attempt
     /// may time out before it is accepted, so that no reconnect storm is visible.
-    scattered: BTreeMap<HostId, Millis>,
+    mass_disconnected: BTreeMap<HostId, Millis>,
     /// The newest session id at the last tick.
-    seat: u64,
+    session_id: u64,
     /// Hosts whose dead vote was withheld at the last tick.
     withheld: BTreeSet<HostId>,
-    told: Option<Millis>,
+    warned_at: Option<Millis>,
 }
 
-impl Behind {
+impl OverloadGuard {
     /// Turns `Unreachable` into `CannotTell` where the silence may be this controller's fault.
     pub(super) fn withhold<'a>(
         &mut self,
@@ -70,21 +70,21 @@ impl Behind {
         is_unprobed: impl Fn(&HostId, &Sight) -> bool,
         now: Millis,
     ) {
-        self.follow_callers(board, now);
-        self.follow_listener(board, now);
-        self.follow_hang_ups(board, now);
-        let since = [self.crowded, self.late.as_ref().map(|late| late.start)];
-        let calls_wait = since.into_iter().flatten().any(|since| now - since <= CROWD_LASTS_MAX);
+        self.track_connects(board, now);
+        self.track_acceptor(board, now);
+        self.track_disconnects(board, now);
+        let since = [self.storm_since, self.late.as_ref().map(|late| late.start)];
+        let connects_are_delayed = since.into_iter().flatten().any(|since| now - since <= STORM_DURATION_MAX);
         let is_excused = |host: &HostId| {
-            let waits = match board.attending.get(host) {
-                Some(presence) => presence.backlog.waits(),
+            let waits = match board.sessions.get(host) {
+                Some(session) => session.backlog.waits(),
                 None => {
-                    calls_wait
-                        || self.scattered.contains_key(host)
-                        || board.hung_up.get(host).is_some_and(|hung_up| hung_up.was_kept_waiting)
+                    connects_are_delayed
+                        || self.mass_disconnected.contains_key(host)
+                        || board.disconnected.get(host).is_some_and(|disconnected| disconnected.was_kept_waiting)
                 }
             };
-            waits || board.view.hosts.get(host).is_some_and(|sight| is_unprobed(host, sight))
+            waits || board.view.hosts.get(host).is_some_and(|observation| is_unprobed(host, observation))
         };
         let mut withheld = BTreeSet::new();
         for vote in votes.filter(|vote| vote.verdict == Verdict::Unreachable && is_excused(&vote.host)) {
@@ -93,45 +93,46 @@ impl Behind {
         }
         board.noticed.verdicts_withheld += withheld.difference(&self.withheld).count() as u64;
         self.withheld = withheld;
-        self.tell(now);
+        self.log_withheld(now);
     }
 
-    fn follow_callers(&mut self, board: &Board, now: Millis) {
-        self.callers.retain(|_, at| now - *at <= CALL_AGAIN);
-        let known = std::mem::replace(&mut self.seat, board.newest_seat());
-        if known < self.seat {
-            for (host, _) in board.attending.iter().filter(|(_, presence)| presence.seat > known) {
-                self.callers.insert(host.clone(), now);
-                self.scattered.remove(host);
+    fn track_connects(&mut self, board: &Board, now: Millis) {
+        self.recent_connects.retain(|_, at| now - *at <= CALL_AGAIN);
+        let known = std::mem::replace(&mut self.session_id, board.newest_session_id());
+        if known < self.session_id {
+            for (host, _) in board.sessions.iter().filter(|(_, session)| session.session_id > known) {
+                self.recent_connects.insert(host.clone(), now);
+                self.mass_disconnected.remove(host);
             }
         }
-        self.crowded = (self.callers.len() >= CROWD).then(|| self.crowded.unwrap_or(now));
+        self.storm_since = (self.recent_connects.len() >= STORM_HOSTS).then(|| self.storm_since.unwrap_or(now));
     }
 
-    fn follow_listener(&mut self, board: &Board, now: Millis) {
+    fn track_acceptor(&mut self, board: &Board, now: Millis) {
         self.late.take_if(|late| now - late.end > CALL_AGAIN);
-        if board.listened.is_some_and(|at| now - at > TURN_MAX) {
+        if board.acceptor_ran_at.is_some_and(|at| now - at > ACCEPTOR_LAG_MAX) {
             self.late.get_or_insert(now..now).end = now;
         }
     }
 
-    fn follow_hang_ups(&mut self, board: &mut Board, now: Millis) {
-        board.hung_up.retain(|_, hung_up| now - hung_up.at <= EXCUSED);
-        self.scattered.retain(|_, at| now - *at <= CROWD_LASTS_MAX);
-        if board.hung_up.len() >= CROWD {
-            self.scattered.extend(board.hung_up.iter().map(|(host, HungUp { at, .. })| (host.clone(), *at)));
+    fn track_disconnects(&mut self, board: &mut Board, now: Millis) {
+        board.disconnected.retain(|_, disconnected| now - disconnected.at <= RECONNECT_GRACE);
+        self.mass_disconnected.retain(|_, at| now - *at <= STORM_DURATION_MAX);
+        if board.disconnected.len() >= STORM_HOSTS {
+            self.mass_disconnected
+                .extend(board.disconnected.iter().map(|(host, Disconnect { at, .. })| (host.clone(), *at)));
         }
     }
 
-    fn tell(&mut self, now: Millis) {
-        if self.withheld.is_empty() || self.told.is_some_and(|told| now - told < TELL_AGAIN) {
+    fn log_withheld(&mut self, now: Millis) {
+        if self.withheld.is_empty() || self.warned_at.is_some_and(|warned_at| now - warned_at < WARN_INTERVAL) {
             return;
         }
-        self.told = Some(now);
+        self.warned_at = Some(now);
         tracing::warn!(
             silent = self.withheld.len(),
-            callers = self.callers.len(),
-            hung_up = self.scattered.len(),
+            callers = self.recent_connects.len(),
+            hung_up = self.mass_disconnected.len(),
             "hosts are silent that may only be waiting for this controller, so it does not condemn them yet. After an outage this \
              passes; if it goes on, give the controller more processor time, or find out why agents lose their connections"
         );

@@ -16,7 +16,7 @@ const COMMITTED_MAX: Millis = Millis(15_000);
 
 /// The verdicts of this controller that are proposed and not applied here.
 #[derive(Debug, Default)]
-pub(crate) struct Ballot {
+pub(crate) struct PendingVotes {
     pending: BTreeMap<HostId, Pending>,
 }
 
@@ -28,7 +28,7 @@ struct Pending {
     since: Millis,
 }
 
-impl Ballot {
+impl PendingVotes {
     /// Returns the votes to propose, and remembers them as proposed. None unless `me` is a voter.
     pub(crate) fn changed(&mut self, state: &State, me: ControllerId, judged: Vec<Vote>, now: Millis) -> Vec<Vote> {
         let Some(cluster) = state.cluster().filter(|cluster| cluster.voters.contains(&me)) else {

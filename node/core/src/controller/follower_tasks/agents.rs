@@ -13,25 +13,25 @@ use quorumfence_machine::{AgentReport, HostId, Millis, State, Work, WorkId};
 use crate::controller::Board;
 
 /// The first voter takes over after this long, and each further voter as much later.
-const PATIENCE: Millis = Millis(1500);
+const TAKEOVER_DELAY: Millis = Millis(1500);
 
 /// The same for the report of a boot that the log does not know: a fence may be waiting for that proof.
-const NEW_BOOT_PATIENCE: Millis = Millis(300);
+const NEW_BOOT_TAKEOVER_DELAY: Millis = Millis(300);
 
 /// Retry delay for a forwarded report that changed nothing.
-const AGAIN: Millis = Millis(5000);
+const RETRY_DELAY: Millis = Millis(5000);
 
 /// When this controller takes over each pending report and order.
 #[derive(Debug, Default)]
-pub(super) struct Undone {
+pub(super) struct TakeoverTimers {
     reports: BTreeMap<HostId, (Arc<AgentReport>, Millis)>,
     orders: BTreeMap<WorkId, Millis>,
 }
 
-impl Undone {
+impl TakeoverTimers {
     /// Returns the overdue starts and stops for agents connected to this controller.
     pub(super) fn orders(&mut self, wanted: Vec<Work>, board: &Board, rank: u64, now: Millis) -> Vec<Work> {
-        let attends = |work: &Work| match work {
+        let is_connected = |work: &Work| match work {
             Work::Fence(_)
             | Work::Survey(_)
             | Work::Tags(_)
@@ -39,14 +39,14 @@ impl Undone {
             | Work::Service(_)
             | Work::Power(_)
             | Work::Restart(_) => false,
-            Work::Start(start) => board.attending.contains_key(&start.host),
-            Work::Stop(stop) => board.attending.contains_key(&stop.host),
+            Work::Start(start) => board.sessions.contains_key(&start.host),
+            Work::Stop(stop) => board.sessions.contains_key(&stop.host),
         };
         let known = std::mem::take(&mut self.orders);
         let mut overdue = Vec::new();
-        for work in wanted.into_iter().filter(attends) {
+        for work in wanted.into_iter().filter(is_connected) {
             let id = work.id();
-            let due = known.get(&id).copied().unwrap_or(now + PATIENCE.times(1 + rank));
+            let due = known.get(&id).copied().unwrap_or(now + TAKEOVER_DELAY.times(1 + rank));
             self.orders.insert(id, due);
             if now >= due {
                 overdue.push(work);
@@ -69,28 +69,28 @@ impl Undone {
         let mut known = std::mem::take(&mut self.reports);
         let mut overdue = Vec::new();
         for (host, report) in &board.reports {
-            if !board.hears(host, report, suspect_after, now) || !differs(state, host, report) {
+            if !board.is_report_current(host, report, suspect_after, now) || !differs(state, host, report) {
                 continue;
             }
             let facts = state.host(host).and_then(|row| row.agent.as_ref());
             let is_known_boot = facts.is_some_and(|facts| facts.boot == report.boot);
-            let patience = if is_known_boot { PATIENCE } else { NEW_BOOT_PATIENCE };
+            let delay = if is_known_boot { TAKEOVER_DELAY } else { NEW_BOOT_TAKEOVER_DELAY };
             let seen = known.remove(host).filter(|(seen, _)| Arc::ptr_eq(seen, report));
-            let due = seen.map_or(now + patience.times(1 + rank), |(_, due)| due);
+            let due = seen.map_or(now + delay.times(1 + rank), |(_, due)| due);
             if now >= due {
                 overdue.push(((is_known_boot, due), host, report));
             }
             self.reports.insert(host.clone(), (Arc::clone(report), due));
         }
         if overdue.len() > room {
-            overdue.sort_by_key(|(turn, ..)| *turn);
+            overdue.sort_by_key(|(priority, ..)| *priority);
             overdue.truncate(room);
         }
-        let pass_on = |(_, host, report): (_, &HostId, &Arc<AgentReport>)| {
-            self.reports.insert(host.clone(), (Arc::clone(report), now + AGAIN));
+        let forward = |(_, host, report): (_, &HostId, &Arc<AgentReport>)| {
+            self.reports.insert(host.clone(), (Arc::clone(report), now + RETRY_DELAY));
             (host.clone(), Arc::clone(report))
         };
-        overdue.into_iter().map(pass_on).collect()
+        overdue.into_iter().map(forward).collect()
     }
 }
 
@@ -111,9 +111,9 @@ mod tests {
     #[test]
     fn an_order_is_overdue_when_the_leader_had_its_time_and_only_where_the_agent_attends() {
         let mut board = Board::default();
-        board.sit(&host("a"), mpsc::channel(1).0, Backlog::default());
-        let mut undone = Undone::default();
-        let mut at = |now: u64, wanted: &[Work]| undone.orders(wanted.to_vec(), &board, 1, Millis(now));
+        board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
+        let mut timers = TakeoverTimers::default();
+        let mut at = |now: u64, wanted: &[Work]| timers.orders(wanted.to_vec(), &board, 1, Millis(now));
         let both = [stop("a"), stop("b")];
         assert_eq!(at(1000, &both), []);
         assert_eq!(at(3999, &both), []);
@@ -128,7 +128,7 @@ mod tests {
         let state = Log::of(&["a"]).state;
         let report = Arc::new(report(7, Vec::new()));
         board.reports.insert(host("a"), Arc::clone(&report));
-        let hear = |board: &mut Board, at| {
+        let heartbeat = |board: &mut Board, at| {
             let beat = Heartbeat {
                 boot: report.boot,
                 at: Millis(at),
@@ -139,33 +139,33 @@ mod tests {
             };
             board.view.hosts.entry(host("a")).or_default().heartbeat = Some(beat);
         };
-        let mut undone = Undone::default();
-        assert!(undone.reports(&state, &board, 0, 9, Millis(0)).is_empty());
-        hear(&mut board, 1000);
-        assert!(undone.reports(&state, &board, 0, 9, Millis(1000)).is_empty());
-        hear(&mut board, 1300);
-        assert_eq!(undone.reports(&state, &board, 0, 9, Millis(1300)), [(host("a"), Arc::clone(&report))]);
-        hear(&mut board, 6000);
-        assert!(undone.reports(&state, &board, 0, 9, Millis(6000)).is_empty(), "it has been passed on");
-        hear(&mut board, 6300);
-        assert_eq!(undone.reports(&state, &board, 0, 9, Millis(6300)).len(), 1, "it changed nothing");
-        assert!(undone.reports(&state, &board, 0, 9, Millis(60_000)).is_empty(), "the host is not heard any more");
+        let mut timers = TakeoverTimers::default();
+        assert!(timers.reports(&state, &board, 0, 9, Millis(0)).is_empty());
+        heartbeat(&mut board, 1000);
+        assert!(timers.reports(&state, &board, 0, 9, Millis(1000)).is_empty());
+        heartbeat(&mut board, 1300);
+        assert_eq!(timers.reports(&state, &board, 0, 9, Millis(1300)), [(host("a"), Arc::clone(&report))]);
+        heartbeat(&mut board, 6000);
+        assert!(timers.reports(&state, &board, 0, 9, Millis(6000)).is_empty(), "it has been passed on");
+        heartbeat(&mut board, 6300);
+        assert_eq!(timers.reports(&state, &board, 0, 9, Millis(6300)).len(), 1, "it changed nothing");
+        assert!(timers.reports(&state, &board, 0, 9, Millis(60_000)).is_empty(), "the host is not heard any more");
     }
 
     #[test]
     fn what_there_is_no_room_for_is_passed_on_next_and_before_anything_is_repeated() {
-        let (mut board, mut undone) = (Board::default(), Undone::default());
+        let (mut board, mut timers) = (Board::default(), TakeoverTimers::default());
         let state = Log::of(&["a", "b", "c"]).state;
         let report = Arc::new(report(7, Vec::new()));
-        let mut passed_on = |room, now| {
+        let mut forwarded = |room, now| {
             for name in ["a", "b", "c"] {
                 board.reports.insert(host(name), Arc::clone(&report));
                 board.view.heard(&host(name), report.boot, Millis(now), Millis(0));
             }
-            undone.reports(&state, &board, 0, room, Millis(now)).into_iter().map(|(host, _)| host.to_string()).collect()
+            timers.reports(&state, &board, 0, room, Millis(now)).into_iter().map(|(host, _)| host.to_string()).collect()
         };
-        let looks: [String; 5] =
-            [(2, 0), (2, 300), (0, 800), (2, 9000), (2, 9500)].map(|(room, now)| passed_on(room, now));
-        assert_eq!(looks, ["", "ab", "", "ca", "b"]);
+        let polls: [String; 5] =
+            [(2, 0), (2, 300), (0, 800), (2, 9000), (2, 9500)].map(|(room, now)| forwarded(room, now));
+        assert_eq!(polls, ["", "ab", "", "ca", "b"]);
     }
 }

@@ -19,7 +19,7 @@ const REJECTED_PAUSE: Millis = Millis(1000);
 /// The subject of a change. Only one change per subject is in flight: a second would have been decided without the
 /// outcome of the first.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum About {
+pub(super) enum ProposalKey {
     Fence(HostId),
     NewBoot(Token),
     Admission(HostId),
@@ -33,16 +33,16 @@ pub(super) enum About {
 
 /// A proposal that ended.
 #[derive(Debug)]
-pub(super) struct Ended {
-    pub(super) about: About,
+pub(super) struct ProposalResult {
+    pub(super) about: ProposalKey,
     pub(super) result: Result<LogIndex, ProposeError>,
 }
 
 #[derive(Default)]
 pub(super) struct Proposals {
-    in_flight: BTreeMap<About, Change>,
-    rejected: BTreeMap<About, (Change, Millis)>,
-    ended: FuturesUnordered<BoxFuture<'static, Ended>>,
+    in_flight: BTreeMap<ProposalKey, Change>,
+    rejected: BTreeMap<ProposalKey, (Change, Millis)>,
+    ended: FuturesUnordered<BoxFuture<'static, ProposalResult>>,
 }
 
 impl Proposals {
@@ -66,7 +66,7 @@ impl Proposals {
         let proposal = async move {
             E::pass(Point::DecisionBeforePropose).await;
             let result = replica.propose(by, None, change).await.map(|(at, _)| at);
-            Ended { about, result }
+            ProposalResult { about, result }
         };
         self.ended.push(proposal.boxed());
         true
@@ -74,11 +74,11 @@ impl Proposals {
 
     /// Returns whether a plan of a recovery is under way.
     pub(super) fn is_planning(&self) -> bool {
-        self.in_flight.keys().any(|about| matches!(about, About::Recovery(_)))
+        self.in_flight.keys().any(|about| matches!(about, ProposalKey::Recovery(_)))
     }
 
     /// Waits for the next proposal that ends; for ever when there is none.
-    pub(super) async fn next_ended(&mut self) -> Ended {
+    pub(super) async fn next_ended(&mut self) -> ProposalResult {
         match self.ended.next().await {
             Some(ended) => ended,
             None => std::future::pending().await,
@@ -86,7 +86,7 @@ impl Proposals {
     }
 
     /// Records a proposal's result. A failed change is decided again, since the state did not change.
-    pub(super) fn ended(&mut self, ended: Ended, now: Millis) {
+    pub(super) fn ended(&mut self, ended: ProposalResult, now: Millis) {
         let Some(change) = self.in_flight.remove(&ended.about) else { return };
         match ended.result {
             Ok(_) => {}
@@ -100,24 +100,24 @@ impl Proposals {
         }
     }
 
-    fn has_room(&mut self, about: &About, change: &Change, now: Millis) -> bool {
+    fn has_room(&mut self, about: &ProposalKey, change: &Change, now: Millis) -> bool {
         self.rejected.retain(|_, (_, at)| now - *at < REJECTED_PAUSE);
         let was_rejected = self.rejected.get(about).is_some_and(|(rejected, _)| rejected == change);
         !was_rejected && !self.in_flight.contains_key(about) && self.in_flight.len() < IN_FLIGHT_MAX
     }
 }
 
-fn about(change: &Change) -> Option<About> {
+fn about(change: &Change) -> Option<ProposalKey> {
     match change {
-        Change::FenceDecide { host, .. } => Some(About::Fence(host.clone())),
-        Change::FenceNewBoot { token, .. } => Some(About::NewBoot(*token)),
-        Change::HostAdmit { host, .. } => Some(About::Admission(host.clone())),
-        Change::RecoveryPlan { token, .. } => Some(About::Recovery(*token)),
-        Change::AgentReport { host, .. } => Some(About::Report(host.clone())),
-        Change::NotificationSettle { notification } => Some(About::Notification(*notification)),
-        Change::Host { host, .. } => Some(About::Lifecycle(host.clone())),
-        Change::Rearm => Some(About::Rearm),
-        Change::HostService { host, .. } => Some(About::Reserve(host.clone())),
+        Change::FenceDecide { host, .. } => Some(ProposalKey::Fence(host.clone())),
+        Change::FenceNewBoot { token, .. } => Some(ProposalKey::NewBoot(*token)),
+        Change::HostAdmit { host, .. } => Some(ProposalKey::Admission(host.clone())),
+        Change::RecoveryPlan { token, .. } => Some(ProposalKey::Recovery(*token)),
+        Change::AgentReport { host, .. } => Some(ProposalKey::Report(host.clone())),
+        Change::NotificationSettle { notification } => Some(ProposalKey::Notification(*notification)),
+        Change::Host { host, .. } => Some(ProposalKey::Lifecycle(host.clone())),
+        Change::Rearm => Some(ProposalKey::Rearm),
+        Change::HostService { host, .. } => Some(ProposalKey::Reserve(host.clone())),
         Change::ClusterCreate { .. }
         | Change::ClusterUpgrade { .. }
         | Change::ControllerRetire { .. }

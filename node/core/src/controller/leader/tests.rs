@@ -15,19 +15,19 @@ use crate::sample::{Log, ME, boot, enrolment, host, instance, report};
 const HOSTS: u32 = 10_000;
 
 /// Far above the real cost, even unoptimised, and far below that of a quadratic scan.
-const MOMENT: Duration = Duration::from_millis(500);
+const CPU_BUDGET: Duration = Duration::from_millis(500);
 
 /// Returns this thread's CPU time, which excludes other load on the machine.
-fn worked() -> Duration {
+fn cpu_time() -> Duration {
     let time = clock_gettime(ClockId::ThreadCPUTime);
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).expect("less than a second"))
 }
 
 fn decide_soon(state: &State) -> Decision {
-    let before = worked();
+    let before = cpu_time();
     let decision = decide(state, &View::default(), Millis(0));
-    let took = worked() - before;
-    assert!(took < MOMENT, "{took:?}");
+    let took = cpu_time() - before;
+    assert!(took < CPU_BUDGET, "{took:?}");
     decision
 }
 

@@ -14,12 +14,12 @@ use quorumfence_machine::{
     WallMillis,
 };
 
-use super::go_round;
+use super::round_robin;
 use crate::controller::Readiness;
 use crate::environment::Devices;
 
 /// Hosts that this controller probes concurrently.
-const LOOKS_MAX: usize = 8;
+const IN_FLIGHT_MAX: usize = 8;
 
 /// The sweep's share of those, so that suspects never wait for it.
 const SWEEPS_MAX: usize = 4;
@@ -43,11 +43,11 @@ const STAGGER: Millis = Millis(40);
 const SWEEP_STAGGER: Millis = Millis(5000);
 
 /// A reading of Off is reused for this long.
-const OFF_KEPT: Millis = Millis(10_000);
+const OFF_MAX_AGE: Millis = Millis(10_000);
 
 /// Why a host is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Why {
+pub(crate) enum Trigger {
     /// Its heartbeats are late.
     Suspect,
     /// The periodic sweep reached it.
@@ -56,9 +56,9 @@ pub(crate) enum Why {
 
 /// A request to probe one host's devices.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct ProbeRequest {
     pub(crate) host: HostId,
-    pub(crate) why: Why,
+    pub(crate) trigger: Trigger,
     pub(crate) levels: Vec<Level>,
     pub(crate) identity: Option<SystemUuid>,
     pub(crate) asked: Millis,
@@ -66,18 +66,19 @@ pub(crate) struct Ask {
 
 /// The devices' outcomes, by level.
 #[derive(Debug)]
-pub(crate) struct Seen {
-    pub(crate) ask: Ask,
+pub(crate) struct ProbeResult {
+    pub(crate) request: ProbeRequest,
     pub(crate) levels: Vec<Vec<Outcome<Power>>>,
 }
 
 /// Reads every device, level by level. For a suspect it stops at the first level that knows the power state.
-pub(crate) async fn look<D: Devices>(devices: D, ask: Ask, deadline: Duration) -> Seen {
+pub(crate) async fn probe<D: Devices>(devices: D, request: ProbeRequest, deadline: Duration) -> ProbeResult {
     let mut levels = Vec::new();
-    for level in &ask.levels {
+    for level in &request.levels {
         let asked = level.devices.iter().map(|device| {
-            let order = OffOrder { expected: Expected::of(device.identity, ask.identity), deadline, answer: deadline };
-            let driver = devices.device(&ask.host, device);
+            let order =
+                OffOrder { expected: Expected::of(device.identity, request.identity), deadline, answer: deadline };
+            let driver = devices.device(&request.host, device);
             async move {
                 match driver {
                     Outcome::Observed(driver) => read_off_twice(&driver, order).await,
@@ -89,15 +90,15 @@ pub(crate) async fn look<D: Devices>(devices: D, ask: Ask, deadline: Duration) -
         let outcomes = join_all(asked).await;
         let is_known = matches!(power(&outcomes), Some(Outcome::Observed(_)));
         levels.push(outcomes);
-        match ask.why {
-            Why::Suspect if is_known => break,
-            Why::Suspect | Why::Sweep => {}
+        match request.trigger {
+            Trigger::Suspect if is_known => break,
+            Trigger::Suspect | Trigger::Sweep => {}
         }
     }
-    Seen { ask, levels }
+    ProbeResult { request, levels }
 }
 
-impl Seen {
+impl ProbeResult {
     /// Returns the first level's known power state, or else the last level's failure.
     pub(crate) fn power(&self) -> Option<Outcome<Power>> {
         let mut levels = self.levels.iter().filter_map(|outcomes| power(outcomes));
@@ -108,7 +109,7 @@ impl Seen {
     /// Returns what the reading means as evidence.
     pub(crate) fn reading(&self) -> Option<PowerReading> {
         match self.power()? {
-            Outcome::Observed(power) => Some(PowerReading { at: self.ask.asked, power }),
+            Outcome::Observed(power) => Some(PowerReading { at: self.request.asked, power }),
             Outcome::Refused(_) | Outcome::Unknown(_) => None,
         }
     }
@@ -122,12 +123,12 @@ impl Seen {
 
     /// Returns whether every level was read, so that the result says whether the host can be fenced.
     pub(crate) fn is_complete(&self) -> bool {
-        self.levels.len() == self.ask.levels.len()
+        self.levels.len() == self.request.levels.len()
     }
 
     /// Returns the host's fencing readiness after this probe.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
-        let devices = self.ask.levels.iter().flat_map(|level| &level.devices);
+        let devices = self.request.levels.iter().flat_map(|level| &level.devices);
         let outcomes = devices.zip(self.levels.iter().flatten());
         let earlier = before.and_then(|before| before.fenceable_at);
         Readiness {
@@ -153,15 +154,15 @@ fn power(outcomes: &[Outcome<Power>]) -> Option<Outcome<Power>> {
 
 /// Decides when each host's devices are probed. Pure.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
-    hosts: BTreeMap<HostId, Turn>,
-    in_flight: BTreeMap<HostId, Why>,
+pub(crate) struct Scheduler {
+    hosts: BTreeMap<HostId, HostSchedule>,
+    in_flight: BTreeMap<HostId, Trigger>,
     /// Where the sweep resumes.
     next: Option<HostId>,
 }
 
 #[derive(Debug, Default)]
-struct Turn {
+struct HostSchedule {
     suspect_since: Option<Millis>,
     pause: Millis,
     not_before: Millis,
@@ -173,29 +174,34 @@ struct Turn {
     refused: Option<Enrolment>,
 }
 
-impl Plan {
+impl Scheduler {
     /// Returns the due probes of suspects, and marks them in flight. `rank` is this controller's among the voters.
-    pub(crate) fn suspects(&mut self, suspects: &[(&Host, Option<PowerReading>)], rank: u64, now: Millis) -> Vec<Ask> {
+    pub(crate) fn suspects(
+        &mut self,
+        suspects: &[(&Host, Option<PowerReading>)],
+        rank: u64,
+        now: Millis,
+    ) -> Vec<ProbeRequest> {
         let names: BTreeSet<&HostId> = suspects.iter().map(|(host, _)| &host.id).collect();
-        for (host, turn) in &mut self.hosts {
-            if turn.suspect_since.is_some() && !names.contains(host) {
-                turn.suspect_since = None;
-                turn.pause = Millis::ZERO;
+        for (host, schedule) in &mut self.hosts {
+            if schedule.suspect_since.is_some() && !names.contains(host) {
+                schedule.suspect_since = None;
+                schedule.pause = Millis::ZERO;
             }
         }
-        let mut asks = Vec::new();
+        let mut requests = Vec::new();
         for (host, off) in suspects {
-            let turn = self.hosts.entry(host.id.clone()).or_default();
-            let since = *turn.suspect_since.get_or_insert(now);
+            let schedule = self.hosts.entry(host.id.clone()).or_default();
+            let since = *schedule.suspect_since.get_or_insert(now);
             let known_off =
-                off.is_some_and(|off| off.power == Power::Off && off.at >= since && now - off.at < OFF_KEPT);
-            let due = now >= since + STAGGER.times(rank) && now >= turn.not_before;
-            if due && !known_off && self.in_flight.len() < LOOKS_MAX {
-                let pause = (turn.pause + turn.pause).max(PAUSE_MIN).min(PAUSE_MAX);
-                asks.extend(self.ask(host, Why::Suspect, pause, now));
+                off.is_some_and(|off| off.power == Power::Off && off.at >= since && now - off.at < OFF_MAX_AGE);
+            let due = now >= since + STAGGER.times(rank) && now >= schedule.not_before;
+            if due && !known_off && self.in_flight.len() < IN_FLIGHT_MAX {
+                let pause = (schedule.pause + schedule.pause).max(PAUSE_MIN).min(PAUSE_MAX);
+                requests.extend(self.request(host, Trigger::Suspect, pause, now));
             }
         }
-        asks
+        requests
     }
 
     /// Returns when this voter's stagger ends for a new suspect. The next tick may be several times as far away.
@@ -205,63 +211,65 @@ impl Plan {
     }
 
     /// Returns the due probes of the sweep, and marks them in flight.
-    pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<Ask> {
-        let (mut asks, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
-        self.next = go_round(state, self.next.take(), |host| {
+    pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
+        let (mut requests, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
+        self.next = round_robin(state, self.next.take(), |host| {
             // A fence in flight has the device to itself, and a lost host is a suspect.
             let is_free = match host.state {
                 HostState::New | HostState::Up { .. } | HostState::Fenced { .. } => host.maintenance.is_none(),
                 HostState::Lost { .. } | HostState::Fencing { .. } => false,
             };
             let Some(enrolment) = host.enrolment.as_ref().filter(|_| is_free) else { return ControlFlow::Continue(()) };
-            let turn =
-                self.hosts.entry(host.id.clone()).or_insert_with(|| Turn { next_sweep: soon, ..Turn::default() });
-            if turn.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
+            let schedule = self
+                .hosts
+                .entry(host.id.clone())
+                .or_insert_with(|| HostSchedule { next_sweep: soon, ..HostSchedule::default() });
+            if schedule.asked.as_ref().is_some_and(|asked| *asked != enrolment.levels) {
                 // An operator changed the devices, and wants to see whether it helped.
-                (turn.asked, turn.next_sweep) = (None, turn.next_sweep.min(soon));
+                (schedule.asked, schedule.next_sweep) = (None, schedule.next_sweep.min(soon));
             }
-            let is_due = turn.suspect_since.is_none() && now >= turn.next_sweep && now >= turn.not_before;
+            let is_due = schedule.suspect_since.is_none() && now >= schedule.next_sweep && now >= schedule.not_before;
             if !is_due || self.in_flight.contains_key(&host.id) {
                 return ControlFlow::Continue(());
             }
-            if self.in_flight.values().filter(|why| **why == Why::Sweep).count() >= SWEEPS_MAX {
+            if self.in_flight.values().filter(|trigger| **trigger == Trigger::Sweep).count() >= SWEEPS_MAX {
                 return ControlFlow::Break(());
             }
-            asks.extend(self.ask(host, Why::Sweep, Millis::ZERO, now));
+            requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, now));
             ControlFlow::Continue(())
         });
-        asks
+        requests
     }
 
     /// Records a probe's result.
-    pub(crate) fn ended(&mut self, seen: &Seen, enrolment: Option<&Enrolment>, now: Millis) {
-        self.in_flight.remove(&seen.ask.host);
-        let Some(turn) = self.hosts.get_mut(&seen.ask.host) else { return };
-        turn.not_before = match seen.ask.why {
-            Why::Suspect => now + turn.pause,
-            Why::Sweep => now + PAUSE_AFTER_SWEEP,
+    pub(crate) fn ended(&mut self, result: &ProbeResult, enrolment: Option<&Enrolment>, now: Millis) {
+        self.in_flight.remove(&result.request.host);
+        let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
+        schedule.not_before = match result.request.trigger {
+            Trigger::Suspect => now + schedule.pause,
+            Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
         };
         // A device that went silent with its host is checked again as soon as heartbeats resume.
-        let is_in_doubt = seen.ask.why == Why::Suspect && !seen.is_fenceable();
-        turn.next_sweep = if is_in_doubt { now } else { now + SWEEP_INTERVAL };
-        turn.asked = Some(seen.ask.levels.clone());
-        let asked_under = enrolment.filter(|enrolment| enrolment.levels == seen.ask.levels);
-        if seen.credentials_refused() {
-            turn.refused = asked_under.cloned();
+        let is_in_doubt = result.request.trigger == Trigger::Suspect && !result.is_fenceable();
+        schedule.next_sweep = if is_in_doubt { now } else { now + SWEEP_INTERVAL };
+        schedule.asked = Some(result.request.levels.clone());
+        let asked_under = enrolment.filter(|enrolment| enrolment.levels == result.request.levels);
+        if result.credentials_refused() {
+            schedule.refused = asked_under.cloned();
         }
     }
 
-    fn ask(&mut self, host: &Host, why: Why, pause: Millis, now: Millis) -> Option<Ask> {
+    fn request(&mut self, host: &Host, trigger: Trigger, pause: Millis, now: Millis) -> Option<ProbeRequest> {
         let enrolment = host.enrolment.as_ref().filter(|enrolment| !enrolment.levels.is_empty())?;
-        let turn = self.hosts.get_mut(&host.id)?;
-        if turn.refused.as_ref() == Some(enrolment) || self.in_flight.contains_key(&host.id) {
+        let schedule = self.hosts.get_mut(&host.id)?;
+        if schedule.refused.as_ref() == Some(enrolment) || self.in_flight.contains_key(&host.id) {
             return None;
         }
-        turn.pause = pause;
-        self.in_flight.insert(host.id.clone(), why);
-        Some(Ask {
+        schedule.pause = pause;
+        self.in_flight.insert(host.id.clone(), trigger);
+        Some(ProbeRequest {
             host: host.id.clone(),
-            why,
+            trigger,
             levels: enrolment.levels.clone(),
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
             asked: now,

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use quorumfence_machine::{Host, HostId, Millis, Outcome, Sight, State, View};
 
-use super::go_round;
+use super::round_robin;
 use crate::environment::Probes;
 
 /// Concurrent probes of late hosts. The sweep has a separate limit of the same size, because the verdict on a late host
 /// waits for its probe.
-const LOOKS_MAX: usize = 64;
+const IN_FLIGHT_MAX: usize = 64;
 
 /// Probe interval for a host whose heartbeats arrive.
 const SWEEP_INTERVAL: Millis = Millis(30_000);
@@ -36,7 +36,7 @@ pub(crate) enum Channel {
 
 /// Why a host is probed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Why {
+enum Trigger {
     /// Its heartbeats are late.
     Late,
     /// The periodic sweep reached it.
@@ -50,12 +50,12 @@ enum Urgency {
     /// Some address has not been probed since. The host closest to a dead vote goes first.
     MayAnswer(Option<Millis>),
     /// Every address has. The most recently alive goes first: one packet may have been lost.
-    Dark(Reverse<Option<Millis>>),
+    Unresponsive(Reverse<Option<Millis>>),
 }
 
 /// A request to probe one address of a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Ask {
+pub(crate) struct ProbeRequest {
     pub(crate) host: HostId,
     pub(crate) channel: Channel,
     pub(crate) address: String,
@@ -65,32 +65,32 @@ pub(crate) struct Ask {
 
 /// The result of a probe.
 #[derive(Debug)]
-pub(crate) struct Seen {
-    pub(crate) ask: Ask,
+pub(crate) struct ProbeResult {
+    pub(crate) request: ProbeRequest,
     pub(crate) outcome: Outcome<bool>,
 }
 
 /// Runs one probe.
-pub(crate) async fn look<P: Probes>(probes: P, ask: Ask) -> Seen {
-    let outcome = match ask.channel {
-        Channel::Ping(_) => probes.ping(&ask.address, ask.deadline).await,
-        Channel::Health(_) => probes.health(&ask.address, ask.deadline).await,
+pub(crate) async fn probe<P: Probes>(probes: P, request: ProbeRequest) -> ProbeResult {
+    let outcome = match request.channel {
+        Channel::Ping(_) => probes.ping(&request.address, request.deadline).await,
+        Channel::Health(_) => probes.health(&request.address, request.deadline).await,
     };
-    Seen { ask, outcome }
+    ProbeResult { request, outcome }
 }
 
-impl Seen {
+impl ProbeResult {
     /// Notes an answer, or that the probe could not be sent. An answer counts from when the probe was sent.
-    pub(crate) fn enter(&self, view: &mut View) {
-        let asked = Some(self.ask.asked);
+    pub(crate) fn record(&self, view: &mut View) {
+        let asked = Some(self.request.asked);
         if matches!(self.outcome, Outcome::Observed(false) | Outcome::Unknown(_)) {
             return;
         }
-        let sight = view.hosts.entry(self.ask.host.clone()).or_default();
-        let last = match self.ask.channel {
-            _ if matches!(self.outcome, Outcome::Refused(_)) => &mut sight.probe_failed,
-            Channel::Ping(_) => &mut sight.ping,
-            Channel::Health(_) => &mut sight.health,
+        let observation = view.hosts.entry(self.request.host.clone()).or_default();
+        let last = match self.request.channel {
+            _ if matches!(self.outcome, Outcome::Refused(_)) => &mut observation.probe_failed,
+            Channel::Ping(_) => &mut observation.ping,
+            Channel::Health(_) => &mut observation.health,
         };
         *last = asked.max(*last);
     }
@@ -98,87 +98,99 @@ impl Seen {
 
 /// Decides when each host is probed. Pure.
 #[derive(Debug, Default)]
-pub(crate) struct Plan {
+pub(crate) struct Scheduler {
     asked: BTreeMap<(HostId, Channel), Millis>,
-    in_flight: BTreeMap<(HostId, Channel), Why>,
+    in_flight: BTreeMap<(HostId, Channel), Trigger>,
     /// Start time of the last finished probe.
     ended: BTreeMap<(HostId, Channel), Millis>,
     /// Where the sweep resumes.
     next: Option<HostId>,
 }
 
-impl Plan {
+impl Scheduler {
     /// Returns the due probes, and marks them in flight.
-    pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<Ask> {
+    pub(crate) fn due(&mut self, state: &State, view: &View, now: Millis) -> Vec<ProbeRequest> {
         let half = Millis(state.settings().suspect_after.0 / 2);
-        let late = view.of_hosts(state).filter(|(_, sight)| now - view.last_heard(sight) > half);
+        let late = view.of_hosts(state).filter(|(_, observation)| now - view.last_heard(observation) > half);
         let late = late.filter(|(host, _)| addresses(host).next().is_some());
-        let mut late: Vec<(Urgency, &Host)> = late.map(|(host, sight)| (self.urgency(host, sight), host)).collect();
+        let mut late: Vec<(Urgency, &Host)> =
+            late.map(|(host, observation)| (self.urgency(host, observation), host)).collect();
         late.sort_by_key(|(urgency, _)| *urgency);
-        let (mut asks, room) = (Vec::new(), self.room(Why::Late));
+        let (mut requests, room) = (Vec::new(), self.room(Trigger::Late));
         for (_, host) in late {
-            if asks.len() >= room {
+            if requests.len() >= room {
                 break;
             }
-            asks.extend(self.ask(state, host, Why::Late, now));
+            requests.extend(self.request(state, host, Trigger::Late, now));
         }
-        let room = asks.len() + self.room(Why::Sweep);
-        self.next = go_round(state, self.next.take(), |host| {
-            if asks.len() >= room {
+        let room = requests.len() + self.room(Trigger::Sweep);
+        self.next = round_robin(state, self.next.take(), |host| {
+            if requests.len() >= room {
                 return ControlFlow::Break(());
             }
-            asks.extend(self.ask(state, host, Why::Sweep, now));
+            requests.extend(self.request(state, host, Trigger::Sweep, now));
             ControlFlow::Continue(())
         });
-        asks
+        requests
     }
 
     /// Returns whether a host has an address without a failed probe since its last sign of life. If so, only its agent
     /// is known to be gone (rule 25 in deploy/docs/safety.md).
-    pub(crate) fn may_answer(&self, host: &Host, sight: &Sight) -> bool {
-        addresses(host).any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= lived(sight))
+    pub(crate) fn may_answer(&self, host: &Host, observation: &Sight) -> bool {
+        addresses(host)
+            .any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= last_alive(observation))
     }
 
-    fn room(&self, why: Why) -> usize {
-        LOOKS_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == why).count())
+    fn room(&self, trigger: Trigger) -> usize {
+        IN_FLIGHT_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == trigger).count())
     }
 
-    fn urgency(&self, host: &Host, sight: &Sight) -> Urgency {
-        let lived = lived(sight);
+    fn urgency(&self, host: &Host, observation: &Sight) -> Urgency {
+        let last_alive = last_alive(observation);
         let asked = addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied());
-        if asked.min().flatten() > lived { Urgency::Dark(Reverse(lived)) } else { Urgency::MayAnswer(lived) }
+        if asked.min().flatten() > last_alive {
+            Urgency::Unresponsive(Reverse(last_alive))
+        } else {
+            Urgency::MayAnswer(last_alive)
+        }
     }
 
     /// Returns one host's due probes, and marks them in flight.
-    fn ask(&mut self, state: &State, host: &Host, why: Why, now: Millis) -> Vec<Ask> {
+    fn request(&mut self, state: &State, host: &Host, trigger: Trigger, now: Millis) -> Vec<ProbeRequest> {
         let Some(enrolment) = &host.enrolment else { return Vec::new() };
         let check = state
             .segment(&enrolment.segment)
             .map_or(DEADLINE_MAX, |row| row.check_interval)
             .clamp(INTERVAL_MIN, INTERVAL_MAX);
-        let interval = match why {
-            Why::Late => check,
-            Why::Sweep => SWEEP_INTERVAL,
+        let interval = match trigger {
+            Trigger::Late => check,
+            Trigger::Sweep => SWEEP_INTERVAL,
         };
-        let mut asks = Vec::new();
+        let mut requests = Vec::new();
         for (channel, address) in addresses(host) {
             let key = (host.id.clone(), channel);
             let is_due = self.asked.get(&key).is_none_or(|asked| now - *asked >= interval);
             if is_due && !self.in_flight.contains_key(&key) {
-                self.in_flight.insert(key.clone(), why);
+                self.in_flight.insert(key.clone(), trigger);
                 self.asked.insert(key, now);
                 let deadline = check.min(DEADLINE_MAX).into();
-                asks.push(Ask { host: host.id.clone(), channel, address: address.clone(), asked: now, deadline });
+                requests.push(ProbeRequest {
+                    host: host.id.clone(),
+                    channel,
+                    address: address.clone(),
+                    asked: now,
+                    deadline,
+                });
             }
         }
-        asks
+        requests
     }
 
     /// Records the end of a probe.
-    pub(crate) fn ended(&mut self, ask: &Ask) {
-        let key = (ask.host.clone(), ask.channel);
+    pub(crate) fn ended(&mut self, request: &ProbeRequest) {
+        let key = (request.host.clone(), request.channel);
         self.in_flight.remove(&key);
-        self.ended.insert(key, ask.asked);
+        self.ended.insert(key, request.asked);
     }
 }
 
@@ -190,8 +202,8 @@ fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
 }
 
 /// Returns a host's last sign of life.
-fn lived(sight: &Sight) -> Option<Millis> {
-    sight.heartbeat.map(|beat| beat.at).max(sight.ping).max(sight.health)
+fn last_alive(observation: &Sight) -> Option<Millis> {
+    observation.heartbeat.map(|beat| beat.at).max(observation.ping).max(observation.health)
 }
 
 #[cfg(test)]
@@ -217,9 +229,14 @@ mod tests {
     #[test]
     fn a_host_that_is_late_does_not_wait_for_the_slow_schedule() {
         let (log, view) = site(Millis(2000));
-        let mut plan = Plan::default();
-        assert_eq!(plan.due(&log.state, &view, Millis::ZERO).len(), LOOKS_MAX, "none is late yet, and none answers");
-        let asked: Vec<HostId> = plan.due(&log.state, &view, Millis(2000)).into_iter().map(|ask| ask.host).collect();
+        let mut scheduler = Scheduler::default();
+        assert_eq!(
+            scheduler.due(&log.state, &view, Millis::ZERO).len(),
+            IN_FLIGHT_MAX,
+            "none is late yet, and none answers"
+        );
+        let asked: Vec<HostId> =
+            scheduler.due(&log.state, &view, Millis(2000)).into_iter().map(|request| request.host).collect();
         assert_eq!(asked, [host("h0199")]);
     }
 
@@ -228,15 +245,19 @@ mod tests {
     /// longer than silence may.
     fn longest_gap(answers: impl Fn(&HostId) -> bool) -> Millis {
         let (log, mut view) = site(Millis::ZERO);
-        let (mut plan, mut in_flight, mut longest) = (Plan::default(), Vec::<Ask>::new(), Millis::ZERO);
+        let (mut scheduler, mut in_flight, mut longest) =
+            (Scheduler::default(), Vec::<ProbeRequest>::new(), Millis::ZERO);
         for now in (1500..60_000).step_by(250).map(Millis) {
-            for ask in in_flight.extract_if(.., |ask| answers(&ask.host) || now - ask.asked >= DEADLINE_MAX) {
-                plan.ended(&ask);
-                Seen { outcome: Outcome::Observed(answers(&ask.host)), ask }.enter(&mut view);
+            for request in
+                in_flight.extract_if(.., |request| answers(&request.host) || now - request.asked >= DEADLINE_MAX)
+            {
+                scheduler.ended(&request);
+                ProbeResult { outcome: Outcome::Observed(answers(&request.host)), request }.record(&mut view);
             }
-            in_flight.extend(plan.due(&log.state, &view, now));
+            in_flight.extend(scheduler.due(&log.state, &view, now));
             let living = view.hosts.iter().filter(|(host, _)| answers(host) && now >= Millis(5000));
-            longest = living.map(|(_, sight)| now - sight.ping.unwrap_or_default()).fold(longest, Millis::max);
+            longest =
+                living.map(|(_, observation)| now - observation.ping.unwrap_or_default()).fold(longest, Millis::max);
         }
         longest
     }
@@ -252,35 +273,37 @@ mod tests {
     #[test]
     fn a_host_may_answer_until_a_probe_that_began_after_its_last_heartbeat_has_ended() {
         let (log, view) = site(Millis::ZERO);
-        let mut plan = Plan::default();
-        let open = |plan: &Plan| view.of_hosts(&log.state).filter(|(host, sight)| plan.may_answer(host, sight)).count();
-        plan.due(&log.state, &view, Millis::ZERO).iter().for_each(|ask| plan.ended(ask));
-        assert_eq!(open(&plan), 200, "those were asked while they spoke");
-        let asks = plan.due(&log.state, &view, Millis(2000));
-        assert_eq!(open(&plan), 200, "an answer may be on its way");
-        asks.iter().for_each(|ask| plan.ended(ask));
-        assert_eq!(open(&plan), 200 - asks.len());
+        let mut scheduler = Scheduler::default();
+        let open = |scheduler: &Scheduler| {
+            view.of_hosts(&log.state).filter(|(host, observation)| scheduler.may_answer(host, observation)).count()
+        };
+        scheduler.due(&log.state, &view, Millis::ZERO).iter().for_each(|request| scheduler.ended(request));
+        assert_eq!(open(&scheduler), 200, "those were asked while they spoke");
+        let requests = scheduler.due(&log.state, &view, Millis(2000));
+        assert_eq!(open(&scheduler), 200, "an answer may be on its way");
+        requests.iter().for_each(|request| scheduler.ended(request));
+        assert_eq!(open(&scheduler), 200 - requests.len());
         for now in [3000, 4000] {
-            plan.due(&log.state, &view, Millis(now)).iter().for_each(|ask| plan.ended(ask));
+            scheduler.due(&log.state, &view, Millis(now)).iter().for_each(|request| scheduler.ended(request));
         }
-        assert_eq!(open(&plan), 0);
+        assert_eq!(open(&scheduler), 0);
     }
 
     #[test]
     fn a_host_without_an_address_is_not_waited_for() {
         let log = Log::of(&["a"]);
         let host = log.state.host(&host("a")).expect("it is enrolled");
-        assert!(!Plan::default().may_answer(host, &Sight::default()));
+        assert!(!Scheduler::default().may_answer(host, &Sight::default()));
     }
 
     #[test]
     fn the_slow_schedule_comes_to_every_host_however_long_a_round_takes() {
         let (log, view) = site(Millis(1_000_000));
-        let (mut plan, mut asked) = (Plan::default(), BTreeSet::new());
+        let (mut scheduler, mut asked) = (Scheduler::default(), BTreeSet::new());
         for round in 0..4 {
-            for ask in plan.due(&log.state, &view, SWEEP_INTERVAL.times(round)) {
-                plan.ended(&ask);
-                asked.insert(ask.host);
+            for request in scheduler.due(&log.state, &view, SWEEP_INTERVAL.times(round)) {
+                scheduler.ended(&request);
+                asked.insert(request.host);
             }
         }
         assert_eq!(asked.len(), 200);

@@ -6,168 +6,168 @@ use crate::controller::Backlog;
 use crate::sample::host;
 
 /// A controller to which `a` and `b` are silent. `a` has no connection; that of `b` is open and empty.
-struct Rig {
-    behind: Behind,
+struct Fixture {
+    overload_guard: OverloadGuard,
     board: Board,
     unprobed: Option<HostId>,
 }
 
-impl Rig {
+impl Fixture {
     fn new() -> Self {
-        let mut rig = Self { behind: Behind::default(), board: Board::default(), unprobed: None };
-        rig.board.view.hosts = ["a", "b"].map(|name| (host(name), Sight::default())).into();
-        rig.sit("b", Backlog::default());
-        rig
+        let mut fixture = Self { overload_guard: OverloadGuard::default(), board: Board::default(), unprobed: None };
+        fixture.board.view.hosts = ["a", "b"].map(|name| (host(name), Sight::default())).into();
+        fixture.add_session("b", Backlog::default());
+        fixture
     }
 
-    fn sit(&mut self, name: &str, backlog: Backlog) -> u64 {
-        self.board.sit(&host(name), mpsc::channel(1).0, backlog)
+    fn add_session(&mut self, name: &str, backlog: Backlog) -> u64 {
+        self.board.add_session(&host(name), mpsc::channel(1).0, backlog)
     }
 
-    fn others_call(&mut self, numbers: Range<usize>) {
+    fn others_connect(&mut self, numbers: Range<usize>) {
         for number in numbers {
-            self.sit(&format!("other{number}"), Backlog::default());
+            self.add_session(&format!("other{number}"), Backlog::default());
         }
     }
 
-    fn hang_up(&mut self, name: &str, at: u64) {
-        self.board.hung_up.insert(host(name), HungUp { at: Millis(at), was_kept_waiting: false });
+    fn disconnect(&mut self, name: &str, at: u64) {
+        self.board.disconnected.insert(host(name), Disconnect { at: Millis(at), was_kept_waiting: false });
     }
 
     /// `a` disconnects at time 0, and `others` more hosts within two seconds.
-    fn a_hangs_up_with(others: usize) -> Self {
-        let mut rig = Self::new();
-        rig.hang_up("a", 0);
-        (0..others).for_each(|number| rig.hang_up(&format!("other{number}"), 2000));
-        rig
+    fn a_disconnects_with(others: usize) -> Self {
+        let mut fixture = Self::new();
+        fixture.disconnect("a", 0);
+        (0..others).for_each(|number| fixture.disconnect(&format!("other{number}"), 2000));
+        fixture
     }
 
     /// Returns the hosts for which this verdict is not withheld.
     fn cast(&mut self, verdict: Verdict, now: u64) -> Vec<String> {
         let mut votes = ["a", "b"].map(|name| Vote { host: host(name), verdict, evidence: Evidence::default() });
         let is_unprobed = |host: &HostId, _: &Sight| Some(host) == self.unprobed.as_ref();
-        self.behind.withhold(votes.iter_mut(), &mut self.board, is_unprobed, Millis(now));
+        self.overload_guard.withhold(votes.iter_mut(), &mut self.board, is_unprobed, Millis(now));
         let stay = votes.iter().filter(|vote| vote.verdict != Verdict::CannotTell(Uncertainty::CutOff));
         stay.inspect(|vote| assert_eq!(vote.verdict, verdict)).map(|vote| vote.host.to_string()).collect()
     }
 
-    fn condemned(&mut self, now: u64) -> Vec<String> {
+    fn voted_dead(&mut self, now: u64) -> Vec<String> {
         self.cast(Verdict::Unreachable, now)
     }
 }
 
 #[test]
 fn a_host_is_not_silent_for_as_long_as_its_words_wait_and_is_counted_once() {
-    let mut rig = Rig::new();
-    rig.sit("a", Backlog::new(|| true));
+    let mut fixture = Fixture::new();
+    fixture.add_session("a", Backlog::new(|| true));
     for now in [0, 20_000, 600_000] {
-        assert_eq!(rig.condemned(now), ["b"]);
+        assert_eq!(fixture.voted_dead(now), ["b"]);
     }
-    assert_eq!(rig.board.noticed.verdicts_withheld, 1);
+    assert_eq!(fixture.board.noticed.verdicts_withheld, 1);
 }
 
 #[test]
 fn what_a_bmc_says_counts_whatever_waits() {
-    let mut rig = Rig::new();
-    rig.sit("a", Backlog::new(|| true));
-    assert_eq!(rig.cast(Verdict::PoweredOff, 0), ["a", "b"]);
+    let mut fixture = Fixture::new();
+    fixture.add_session("a", Backlog::new(|| true));
+    assert_eq!(fixture.cast(Verdict::PoweredOff, 0), ["a", "b"]);
 }
 
 #[test]
 fn a_host_is_not_condemned_before_it_was_probed() {
-    let mut rig = Rig { unprobed: Some(host("b")), ..Rig::new() };
-    assert_eq!(rig.condemned(0), ["a"]);
+    let mut fixture = Fixture { unprobed: Some(host("b")), ..Fixture::new() };
+    assert_eq!(fixture.voted_dead(0), ["a"]);
 }
 
 #[test]
 fn an_agent_that_was_kept_waiting_and_hung_up_has_time_to_call_again() {
-    let mut rig = Rig::new();
-    rig.board.hung_up.insert(host("a"), HungUp { at: Millis::ZERO, was_kept_waiting: true });
-    assert_eq!(rig.condemned(15_000), ["b"]);
-    assert_eq!(rig.condemned(15_001), ["a", "b"]);
+    let mut fixture = Fixture::new();
+    fixture.board.disconnected.insert(host("a"), Disconnect { at: Millis::ZERO, was_kept_waiting: true });
+    assert_eq!(fixture.voted_dead(15_000), ["b"]);
+    assert_eq!(fixture.voted_dead(15_001), ["a", "b"]);
 }
 
 /// When thousands of hosts reconnect, the last get through more than five seconds after the first half.
 #[test]
 fn a_host_without_a_line_is_not_condemned_until_the_crowd_is_through() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for second in 0..60 {
-        rig.others_call(second * CROWD..(second + 1) * CROWD);
-        assert_eq!(rig.condemned(second as u64 * 1000), ["b"]);
+        fixture.others_connect(second * STORM_HOSTS..(second + 1) * STORM_HOSTS);
+        assert_eq!(fixture.voted_dead(second as u64 * 1000), ["b"]);
     }
-    assert_eq!(rig.condemned(64_000), ["b"]);
-    assert_eq!(rig.condemned(64_001), ["a", "b"]);
+    assert_eq!(fixture.voted_dead(64_000), ["b"]);
+    assert_eq!(fixture.voted_dead(64_001), ["a", "b"]);
 }
 
 #[test]
 fn a_crowd_that_never_stops_calling_holds_a_verdict_back_for_five_minutes() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     let first = (0..600).find(|second| {
-        rig.others_call(0..CROWD);
-        rig.condemned(second * 1000) == ["a", "b"]
+        fixture.others_connect(0..STORM_HOSTS);
+        fixture.voted_dead(second * 1000) == ["a", "b"]
     });
     assert_eq!(first, Some(301));
 }
 
 #[test]
 fn a_host_without_a_line_has_time_to_call_again_after_calls_were_taken_late() {
-    let mut rig = Rig::new();
-    let looks = [(0, 500), (0, 501), (5500, 5501), (5500, 5502)].map(|(listened, now)| {
-        rig.board.listened = Some(Millis(listened));
-        rig.condemned(now).concat()
+    let mut fixture = Fixture::new();
+    let ticks = [(0, 500), (0, 501), (5500, 5501), (5500, 5502)].map(|(acceptor_ran_at, now)| {
+        fixture.board.acceptor_ran_at = Some(Millis(acceptor_ran_at));
+        fixture.voted_dead(now).concat()
     });
-    assert_eq!(looks, ["ab", "b", "b", "ab"]);
+    assert_eq!(ticks, ["ab", "b", "b", "ab"]);
 }
 
 #[test]
 fn calls_that_are_always_taken_late_excuse_for_five_minutes_and_a_crowd_after_that_excuses_again() {
-    let mut rig = Rig::new();
-    rig.board.listened = Some(Millis::ZERO);
-    assert_eq!((1..600).find(|second| rig.condemned(second * 1000) == ["a", "b"]), Some(302));
-    rig.others_call(0..CROWD);
-    assert_eq!(rig.condemned(303_000), ["b"]);
+    let mut fixture = Fixture::new();
+    fixture.board.acceptor_ran_at = Some(Millis::ZERO);
+    assert_eq!((1..600).find(|second| fixture.voted_dead(second * 1000) == ["a", "b"]), Some(302));
+    fixture.others_connect(0..STORM_HOSTS);
+    assert_eq!(fixture.voted_dead(303_000), ["b"]);
 }
 
 #[test]
 fn a_few_agents_are_no_crowd_however_often_they_call() {
-    let mut rig = Rig::new();
+    let mut fixture = Fixture::new();
     for now in 0..100 {
         // With `b` they are one short.
-        rig.others_call(2..CROWD);
-        assert_eq!(rig.condemned(now), ["a", "b"]);
+        fixture.others_connect(2..STORM_HOSTS);
+        assert_eq!(fixture.voted_dead(now), ["a", "b"]);
     }
 }
 
 #[test]
 fn who_hung_up_in_a_crowd_is_excused_for_five_minutes_also_when_the_others_are_back() {
-    let mut rig = Rig::a_hangs_up_with(CROWD - 1);
-    assert_eq!(rig.condemned(3000), ["b"]);
-    for (number, now) in (0..CROWD - 1).zip((4000..).step_by(1000)) {
-        rig.others_call(number..number + 1);
-        assert_eq!(rig.condemned(now), ["b"]);
+    let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS - 1);
+    assert_eq!(fixture.voted_dead(3000), ["b"]);
+    for (number, now) in (0..STORM_HOSTS - 1).zip((4000..).step_by(1000)) {
+        fixture.others_connect(number..number + 1);
+        assert_eq!(fixture.voted_dead(now), ["b"]);
     }
-    assert_eq!(rig.condemned(300_000), ["b"]);
-    assert_eq!(rig.condemned(300_001), ["a", "b"]);
+    assert_eq!(fixture.voted_dead(300_000), ["b"]);
+    assert_eq!(fixture.voted_dead(300_001), ["a", "b"]);
 }
 
 #[test]
 fn who_hung_up_with_fewer_is_condemned_at_once() {
-    assert_eq!(Rig::a_hangs_up_with(CROWD - 2).condemned(3000), ["a", "b"]);
+    assert_eq!(Fixture::a_disconnects_with(STORM_HOSTS - 2).voted_dead(3000), ["a", "b"]);
 }
 
 #[test]
 fn a_crowd_that_hung_up_excuses_nobody_else() {
-    let mut rig = Rig::a_hangs_up_with(CROWD);
-    rig.board.hung_up.remove(&host("a"));
-    assert_eq!(rig.condemned(3000), ["a", "b"]);
+    let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS);
+    fixture.board.disconnected.remove(&host("a"));
+    assert_eq!(fixture.voted_dead(3000), ["a", "b"]);
 }
 
 #[test]
 fn an_agent_that_got_through_is_excused_no_more() {
-    let mut rig = Rig::a_hangs_up_with(CROWD);
-    assert_eq!(rig.condemned(3000), ["b"]);
-    let seat = rig.sit("a", Backlog::default());
-    assert_eq!(rig.condemned(3001), ["a", "b"]);
-    rig.board.leave(&host("a"), seat);
-    assert_eq!(rig.condemned(3002), ["a", "b"]);
+    let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS);
+    assert_eq!(fixture.voted_dead(3000), ["b"]);
+    let session_id = fixture.add_session("a", Backlog::default());
+    assert_eq!(fixture.voted_dead(3001), ["a", "b"]);
+    fixture.board.remove_session(&host("a"), session_id);
+    assert_eq!(fixture.voted_dead(3002), ["a", "b"]);
 }

@@ -3,23 +3,23 @@ use quorumfence_machine::{Actor, Change, Doubt};
 use super::*;
 use crate::sample::{Log, ME, enrolment, host};
 
-fn seen(ask: Ask, outcome: Outcome<Power>) -> Seen {
-    Seen { ask, levels: vec![vec![outcome]] }
+fn result(request: ProbeRequest, outcome: Outcome<Power>) -> ProbeResult {
+    ProbeResult { request, levels: vec![vec![outcome]] }
 }
 
 /// Returns the probe times of a host that stays suspect, with a tick of 10 ms and `outcome` as the instant result.
 fn asked_at(rank: u64, until: u64, outcome: &Outcome<Power>) -> Vec<u64> {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
-    let mut plan = Plan::default();
+    let mut scheduler = Scheduler::default();
     let mut asked = Vec::new();
     let mut off = None;
     for now in (0..until).step_by(10).map(Millis) {
-        for ask in plan.suspects(&[(row, off)], rank, now) {
+        for request in scheduler.suspects(&[(row, off)], rank, now) {
             asked.push(now.0);
-            let seen = seen(ask, outcome.clone());
-            off = seen.reading();
-            plan.ended(&seen, row.enrolment.as_ref(), now);
+            let result = result(request, outcome.clone());
+            off = result.reading();
+            scheduler.ended(&result, row.enrolment.as_ref(), now);
         }
     }
     asked
@@ -48,25 +48,29 @@ fn refused_credentials_are_not_tried_again_until_the_enrolment_changes() {
     assert_eq!(asked_at(0, 60_000, &refused), [0]);
 
     let mut log = Log::of(&["a"]);
-    let mut plan = Plan::default();
+    let mut scheduler = Scheduler::default();
     let before = log.state.host(&host("a")).unwrap().clone();
-    let ask = plan.suspects(&[(&before, None)], 0, Millis(0)).pop().unwrap();
-    plan.ended(&seen(ask, refused), before.enrolment.as_ref(), Millis(0));
+    let request = scheduler.suspects(&[(&before, None)], 0, Millis(0)).pop().unwrap();
+    scheduler.ended(&result(request, refused), before.enrolment.as_ref(), Millis(0));
     let change = Change::HostEnrol { host: host("a"), enrolment: enrolment("a", "another secret") };
     log.apply(Actor::Controller(ME), change).unwrap();
     let after = log.state.host(&host("a")).unwrap();
-    assert_eq!(plan.suspects(&[(after, None)], 0, Millis(5000)).len(), 1);
+    assert_eq!(scheduler.suspects(&[(after, None)], 0, Millis(5000)).len(), 1);
 }
 
 #[test]
 fn enrolment_that_changed_during_the_look_is_not_blamed() {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
-    let mut plan = Plan::default();
-    let ask = plan.suspects(&[(row, None)], 0, Millis(0)).pop().unwrap();
+    let mut scheduler = Scheduler::default();
+    let request = scheduler.suspects(&[(row, None)], 0, Millis(0)).pop().unwrap();
     let newer = enrolment("a", "another secret");
-    plan.ended(&seen(ask, Outcome::Refused(Refusal::Credentials)), Some(&newer), Millis(0));
-    assert_eq!(plan.suspects(&[(row, None)], 0, Millis(1000)).len(), 1, "the old secret was refused, not the new one");
+    scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), Some(&newer), Millis(0));
+    assert_eq!(
+        scheduler.suspects(&[(row, None)], 0, Millis(1000)).len(),
+        1,
+        "the old secret was refused, not the new one"
+    );
 }
 
 #[test]
@@ -75,22 +79,22 @@ fn looks_at_once_are_limited_and_one_per_host() {
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let log = Log::of(&names);
     let suspects: Vec<(&Host, Option<PowerReading>)> = log.state.hosts().map(|row| (row, None)).collect();
-    let mut plan = Plan::default();
-    let asked = plan.suspects(&suspects, 0, Millis(0));
-    let hosts: BTreeSet<HostId> = asked.iter().map(|ask| ask.host.clone()).collect();
-    assert_eq!((asked.len(), hosts.len()), (LOOKS_MAX, LOOKS_MAX));
-    assert!(plan.suspects(&suspects, 0, Millis(5000)).is_empty(), "all places are taken");
+    let mut scheduler = Scheduler::default();
+    let asked = scheduler.suspects(&suspects, 0, Millis(0));
+    let hosts: BTreeSet<HostId> = asked.iter().map(|request| request.host.clone()).collect();
+    assert_eq!((asked.len(), hosts.len()), (IN_FLIGHT_MAX, IN_FLIGHT_MAX));
+    assert!(scheduler.suspects(&suspects, 0, Millis(5000)).is_empty(), "all places are taken");
 }
 
 #[test]
 fn sweep_asks_every_host_once_a_minute() {
     let log = Log::of(&["a", "b"]);
-    let mut plan = Plan::default();
+    let mut scheduler = Scheduler::default();
     let mut asked = Vec::new();
     for now in (0..130_000).step_by(1000).map(Millis) {
-        for ask in plan.sweep(&log.state, 1, now) {
-            asked.push((now.0, ask.host.to_string()));
-            plan.ended(&seen(ask, Outcome::Observed(Power::On)), None, now);
+        for request in scheduler.sweep(&log.state, 1, now) {
+            asked.push((now.0, request.host.to_string()));
+            scheduler.ended(&result(request, Outcome::Observed(Power::On)), None, now);
         }
     }
     let at = |time: u64| [(time, "a".to_owned()), (time, "b".to_owned())];
@@ -100,11 +104,11 @@ fn sweep_asks_every_host_once_a_minute() {
 #[test]
 fn sweep_comes_to_the_last_host_where_a_round_takes_longer_than_a_minute() {
     let log = Log::of_many(1200);
-    let (mut plan, mut asked) = (Plan::default(), BTreeSet::new());
+    let (mut scheduler, mut asked) = (Scheduler::default(), BTreeSet::new());
     for now in (0..76_000).step_by(250).map(Millis) {
-        for ask in plan.sweep(&log.state, 0, now) {
-            asked.insert(ask.host.clone());
-            plan.ended(&seen(ask, Outcome::Observed(Power::On)), None, now);
+        for request in scheduler.sweep(&log.state, 0, now) {
+            asked.insert(request.host.clone());
+            scheduler.ended(&result(request, Outcome::Observed(Power::On)), None, now);
         }
     }
     assert_eq!(asked.len(), 1200);
@@ -113,16 +117,16 @@ fn sweep_comes_to_the_last_host_where_a_round_takes_longer_than_a_minute() {
 #[test]
 fn devices_that_a_person_corrected_are_looked_at_soon() {
     let mut log = Log::of(&["a"]);
-    let mut plan = Plan::default();
-    let look = |plan: &mut Plan, log: &Log, now| {
-        let ask = plan.sweep(&log.state, 1, Millis(now)).pop()?;
-        plan.ended(&seen(ask, Outcome::Refused(Refusal::Credentials)), None, Millis(now));
+    let mut scheduler = Scheduler::default();
+    let probe = |scheduler: &mut Scheduler, log: &Log, now| {
+        let request = scheduler.sweep(&log.state, 1, Millis(now)).pop()?;
+        scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), None, Millis(now));
         Some(now)
     };
-    assert_eq!([0, 5000, 20_000].map(|now| look(&mut plan, &log, now)), [None, Some(5000), None]);
+    assert_eq!([0, 5000, 20_000].map(|now| probe(&mut scheduler, &log, now)), [None, Some(5000), None]);
     let change = Change::HostEnrol { host: host("a"), enrolment: enrolment("a", "another secret") };
     log.apply(Actor::Controller(ME), change).unwrap();
-    let looked = [21_000, 25_999, 26_000, 40_000].map(|now| look(&mut plan, &log, now));
+    let looked = [21_000, 25_999, 26_000, 40_000].map(|now| probe(&mut scheduler, &log, now));
     assert_eq!(looked, [None, None, Some(26_000), None], "each voter in its turn");
 }
 
@@ -139,9 +143,9 @@ fn level_is_off_only_when_all_its_devices_are() {
 #[test]
 fn a_later_voter_wakes_at_the_end_of_its_stagger_and_only_once() {
     let log = Log::of(&["a"]);
-    let mut plan = Plan::default();
-    assert_eq!(plan.suspects(&[(log.state.host(&host("a")).unwrap(), None)], 2, Millis(100)), []);
-    let wakes = |now| plan.stagger_ends(&[host("a")], 2, Millis(now));
+    let mut scheduler = Scheduler::default();
+    assert_eq!(scheduler.suspects(&[(log.state.host(&host("a")).unwrap(), None)], 2, Millis(100)), []);
+    let wakes = |now| scheduler.stagger_ends(&[host("a")], 2, Millis(now));
     assert_eq!([wakes(100), wakes(180)], [Some(Millis(180)), None]);
 }
 
@@ -149,10 +153,10 @@ fn a_later_voter_wakes_at_the_end_of_its_stagger_and_only_once() {
 fn a_device_that_went_silent_with_its_host_counts_as_unfenceable_and_is_checked_when_the_host_returns() {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
-    let mut plan = Plan::default();
-    let silent = seen(plan.suspects(&[(row, None)], 0, Millis(0)).remove(0), Outcome::Unknown(Doubt::Timeout));
+    let mut scheduler = Scheduler::default();
+    let silent = result(scheduler.suspects(&[(row, None)], 0, Millis(0)).remove(0), Outcome::Unknown(Doubt::Timeout));
     assert!(silent.is_complete() && !silent.is_fenceable());
-    plan.ended(&silent, row.enrolment.as_ref(), Millis(0));
-    plan.suspects(&[], 0, Millis(1000));
-    assert_eq!(plan.sweep(&log.state, 0, Millis(1000)).len(), 1);
+    scheduler.ended(&silent, row.enrolment.as_ref(), Millis(0));
+    scheduler.suspects(&[], 0, Millis(1000));
+    assert_eq!(scheduler.sweep(&log.state, 0, Millis(1000)).len(), 1);
 }
