@@ -1,5 +1,5 @@
-//! A controller of an older release, for the test of a rolling upgrade (`tests/cli/upgrading.rs`): this release's, which speaks the
-//! first cluster version only. It is a program of its own, so that no installed controller can be told to speak less.
+//! A controller limited to the first cluster version, for the rolling upgrade test (`tests/cli/upgrading.rs`). It is a
+//! separate program, so that an installed controller has no option to lower its version.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Three members of etcd on loopback, and as much of its protocol as is asked here.
+//! A three-member etcd cluster on loopback, with a minimal client.
 
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -26,7 +26,7 @@ const KEY: &str = "key.pem";
 /// As many bytes as our command has.
 const VALUE: [u8; 64] = [7; 64];
 
-/// The rows of this kind that our cluster keeps; etcd's keys take turns in the same way.
+/// The number of idempotency records that our cluster keeps; etcd's keys rotate in the same way.
 const KEYS: u64 = 4096;
 
 #[derive(Clone, PartialEq, Message)]
@@ -79,7 +79,7 @@ pub(crate) struct Etcd {
     place: TempDir,
 }
 
-/// The way to the members.
+/// A client of the members.
 #[derive(Debug, Clone)]
 pub(crate) struct Keys {
     /// The leader's first.
@@ -140,7 +140,7 @@ impl Etcd {
         started.map_err(|error| Failure::new(Exit::Failed, "etcd cannot be started").because(Some(&error)))
     }
 
-    /// Returns who leads, when all members say the same.
+    /// Returns the leader, if all members agree on it.
     async fn leader(&self) -> Option<usize> {
         let mut told = Vec::new();
         for [port, _] in &self.ports {
@@ -209,7 +209,7 @@ impl Subject for Keys {
     }
 }
 
-/// Writes one certificate that everybody shows and trusts, and returns what a client needs.
+/// Writes one certificate that all parties present and trust, and returns the client's configuration.
 fn certify(place: &Path) -> std::io::Result<ClientTlsConfig> {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).map_err(std::io::Error::other)?;
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());

@@ -1,7 +1,7 @@
-//! Three controllers beside three members of etcd, on one machine, one disk and in one run: `deploy/bench-etcd.sh`.
+//! Benchmark of three controllers against three etcd members on one machine and disk: `deploy/bench-etcd.sh`.
 //!
-//! Both take the same load from the same clients, in turns, so that whatever else the machine does hits both. Every commit
-//! writes a row. Figures are medians over the rounds.
+//! Both take the same load from the same clients, in turns, so that whatever else the machine does hits both. Every
+//! commit writes a row. Figures are medians over the rounds.
 #![expect(clippy::print_stdout, reason = "figures for the one who runs it")]
 
 mod etcd;
@@ -24,7 +24,7 @@ use self::report::{Report, Side};
 /// Longer than any answer of a group that has a leader.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-/// While a leader is missing, clients ask somebody else this soon: what an old request waits for says nothing.
+/// Request timeout during failover. Short, so that a request stuck on the dead leader does not skew the result.
 const IMPATIENCE: Duration = Duration::from_millis(250);
 
 /// When the leader is killed, and how long clients go on asking.
@@ -37,7 +37,7 @@ struct Args {
     /// The etcd program.
     #[arg(long, env = "QUORUMFENCE_BENCH_ETCD", default_value = "etcd")]
     etcd: PathBuf,
-    /// How etcd is talked to.
+    /// Transport security for etcd.
     #[arg(long, value_enum, default_value_t = Wire::Clear)]
     etcd_wire: Wire,
     /// Another build of ours, to be measured instead of etcd.
@@ -52,10 +52,10 @@ struct Args {
     /// Seconds of each measurement.
     #[arg(long, default_value_t = 3)]
     seconds: u64,
-    /// Clients that ask at once.
+    /// Numbers of concurrent clients.
     #[arg(long, value_delimiter = ',', default_value = "1,16,64,256")]
     clients: Vec<usize>,
-    /// What cargo adds.
+    /// Passed by cargo; ignored.
     #[arg(long, hide = true)]
     bench: bool,
 }
@@ -64,11 +64,11 @@ struct Args {
 trait Group {
     type Subject: Subject;
 
-    /// Returns the way to the members, the leader first, and the leader, once there is one.
+    /// Waits for a leader. Returns a client that tries it first, and its index.
     async fn reach(&self) -> Result<(Self::Subject, usize), Failure>;
     /// Returns the processes.
     fn processes(&self) -> Vec<u32>;
-    /// Kills a member without a farewell.
+    /// Kills a member with SIGKILL.
     fn kill(&mut self, member: usize);
     /// Starts a member from its disk, and waits until it follows.
     async fn restart(&mut self, member: usize) -> Result<(), Failure>;
@@ -105,7 +105,7 @@ async fn measure<A: Group, B: Group>(
                 eprintln!("round {} of {}: {asked:?}, {clients} clients", round + 1, args.rounds);
                 let lasts = Duration::from_secs(args.seconds);
                 let load = Load { asked, clients: *clients, lasts, patience: PATIENCE };
-                // Whoever is first in one round is second in the next.
+                // The order alternates between rounds.
                 let sides = if round % 2 == 0 { [Side::Ours, Side::Theirs] } else { [Side::Theirs, Side::Ours] };
                 for side in sides {
                     let figures = match side {
@@ -132,7 +132,7 @@ async fn bears<G: Group>(group: &G, load: Load) -> Result<Figures, Failure> {
     Ok(load.run(&subject).await?)
 }
 
-/// Returns how long nobody commits when the leader is killed.
+/// Kills the leader, and returns the longest time without a commit.
 async fn without_leader<G: Group>(group: &mut G) -> Result<Duration, Failure> {
     let (subject, leader) = group.reach().await?;
     let load = Load { asked: Asked::Commit, clients: FAIL_OVER_CLIENTS, lasts: FAIL_OVER, patience: IMPATIENCE };

@@ -1,4 +1,4 @@
-//! Medians of both sides, and what one is to the other.
+//! Benchmark report: the medians of both systems and their ratio.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumfence_node_demo::bench::load::{Asked, Figures, Load};
 use quorumfence_node_demo::bench::process::Usage;
 
-/// Who was measured.
+/// The measured system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Side {
     Ours,
@@ -17,7 +17,7 @@ pub(crate) enum Side {
 /// Everything that was measured.
 #[derive(Debug)]
 pub(crate) struct Report {
-    /// Who stands beside ours.
+    /// The name of the other system.
     name: &'static str,
     loads: BTreeMap<(Asked, usize, Side), Vec<Figures>>,
     /// Of the largest process, in MiB.

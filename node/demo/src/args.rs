@@ -1,4 +1,4 @@
-//! What one may ask of the demo.
+//! Command-line arguments of the demo.
 
 use quorumfence_node_server::config::Profile;
 use serde::Serialize;
@@ -10,7 +10,7 @@ use serde::Serialize;
                         each. It exits with 0 only if the promises held, judged by what the guests wrote themselves."
 )]
 pub struct Args {
-    /// What goes wrong.
+    /// The failure to demonstrate.
     #[arg(long, value_enum, default_value_t = Lesson::PowerCut)]
     pub(super) lesson: Lesson,
     /// Simulate the hosts inside this process instead of in namespaces. It needs no root.
@@ -19,11 +19,11 @@ pub struct Args {
     /// Timing of consensus, heartbeats and checks.
     #[arg(long, value_enum, default_value_t = Profile::Fast)]
     pub(super) profile: Profile,
-    /// Keep the cluster running after the verdict, until Ctrl-C. With --embedded, clients of the Masakari API then find
-    /// another simulated cloud on 127.0.0.1:15868.
+    /// Keep the cluster running after the verdict, until Ctrl-C. With --embedded, also serve the Masakari API of a
+    /// second simulated cloud on 127.0.0.1:15868.
     #[arg(long)]
     pub(super) hold: bool,
-    /// Print the timeline and the verdict for programs; the words for people go to standard error.
+    /// Print the timeline and the verdict as JSON; all other output goes to standard error.
     #[arg(long)]
     pub(super) json: bool,
 }
@@ -36,7 +36,7 @@ pub enum Lesson {
     PowerCut,
     /// A host lives but is cut off: it is off before anything starts elsewhere.
     Partition,
-    /// A host and its BMC lose their power: nothing moves until a person vouches for it.
+    /// A host and its BMC lose their power: nothing moves until an operator confirms that the host is dead.
     BmcDead,
     /// The leader is killed between the decision and the power-off: one fence, one start.
     LeaderDies,

@@ -1,7 +1,7 @@
-//! Load on a cluster, and how it bears it.
+//! Benchmarks of commit latency and of large fleets.
 //!
-//! [`load`] asks anything that commits; [`commits`] is a cluster of ours, and the benchmarks beside this crate bring another
-//! store to compare it with. [`hosts`] are simulated.
+//! [`load`] generates load for any replicated store: our cluster ([`commits`]) or etcd (`node/benches`). [`hosts`]
+//! simulates agents.
 
 pub mod commits;
 pub mod hosts;

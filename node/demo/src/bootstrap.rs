@@ -1,4 +1,4 @@
-//! From nothing to a cluster that is green and armed, with the commands that an operator uses.
+//! Cluster bootstrap: builds a healthy, armed cluster with the commands that an operator uses.
 
 use std::fs;
 use std::io::Write;
@@ -23,7 +23,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 const SEGMENT: &str = "demo";
 
-/// Makes the cluster on a stage, and returns the way to it.
+/// Builds the cluster on a testbed, and returns a client for it.
 pub(super) async fn bootstrap<S: Stage>(
     stage: &mut S,
     shell: &Shell,
@@ -95,7 +95,7 @@ pub(super) fn check_interval(profile: Profile) -> &'static str {
     }
 }
 
-/// Controllers refuse simulated hosts unless they were told otherwise.
+/// Controllers accept simulated hosts only with `--laboratory`.
 fn laboratory<S: Seats>(seats: &S) -> &'static [&'static str] {
     if seats.is_laboratory() { &["--laboratory"] } else { &[] }
 }

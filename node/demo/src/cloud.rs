@@ -1,5 +1,4 @@
-//! What the embedded demo keeps running for clients of the Masakari API: simulated compute hosts under controllers of
-//! their own, which know the hosts and have no segment yet.
+//! Simulated cloud for Masakari API clients: compute hosts with their own controllers, and no segment yet.
 
 use std::fs;
 use std::net::TcpListener;
@@ -13,7 +12,7 @@ use super::console::Console;
 use super::embedded::Embedded;
 use super::shell::Shell;
 
-/// Where Masakari itself listens, on this machine alone: nobody is asked for a token there.
+/// Masakari's own port. Loopback only, because it requires no token.
 const ADDRESS: &str = "127.0.0.1:15868";
 
 /// The running cloud. Dropping it ends everything in it.
@@ -21,9 +20,9 @@ const ADDRESS: &str = "127.0.0.1:15868";
 pub(super) struct Cloud(#[expect(dead_code, reason = "it lives as long as this")] Embedded);
 
 impl Cloud {
-    /// Starts it, and says how to ask it. Its files are below `directory`.
+    /// Starts it, and prints how to reach it. Its files are below `directory`.
     pub(super) async fn open(directory: &Path, console: Console, profile: Profile) -> Result<Self, Failure> {
-        // A controller would run without that port, and somebody else answer there.
+        // A controller would start without that port, and clients would reach another program.
         let free = TcpListener::bind(ADDRESS).map_err(|error| {
             let why =
                 format!("{ADDRESS} is taken; another demo that is held, or Masakari itself, may run on this machine");

@@ -1,8 +1,8 @@
-//! The cluster of real mode without its lessons: what the demo stands on, for harnesses that break it in their own ways.
+//! The real-mode cluster without the lessons, for test harnesses that inject their own faults.
 //!
-//! Controllers are processes, hosts are namespaces with libvirtd and QEMU, and every guest writes to a log on the storage
-//! that all hosts share. Like the rig it is for a plain thread: the calls block. The processes live no longer than the
-//! thread that started them.
+//! Controllers are processes, hosts are namespaces with libvirtd and QEMU, and every guest writes to a log on the
+//! storage that all hosts share. Like the rig it is for a plain thread: the calls block. The processes live no longer
+//! than the thread that started them.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -35,14 +35,14 @@ pub struct Wanted<'a> {
     pub guests: &'a [(&'a str, u8, u16)],
     /// Room for so many records in the log of each guest, which writes five a second.
     pub records: u32,
-    /// The socket at which the controllers tell what they apply and send.
+    /// The socket to which the controllers' apply observers report.
     pub witness: &'a Path,
 }
 
 /// Three controllers, three hosts and their guests. Dropping it ends everything; its files go too unless they are kept.
 #[derive(Debug)]
 pub struct Cluster {
-    // In the order in which things end.
+    // Fields are in drop order.
     stage: Real,
     remote: Remote,
     shell: Shell,
@@ -66,7 +66,7 @@ impl Cluster {
         Self::build(wanted, true)
     }
 
-    /// Like [`Self::open`], but the cluster is not armed, and its controllers are no laboratory's and have no witness.
+    /// Like [`Self::open`], but disarmed, without laboratory mode and without an apply observer.
     pub fn open_unarmed(program: &Path, profile: Profile) -> Result<Self, Failure> {
         Self::build(&Wanted { program, profile, guests: &[], records: 0, witness: Path::new("") }, false)
     }
@@ -111,7 +111,7 @@ impl Cluster {
         self.stage.log(instance)
     }
 
-    /// Returns the operator's context, with which anybody may ask the controllers.
+    /// Returns the path of the operator's context.
     pub fn context(&self) -> PathBuf {
         self.shell.context()
     }
@@ -153,12 +153,12 @@ impl Cluster {
         self.runtime.block_on(self.stage.start_controller(&self.shell, id, &config))
     }
 
-    /// Stops a controller where it stands, if it runs.
+    /// Suspends a controller, if it runs.
     pub fn freeze(&self, id: ControllerId) -> Result<(), Failure> {
         self.stage.controllers().get(id).map_or(Ok(()), Daemon::freeze)
     }
 
-    /// Lets a controller go on, if it runs.
+    /// Resumes a controller, if it runs.
     pub fn thaw(&self, id: ControllerId) -> Result<(), Failure> {
         self.stage.controllers().get(id).map_or(Ok(()), Daemon::thaw)
     }
@@ -188,7 +188,7 @@ impl Cluster {
         done.unwrap_or_else(|_| Err(Failure::new(Exit::TimedOut, late)))
     }
 
-    /// Keeps the files of the run for somebody to look into, and returns where they are.
+    /// Keeps the files of the run for inspection, and returns where they are.
     pub fn keep(&mut self) -> &Path {
         self.place.keep();
         self.place.path()

@@ -1,22 +1,22 @@
-//! What the demo says while it runs.
+//! Console output of the demo.
 
 use std::io::Write;
 
 use quorumfence_node_client::{Exit, Failure, output};
 
-/// Where words for people go.
+/// Where human-readable output goes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Console {
     /// To standard output.
     People,
     /// To standard error, because standard output belongs to a program.
     Programs,
-    /// Nowhere: somebody else tells what happens.
+    /// Discarded: the caller reports progress itself.
     Nowhere,
 }
 
 impl Console {
-    /// Says one or more lines.
+    /// Prints one or more lines.
     pub(super) fn say(self, text: &str) -> Result<(), Failure> {
         match self {
             Self::People => output::write(&format!("{text}\n")),
@@ -27,7 +27,7 @@ impl Console {
         }
     }
 
-    /// Says what a command printed, set off from what the demo says.
+    /// Prints a command's output, indented.
     pub(super) fn quote(self, text: &str) -> Result<(), Failure> {
         let lines: Vec<String> = text.lines().map(|line| format!("    {line}").trim_end().to_string()).collect();
         self.say(&lines.join("\n"))

@@ -1,4 +1,4 @@
-//! Three controllers without hosts, for those who load and measure them.
+//! Three controllers without hosts, for benchmarks.
 //!
 //! They are processes on loopback with a directory of their own, and live no longer than the thread that started them.
 
@@ -22,7 +22,7 @@ use crate::run_directory::{Leftovers, Place, remove_leftovers};
 /// Three controllers that vote. Dropping it ends them and removes their files.
 #[derive(Debug)]
 pub struct Controllers {
-    // In the order in which things end.
+    // Fields are in drop order.
     seats: Loopback,
     shell: Shell,
     place: Place,
@@ -33,7 +33,7 @@ pub struct Controllers {
 pub enum Site {
     /// As an operator's are.
     Production,
-    /// They let simulated hosts in, and look for a file at every stall point.
+    /// They accept simulated hosts, and check for a file at every failpoint.
     Laboratory,
 }
 
@@ -79,17 +79,17 @@ impl Controllers {
         self.seats.addresses.keys().copied().collect()
     }
 
-    /// Kills a controller without a farewell, if it runs.
+    /// Kills a controller with SIGKILL, if it runs.
     pub fn kill(&mut self, id: ControllerId) {
         self.seats.processes.kill(id);
     }
 
-    /// Stops all controllers where they stand.
+    /// Suspends all controllers.
     pub fn freeze(&self) -> Result<(), Failure> {
         self.daemons().try_for_each(Daemon::freeze)
     }
 
-    /// Lets them go on.
+    /// Resumes them.
     pub fn thaw(&self) -> Result<(), Failure> {
         self.daemons().try_for_each(Daemon::thaw)
     }

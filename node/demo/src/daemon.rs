@@ -45,12 +45,12 @@ impl Daemon {
         self.child.id()
     }
 
-    /// Stops it where it stands.
+    /// Suspends it with SIGSTOP.
     pub(super) fn freeze(&self) -> Result<(), Failure> {
         self.signal(Signal::STOP)
     }
 
-    /// Lets it go on.
+    /// Resumes it.
     pub(super) fn thaw(&self) -> Result<(), Failure> {
         self.signal(Signal::CONT)
     }

@@ -92,7 +92,7 @@ impl Devices for LaboratoryDevices {
 pub(super) struct Embedded {
     laboratory: Laboratory,
     controllers: BTreeMap<ControllerId, Mortal>,
-    /// On the laboratory's BMCs only: the way past the command line, which enrols IPMI devices.
+    /// With laboratory BMCs only: used to enrol them directly, since the command line enrols only IPMI devices.
     replicas: BTreeMap<ControllerId, Replica<Simulated>>,
     addresses: BTreeMap<ControllerId, String>,
     hosts: BTreeMap<HostId, Simulation>,
@@ -115,7 +115,7 @@ struct Simulation {
     bmc: Option<Bmc>,
 }
 
-/// A runtime of its own: dropping it ends everything in it at once, wherever it stands.
+/// A dedicated runtime. Dropping it kills all its tasks at once.
 #[derive(Debug)]
 struct Mortal(Option<Runtime>);
 
@@ -140,7 +140,7 @@ impl Drop for Mortal {
     }
 }
 
-/// Returns what the BMCs are.
+/// Describes what is simulated.
 pub(super) fn bmc_words() -> &'static str {
     if bmc::is_installed() {
         "hosts, hypervisors, instances, power and cables (the laboratory); BMCs are ipmi_sim, one for each host"
@@ -155,7 +155,8 @@ impl Embedded {
         Self::open(directory, console, |number| format!("host{number}"), None)
     }
 
-    /// Opens another one, whose hosts have names as OpenStack's compute hosts often have, for clients of the Masakari API.
+    /// Opens another one, whose hosts have names as OpenStack's compute hosts often have, for clients of the Masakari
+    /// API.
     pub(super) fn create_cloud(directory: &Path, masakari: &str) -> Result<Self, Failure> {
         Self::open(directory, Console::Nowhere, |number| format!("compute{number:02}"), Some(masakari.into()))
     }

@@ -143,8 +143,8 @@ pub struct Rig {
 impl Rig {
     /// Builds the network, the guest image, and the hosts, powered off, with their BMCs running.
     ///
-    /// `directory` is made if need be, holds everything of this run, and should be short: UNIX sockets below it may have
-    /// 107 bytes in all.
+    /// `directory` is made if need be, holds everything of this run, and should be short: UNIX sockets below it may
+    /// have 107 bytes in all.
     pub fn create(directory: &Path, options: &Options) -> Result<Self, Error> {
         assert!((1..=HOSTS_MAX).contains(&options.hosts), "a rig has 1 to {HOSTS_MAX} hosts");
         let missing = missing();
@@ -291,7 +291,7 @@ struct Network {
 }
 
 impl Network {
-    /// Draws a run id and a subnet of 198.18.0.0/16, which is set aside for benchmarks and so used by nobody.
+    /// Draws a run id and a subnet of 198.18.0.0/16, which is reserved for benchmarks.
     fn choose() -> Result<Self, Error> {
         const TRIES_MAX: u32 = 64;
         for _ in 0..TRIES_MAX {

@@ -1,4 +1,4 @@
-//! The lessons: what goes wrong, and what to wait for. Written once for both kinds of stage.
+//! Lessons: the demo's fault scenarios, written once for both testbeds.
 
 use std::time::Duration;
 
@@ -22,17 +22,17 @@ const STILLNESS: Duration = Duration::from_secs(6);
 /// A second copy would have written by then.
 const AFTERMATH: Duration = Duration::from_secs(3);
 
-/// Between two looks at who leads after the leader's death.
+/// Poll interval for the new leader.
 const GLANCE: Duration = Duration::from_millis(5);
 
-/// Everything that a lesson is played with.
+/// Everything that a lesson needs to run.
 #[derive(Debug)]
 pub(super) struct Scene<S> {
     pub(super) stage: S,
     pub(super) remote: Remote,
     pub(super) shell: Shell,
     pub(super) console: Console,
-    /// The host that suffers.
+    /// The host that fails.
     pub(super) victim: HostId,
 }
 

@@ -2,11 +2,10 @@
 //!
 //! ```text
 //!   bootstrap ─▶ lessons ─▶ timeline ─▶ verdict          the product is asked only for the timeline
-//!       └─────────┴── Stage: real (hosts/) or embedded ──▶ who ran what when: the verdict's only source
+//!       └─────────┴── Testbed: real (hosts/) or embedded ──▶ guest runs: the verdict's only source
 //! ```
 //!
-//! [`cluster`] is the same rig with the same bootstrap for those who bring lessons of their own; [`controllers`] are its
-//! controllers alone.
+//! [`cluster`] offers the same rig and bootstrap to test harnesses; [`controllers`] starts only the controllers.
 
 #![expect(
     clippy::disallowed_methods,
@@ -56,7 +55,7 @@ use self::stage::Stage;
 use self::timeline::{Entry, Figures};
 use self::verdict::{Judgement, judge};
 
-/// One run, for programs.
+/// The JSON output of one run.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Run {
@@ -73,7 +72,7 @@ impl Printed for Run {
     const KIND: &'static str = "DemoRun";
 }
 
-/// Plays one lesson and judges it. An error also stands for a broken promise.
+/// Runs one lesson and checks the promises. A broken promise is an error.
 pub async fn run(args: Args, format: Format) -> Result<(), Failure> {
     let is_for_programs = args.json || format == Format::Json;
     let console = if is_for_programs { Console::Programs } else { Console::People };
@@ -157,7 +156,7 @@ fn banner(console: Console, args: &Args, directory: &Path, [mode, simulated]: [&
     console.say(output::facts(&facts).trim_end())
 }
 
-/// Plays the whole piece on a stage.
+/// Bootstraps the cluster, runs the lesson, and prints the results.
 async fn whole<S: Stage>(
     args: &Args,
     console: Console,
@@ -201,7 +200,7 @@ async fn whole<S: Stage>(
     }
 }
 
-/// Returns nothing where the cloud cannot be had, such as beside another demo: the lesson's cluster is held all the same.
+/// Returns `None` if the cloud cannot start, as beside another demo. The lesson's cluster keeps running.
 async fn open_cloud(args: &Args, console: Console, directory: &Path) -> Result<Option<Cloud>, Failure> {
     match Cloud::open(directory, console, args.profile).await {
         Ok(cloud) => Ok(Some(cloud)),
@@ -212,7 +211,7 @@ async fn open_cloud(args: &Args, console: Console, directory: &Path) -> Result<O
     }
 }
 
-/// Returns once somebody interrupts the demo.
+/// Waits for SIGINT or SIGTERM.
 async fn interrupted() -> std::io::Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;

@@ -25,7 +25,7 @@ pub(super) struct Processes {
 }
 
 impl Processes {
-    /// Returns no process. What later ones write lies in `directory`.
+    /// Creates an empty set whose logs go to `directory`.
     pub(super) fn of(directory: &Path) -> Self {
         Self { running: BTreeMap::new(), directory: directory.into() }
     }
@@ -63,7 +63,7 @@ impl Processes {
         Ok(())
     }
 
-    /// Kills a controller without a farewell. Returns whether it had a process.
+    /// Kills a controller. Returns whether it had a process.
     pub(super) fn kill(&mut self, id: ControllerId) -> bool {
         // Dropping the handle is SIGKILL.
         self.running.remove(&id).is_some()

@@ -43,7 +43,7 @@ const RECORDS: u32 = 1024;
 
 const LIBVIRT_GUESTS: &str = "/usr/lib/libvirt/libvirt-guests.sh";
 
-/// The rig and what runs on it. The order of the fields is the order in which things end.
+/// The rig and what runs on it. Fields are in drop order.
 #[derive(Debug)]
 pub(super) struct Real {
     controllers: Processes,
@@ -51,7 +51,7 @@ pub(super) struct Real {
     guests: Vec<(Guest, GuestSpec)>,
     plain: Vec<Guest>,
     console: Console,
-    /// Where a court listens to the controllers, if one does.
+    /// The socket for the controllers' apply observers, if a checker listens.
     pub(super) witness: Option<PathBuf>,
 }
 
@@ -324,7 +324,7 @@ impl Stage for Real {
     }
 }
 
-/// Adds the socket of a witness to a controller's configuration.
+/// Adds the apply observer's socket to a controller's configuration.
 fn name_witness(config: &Path, socket: &Path) -> std::io::Result<()> {
     let drop_ins = config.with_extension("d");
     fs::create_dir_all(&drop_ins)?;

@@ -1,4 +1,4 @@
-//! What the controllers tell of a run while it happens.
+//! The demo's cluster client: queries the controllers and follows their timelines.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,19 +21,19 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// Longest call of the demo's own.
+/// Timeout for one call.
 const CALL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Longest wait for a connection on the same machine.
 const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 
-/// Between two looks at what is waited for.
+/// Poll interval of waits.
 const POLL: Duration = Duration::from_millis(20);
 
-/// Before a controller that does not answer is asked again.
+/// Delay before reconnecting to a controller.
 const AGAIN: Duration = Duration::from_millis(200);
 
-/// The controllers, and every moment that they told.
+/// Connections to the controllers, and the timeline events received from them.
 #[derive(Debug)]
 pub(super) struct Remote {
     context: Context,
@@ -109,7 +109,7 @@ impl Remote {
         leader.ok_or_else(|| Failure::new(Exit::Failed, "the cluster has no leader, so the lesson cannot begin"))
     }
 
-    /// Returns every moment since `from`, by wall clock.
+    /// Returns all timeline events since `from`, sorted by wall clock.
     pub(super) fn moments(&self, from: WallMillis) -> Vec<(ControllerId, Moment)> {
         let told = lock(&self.told);
         let recent = told.iter().filter(|(_, moment)| moment.wall >= from);

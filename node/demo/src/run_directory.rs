@@ -43,7 +43,7 @@ impl Place {
         &self.path
     }
 
-    /// Keeps the files for somebody to look into; later runs leave them alone.
+    /// Keeps the files for inspection; later runs leave them alone.
     pub(super) fn keep(&mut self) {
         self.is_kept = true;
         if let Err(error) = fs::remove_file(self.path.join(LOCK)) {
@@ -80,7 +80,7 @@ pub(super) fn remove_leftovers(which: Leftovers) {
         if which == Leftovers::WithoutRig && path.join(RIG).exists() {
             continue;
         }
-        // Without a lock file it is somebody else's, or a run that starts at this moment.
+        // Without a lock file it is not ours to remove, or its run is just starting.
         let Ok(lock) = File::open(path.join(LOCK)) else { continue };
         if lock.try_lock().is_ok() {
             remove(&path);

@@ -1,4 +1,4 @@
-//! The operator of the demo: runs the command line as one would at a terminal, and shows it.
+//! Command runner: executes and echoes CLI commands as an operator would type them.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;

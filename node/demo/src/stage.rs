@@ -1,4 +1,4 @@
-//! The world that a lesson is played in: hosts that can be hurt, and the truth about what they ran.
+//! Testbed traits: fault injection, and the ground truth about what the hosts ran.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -31,20 +31,20 @@ pub(crate) struct BmcAccess {
     pub(crate) password: String,
 }
 
-/// Places for controllers.
+/// Starts controllers.
 pub(super) trait Seats {
     /// Returns where controller `id` may listen.
     fn controller_address(&self, id: ControllerId) -> String;
     /// Starts a controller from its configuration.
     async fn start_controller(&mut self, shell: &Shell, id: ControllerId, config: &Path) -> Result<(), Failure>;
-    /// Whether hosts are simulated, so that controllers have to be told to let them in.
+    /// Whether controllers need laboratory mode.
     fn is_laboratory(&self) -> bool;
 }
 
-/// Hosts with BMCs and guests, and places for controllers.
+/// Hosts with BMCs and guests, and a launcher for controllers.
 ///
-/// Faults take effect before a method returns. What [`Self::runs`] and [`Self::off_at`] tell MUST NOT come from the
-/// product: the verdict rests on it.
+/// Faults take effect before a method returns. The results of [`Self::runs`] and [`Self::off_at`] MUST NOT come from
+/// the product: the verdict rests on them.
 pub(super) trait Stage: Seats {
     /// Returns the hosts, in order.
     fn hosts(&self) -> Vec<HostId>;
@@ -73,10 +73,10 @@ pub(super) trait Stage: Seats {
     async fn silence_bmc(&mut self, host: &HostId) -> Result<(), Failure>;
     /// Ends a BMC's silence.
     async fn wake_bmc(&mut self, host: &HostId) -> Result<(), Failure>;
-    /// Kills a controller without a farewell.
+    /// Kills a controller without a clean shutdown.
     async fn kill_controller(&mut self, id: ControllerId) -> Result<(), Failure>;
 
-    /// Returns what the verdict rests on.
+    /// Describes the source of the verdict's evidence.
     fn witness(&self) -> &'static str;
     /// Returns the words before a guest's name when its first line is seen.
     fn first_line(&self) -> &'static str;

@@ -1,4 +1,4 @@
-//! What happened when, put together from what the controllers, the hosts' chassis and the guests tell.
+//! Timeline of a run, merged from the records of controllers, chassis and guests.
 //!
 //! Everything runs on one machine, so their wall clocks are one clock.
 
@@ -17,7 +17,7 @@ use super::stage::{Guest, Stage, wall_at};
 /// Heartbeats before the fault belong to the timeline when they are this young.
 const BEFORE: u64 = 3000;
 
-/// Who has a permit acts on it much later than this before the next one is asked for.
+/// An action up to this long before a permit's entry belongs to that permit; earlier permits are much older.
 const ACTS_WITHIN: u64 = 20;
 
 /// What an entry is about, in the order in which the parts of a recovery follow each other.
@@ -136,8 +136,8 @@ fn sort(entries: &mut [Entry]) {
     entries.sort_by_key(|entry| (entry.wall_ms, entry.step, entry.log_index));
 }
 
-/// An entry of the log is noted by whoever sees it first, which may be right after somebody acted on it. It cannot have
-/// been committed later than an entry behind it, or than what rests on it.
+/// A log entry is timestamped when first observed, which may be just after it was acted on. Moves it back, so that it
+/// precedes later entries and its own effects.
 fn causes_come_first(entries: &mut [Entry]) {
     for at in 0..entries.len() {
         let entry = &entries[at];
@@ -167,7 +167,7 @@ fn last_heartbeat(moments: &[(ControllerId, Moment)], names: &Names<'_>, fault: 
     Some(Entry { who: "controllers".into(), ..Entry::note(at, Step::LastHeartbeat, &what) })
 }
 
-/// Names for people.
+/// Display names.
 struct Names<'a> {
     victim: &'a HostId,
     guests: BTreeMap<InstanceId, &'a Guest>,
@@ -178,7 +178,7 @@ impl Names<'_> {
         self.guests.get(instance).map_or_else(|| instance.to_string(), |guest| guest.name.clone())
     }
 
-    /// Returns the entry of a moment that only one controller saw; committed entries come from the log.
+    /// Returns the entry for one controller's local event; committed entries come from the log.
     fn told(&self, id: ControllerId, moment: &Moment) -> Option<Entry> {
         if moment.host != *self.victim {
             return None;
@@ -283,7 +283,7 @@ impl Names<'_> {
         Some(Entry { who, log_index, guest, ..Entry::note(committed.wall, step, &what) })
     }
 
-    /// Returns who says what about which guest.
+    /// Returns an event's source, text and guest.
     fn words(&self, event: &Event) -> (String, String, Option<String>) {
         if let Event::VoteCast { controller, host, verdict } = event {
             return (controller.to_string(), format!("votes: {host} {verdict}"), None);

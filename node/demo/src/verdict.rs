@@ -1,4 +1,4 @@
-//! The verdict from outside the product: from the guests' own lines and the chassis' own record.
+//! Verdict: checks the promises against guest output and chassis records, independently of the product.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! A cluster of controllers, asked for commits that change nothing and for reads.
+//! Load target for our cluster: no-op commits and linearizable reads.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,16 +19,16 @@ use super::load::{Asked, Subject};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
-/// A token that nobody can have made: theirs have eight hexadecimal digits.
+/// A join token id that cannot exist: real ones have eight hexadecimal digits.
 const NOBODYS_TOKEN: &str = "bench-commit";
 
 /// What the cluster keeps of each commit besides its entry in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Traces {
-    /// Nothing: each client asks under one name, whose first answer is remembered.
+    /// Nothing: each client reuses one request id, so only its first reply is recorded.
     Few,
-    /// A row of the state. Rows of this kind are limited, so they take the place of other people's answered requests: whoever
-    /// asks again then changes the state twice. For laboratories only.
+    /// An idempotency record. These are bounded, so the load evicts other clients' records, whose retries would then be
+    /// applied twice. For test clusters only.
     EachARow,
 }
 
@@ -44,11 +44,11 @@ struct Shared {
     /// The leader first.
     members: Vec<pb::Peer>,
     traces: Traces,
-    /// Asked under a name of their own so far.
+    /// Unique request ids used so far.
     asked: AtomicU64,
 }
 
-/// A connection, and the name under which it asks.
+/// A connection and its request id.
 #[derive(Debug)]
 pub struct Line {
     client: ClusterClient<Channel>,
@@ -56,7 +56,7 @@ pub struct Line {
 }
 
 impl Commits {
-    /// Returns the cluster that answered `status`; `None` when it has no voter, or nobody leads it.
+    /// Returns the cluster that answered `status`; `None` when it has no voter or no leader.
     pub fn of(context: Context, status: &pb::StatusReply, traces: Traces) -> Option<Self> {
         let leader = status.leader.clone()?;
         let voters = status.members.iter().filter(|member| member.role() == pb::MemberRole::Voter);

@@ -1,12 +1,12 @@
-//! Simulated hosts on real controllers: what they cost, and how soon the controllers miss one.
+//! Fleet benchmark: the cost of simulated hosts to real controllers, and the delay of failure detection.
 //!
 //! ```text
-//! Fleet ──▶ admission: each host joins and is enrolled      history: what the log says of them
-//!   └─────▶ crew: a process of agents ──▶ line: one to each controller, heartbeats out and answers in
+//! Fleet ──▶ admission: each host joins and is enrolled      history: follows the cluster's events
+//!   └─────▶ worker: a process of agents ──▶ connection: one per controller, heartbeats out and acks in
 //! ```
 //!
-//! Each agent has a certificate and connections of its own, and says what a real one says. There is no hypervisor behind
-//! it and it carries no order out, so that one machine bears ten thousand.
+//! Each agent has its own certificate and connections, and sends what a real one does. It has no hypervisor and
+//! executes no orders, so that one machine can run ten thousand.
 
 mod admission;
 mod bmcs;
@@ -43,10 +43,10 @@ const SILENCE_MAX: Millis = Millis(3000);
 /// Files that a process has open besides its connections to agents.
 const OTHER_FILES: usize = 500;
 
-/// What is waited for is given up when nothing of it happened for so long.
+/// A wait fails after this long without progress.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Between two looks at what is waited for.
+/// Poll interval of waits.
 const POLL: Duration = Duration::from_millis(50);
 
 /// How many hosts and instances there are.
@@ -72,14 +72,14 @@ pub enum Fencing {
 pub struct Fences {
     /// How many fences it decided.
     pub decided: u64,
-    /// Whether the storm brake holds all others back.
+    /// Whether the storm limit has tripped, which blocks further fences.
     pub brake_is_closed: bool,
 }
 
-/// Simulated hosts that attend three controllers of their own. Dropping it ends them all.
+/// Simulated hosts connected to three controllers of their own. Dropping it stops them all.
 #[derive(Debug)]
 pub struct Fleet {
-    // In the order in which things end.
+    // Fields are in drop order.
     crews: Vec<Crew>,
     history: History,
     _bmcs: Option<Bmcs>,
@@ -90,10 +90,10 @@ pub struct Fleet {
     rightly_lost: BTreeSet<HostId>,
 }
 
-/// What one controller bore.
+/// The load on one controller.
 #[derive(Debug, Clone)]
 pub struct Borne {
-    /// Who.
+    /// The controller.
     pub controller: ControllerId,
     /// Cores that it kept busy.
     pub cores: f64,
@@ -103,39 +103,39 @@ pub struct Borne {
     pub peak_mib: u64,
     /// Heartbeats that it answered in a second.
     pub per_second: u64,
-    /// Half of the answers took no longer.
+    /// Median latency of acknowledgements.
     pub p50: Duration,
-    /// All but one in a hundred took no longer.
+    /// 99th percentile of that latency.
     pub p99: Duration,
 }
 
-/// How late the quorum called silent hosts lost, after they had not spoken to a majority for as long as it waits.
+/// Detection delay: from the end of a host's failure timeout at a majority until it was declared lost.
 ///
 /// There are no times when all of them were lost too soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Missed {
     /// How many fell silent at once.
     pub hosts: usize,
-    /// Half of them were lost no later.
+    /// Median.
     pub p50: Option<Duration>,
-    /// All but one in a hundred were lost no later.
+    /// 99th percentile.
     pub p99: Option<Duration>,
-    /// None was lost later.
+    /// Maximum.
     pub max: Option<Duration>,
 }
 
-/// Hosts that were called lost before they had been silenced for long enough.
+/// Hosts that were declared lost before they had been silenced for long enough.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct WronglyLost {
     /// How many.
     pub hosts: usize,
-    /// Of those, how many had an agent that this machine once kept from speaking for that long: no controller could know better.
+    /// How many of those had an agent that this machine starved for that long, which is no fault of the controllers.
     pub held_up: usize,
 }
 
 impl Fleet {
-    /// Starts three controllers of this `quorumfence` program, lets all hosts join and attend, and waits until they are admitted.
-    /// `bar` makes a bar for each of these steps.
+    /// Starts three controllers of `program`, joins and connects all hosts, and waits until they are admitted. `bar`
+    /// creates a progress bar for each step.
     pub async fn raise(
         program: &Path,
         size: Size,
@@ -165,7 +165,7 @@ impl Fleet {
         Ok(Self { crews, history, _bmcs: bmcs, controllers, context, speaking, rightly_lost: BTreeSet::new() })
     }
 
-    /// Returns what each controller bears in about this time.
+    /// Measures each controller's load for about this long.
     pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
         let (began, before) = (Instant::now(), self.usages()?);
         try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
@@ -204,7 +204,7 @@ impl Fleet {
         Ok(went_on.elapsed())
     }
 
-    /// Silences as many hosts at once, and returns how late the quorum missed them.
+    /// Silences this many hosts at once, and measures the detection delay.
     pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
         let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
         let lost_before = self.history.ever_lost();
@@ -215,14 +215,14 @@ impl Fleet {
         let mut late = Vec::new();
         for (host, mut spoke) in silenced.into_iter().flatten() {
             spoke.sort_unstable();
-            // It has not spoken to a majority since then.
+            // A majority has had no heartbeat since then.
             let Some(last) = spoke.get(majority - 1) else {
                 return Err(Failure::new(
                     Exit::Failed,
                     format!("{host} never spoke to a majority; the machine is too busy"),
                 ));
             };
-            // One that was lost sooner was condemned while its last heartbeat waited to be read, and counts as one that spoke.
+            // A host lost earlier was voted dead while its last heartbeat was unread, and counts as wrongly lost.
             let Some(after) = lost[&host].checked_duration_since(*last + SILENCE_MAX.into()) else { continue };
             late.push(after);
             if !lost_before.contains(&host) {
@@ -234,13 +234,13 @@ impl Fleet {
         Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
     }
 
-    /// Waits until the fences of so many hosts are decided or the storm brake closes, and returns what was decided.
+    /// Waits until this many fences are decided or the storm limit trips, and returns what was decided.
     pub async fn fences(&mut self, hosts: u32, bar: &ProgressBar) -> Result<Fences, Failure> {
         self.history.all_are_decided(hosts.into(), bar).await?;
         Ok(self.history.fences())
     }
 
-    /// Returns how many hosts were ever called lost while they spoke.
+    /// Returns how many hosts were ever declared lost while they sent heartbeats.
     pub async fn wrongly_lost(&mut self) -> Result<WronglyLost, Failure> {
         let wrong = &self.history.ever_lost() - &self.rightly_lost;
         let held_up = try_join_all(self.crews.iter_mut().map(Crew::held_up)).await?;
@@ -267,7 +267,7 @@ impl Fleet {
     }
 }
 
-/// Waits until so many hosts are counted, for as long as they become more.
+/// Waits until `count` reaches `wanted`, for as long as it makes progress.
 async fn reach(
     what: &str,
     wanted: u64,
@@ -292,7 +292,7 @@ async fn reach(
     }
 }
 
-/// Lets this process, and those that it starts, have so many files open.
+/// Raises the limit of open files for this process and its children.
 fn allow_open_files(wanted: u64) -> Result<(), Failure> {
     let limit = getrlimit(Resource::Nofile);
     if limit.current.is_none_or(|current| current >= wanted) {

@@ -1,4 +1,4 @@
-//! Clients that ask one question after the other, and how long the answers took.
+//! Closed-loop load generator, with latency percentiles.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Status;
 
-/// Answers to what was asked in this time do not count: caches are cold, and clients begin all at once.
+/// Requests in this period are not measured: caches are cold, and all clients start at once.
 const WARM_UP: Duration = Duration::from_millis(300);
 
 /// Before a client that got no answer asks the next member.
@@ -17,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Connections that are opened at once.
 const DIALS_MAX: usize = 16;
 
-/// What clients ask for.
+/// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Asked {
@@ -27,7 +27,7 @@ pub enum Asked {
     Read,
 }
 
-/// Who is asked.
+/// The system under load.
 pub trait Subject: Clone + Send + Sync + 'static {
     /// A connection to one member.
     type Line: Send + 'static;
@@ -35,16 +35,16 @@ pub trait Subject: Clone + Send + Sync + 'static {
     /// Connects to a member; 0 is the leader, and any number is good.
     fn connect(&self, member: usize) -> impl Future<Output = Result<Self::Line, Status>> + Send;
 
-    /// Asks once. MUST NOT return `Ok` before what was asked for is done.
+    /// Sends one request. MUST NOT return `Ok` before it has completed.
     fn ask(&self, line: &mut Self::Line, asked: Asked) -> impl Future<Output = Result<(), Status>> + Send;
 }
 
-/// How much is asked.
+/// Parameters of one measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Load {
-    /// For what.
+    /// The kind of request.
     pub asked: Asked,
-    /// By how many clients at once, each with a connection of its own.
+    /// Concurrent clients, each with its own connection.
     pub clients: usize,
     /// For how long.
     pub lasts: Duration,
@@ -52,18 +52,18 @@ pub struct Load {
     pub patience: Duration,
 }
 
-/// What came of it.
+/// Results of one measurement.
 #[derive(Debug, Clone)]
 pub struct Figures {
     /// Answers a second.
     pub per_second: u64,
-    /// Half of the answers took no longer.
+    /// Median latency.
     pub p50: Duration,
-    /// All but one in a hundred took no longer.
+    /// 99th percentile of latency.
     pub p99: Duration,
     /// The longest time in which no client had an answer.
     pub longest_pause: Duration,
-    /// Questions without an answer, or with one that is an error.
+    /// Requests that timed out or failed.
     pub failed: u64,
 }
 
@@ -82,7 +82,7 @@ struct Answer {
 }
 
 impl Load {
-    /// Asks `subject`. Fails when nobody got any answer.
+    /// Runs the load against `target`. Fails if no request succeeds.
     pub async fn run<S: Subject>(self, subject: &S) -> Result<Figures, Status> {
         let lines = stream::iter(0..self.clients).map(|_| subject.connect(0)).buffer_unordered(DIALS_MAX);
         let lines: Vec<S::Line> = lines.try_collect().await?;
@@ -154,7 +154,7 @@ fn figures(mut answers: Vec<Answer>, failed: u64, lasts: Duration) -> Option<Fig
     })
 }
 
-/// Returns the time that this share of all took at most; `None` when there is none. The shortest MUST stand first.
+/// Returns a percentile of `sorted`, which MUST be ascending; `None` if it is empty.
 pub(super) fn at_most(sorted: &[Duration], percent: usize) -> Option<Duration> {
     sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
 }

@@ -1,4 +1,4 @@
-//! What a process takes of the machine.
+//! CPU and memory usage of a process.
 
 use std::fs;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 /// The kernel counts time for programs in hundredths of a second, on every architecture that this is built for.
 const TICK: Duration = Duration::from_millis(10);
 
-/// What a process has taken so far.
+/// A process's resource usage so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
     /// Time on any core.
@@ -17,7 +17,7 @@ pub struct Usage {
     pub peak_mib: u64,
 }
 
-/// Returns what a process has taken; `None` when it is gone.
+/// Returns a process's usage; `None` when it is gone.
 pub fn usage(process: u32) -> Option<Usage> {
     let stat = fs::read_to_string(format!("/proc/{process}/stat")).ok()?;
     let status = fs::read_to_string(format!("/proc/{process}/status")).ok()?;

@@ -27,7 +27,7 @@ const USER: &str = "fence";
 
 const CHASSIS: &str = include_str!("chassis.sh");
 
-/// Between two looks for orders of the BMCs.
+/// Poll interval for the BMCs' power orders.
 const POLL: Duration = Duration::from_millis(5);
 
 /// Longest time that a laboratory's BMC takes for one answer.
@@ -120,7 +120,7 @@ async fn carry(laboratory: &Laboratory, host: &HostId, directory: &Path) -> std:
         }
         fs::remove_file(&order)?;
     }
-    // Written only when it changes: the BMC reads it at every question.
+    // Written only when it changes: the BMC reads it for every request.
     let power = directory.join("power");
     if !laboratory.is_on(host) && fs::read_to_string(&power)?.trim() != "0" {
         let draft = directory.join("power.written");
@@ -130,7 +130,7 @@ async fn carry(laboratory: &Laboratory, host: &HostId, directory: &Path) -> std:
     Ok(())
 }
 
-/// Returns an address that nobody has bound, and that this process has not given to a BMC which may not have bound it yet.
+/// Returns an unbound address that was not handed out before: a starting BMC may not have bound its own yet.
 fn free_address() -> std::io::Result<SocketAddr> {
     static GIVEN: Mutex<BTreeSet<SocketAddr>> = Mutex::new(BTreeSet::new());
     for _ in 0..100 {

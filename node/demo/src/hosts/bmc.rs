@@ -111,7 +111,7 @@ impl Bmc {
         wait(&format!("the start of the BMC at {}", self.address), PATIENCE, || Ok(self.listens()))
     }
 
-    /// Stops it without a word: it keeps its port and answers nothing.
+    /// Suspends it: it keeps its port and answers nothing.
     pub fn silence(&self) {
         self.signal(Signal::STOP);
     }
@@ -130,7 +130,7 @@ impl Bmc {
         }
     }
 
-    /// Tells whether somebody has its port, by the kernel's table: a probe would be a session.
+    /// Returns whether its port is bound, by the kernel's table: a probe would use up a session.
     fn listens(&self) -> bool {
         let sockets = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
         let SocketAddr::V4(address) = self.address else { return false };

@@ -1,7 +1,8 @@
-//! What the guests themselves say, with the moment at which it was seen.
+//! Guest output watcher: collects and timestamps the lines that guests write.
 //!
 //! Every guest draws a nonce at boot and writes numbered lines to its serial port, which QEMU appends to a file on the
-//! shared directory, one file per host and instance. A thread reads them every [`POLL`]; [`super::judge`] judges them.
+//! shared directory, one file per host and instance. A thread reads them every [`POLL`]; [`super::overlap`] checks
+//! them.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -163,7 +164,7 @@ struct Tail {
 }
 
 impl Files {
-    /// Reads what is new. A file that cannot be read is read at the next look.
+    /// Reads new output. An unreadable file is retried at the next poll.
     fn look(&mut self) {
         let shared = self.rig.join("shared/guests");
         for directory in list(&shared) {

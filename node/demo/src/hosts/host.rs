@@ -152,7 +152,7 @@ impl Host {
         self.set_chassis("reset", "1")
     }
 
-    /// Tells whether its chassis is on.
+    /// Returns whether its chassis is on.
     pub fn power(&self) -> Result<Power, Error> {
         let on = read(&self.directory.join("power"))? == "1";
         Ok(if on { Power::On } else { Power::Off })
@@ -199,12 +199,12 @@ impl Host {
         read(&path)?.lines().map(|line| PowerFact::of(line).ok_or_else(|| bad_record(&path, line))).collect()
     }
 
-    /// Stops its command where it stands. It must run.
+    /// Suspends its command, which must be running.
     pub fn freeze_command(&self) -> Result<(), Error> {
         self.signal("command.pid", "-STOP")
     }
 
-    /// Lets its command go on.
+    /// Resumes its command.
     pub fn thaw_command(&self) -> Result<(), Error> {
         self.signal("command.pid", "-CONT")
     }
@@ -214,12 +214,12 @@ impl Host {
         self.signal("command.pid", "-KILL")
     }
 
-    /// Stops its libvirt where it stands; the guests run on.
+    /// Suspends its libvirt; the guests keep running.
     pub fn freeze_libvirt(&self) -> Result<(), Error> {
         self.signal("run/libvirtd.pid", "-STOP")
     }
 
-    /// Lets its libvirt go on.
+    /// Resumes its libvirt.
     pub fn thaw_libvirt(&self) -> Result<(), Error> {
         self.signal("run/libvirtd.pid", "-CONT")
     }

@@ -1,4 +1,4 @@
-//! What guests boot: the machine's own cloud kernel, and an initial RAM disk with busybox and one script.
+//! Guest image: the machine's own cloud kernel, and an initial RAM disk with busybox and one script.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

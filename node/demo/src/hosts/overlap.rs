@@ -1,10 +1,10 @@
-//! Promise S1, judged from what the guests wrote: an instance never runs on two hosts at once.
+//! Checker for promise S1, from the guests' output: an instance never runs on two hosts at once.
 
 use std::time::Duration;
 
 use super::guests::GuestRun;
 
-/// A last line may be seen this much later than it was written; runs that overlap by less are not convicted.
+/// A last line may be seen this much later than it was written, so a shorter overlap is no violation.
 const SLACK: Duration = Duration::from_millis(50);
 
 /// Returns the first two runs of one instance that lived at the same time.

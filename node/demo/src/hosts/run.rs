@@ -8,7 +8,7 @@ use std::{env, fs, thread};
 
 use super::{Error, file_error};
 
-/// Between two looks at something that is waited for.
+/// Poll interval of waits.
 pub(super) const POLL: Duration = Duration::from_millis(10);
 
 /// Runs a command to its end and returns what it wrote to its standard output.

@@ -1,4 +1,4 @@
-//! How simulated hosts become members: each joins with a token, gets a certificate, and is enrolled by an operator.
+//! Admission of simulated hosts: each joins with a token, gets a certificate, and is enrolled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -96,7 +96,7 @@ pub(super) async fn join_all(
     Ok(hosts)
 }
 
-/// Lets the cluster fence. No doctor is asked, who would wait for each BMC.
+/// Arms the cluster. Skips `doctor`, which would wait for each BMC.
 pub(super) async fn arm(operator: Channel) -> Result<(), Failure> {
     ClusterClient::new(operator).arm(mutation("bench hosts")).await?;
     Ok(())

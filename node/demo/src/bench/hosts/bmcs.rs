@@ -1,7 +1,7 @@
-//! The BMCs of simulated hosts: each answers while its host is enrolled, and never again, as if it had lost its power.
+//! BMCs of simulated hosts: each answers only during its host's enrolment, as if it then lost power.
 //!
-//! Enrolment logs in, and takes no address twice. So each host has an address of its own on loopback, and one `ipmi_sim`
-//! stands behind all of them.
+//! Enrolment logs in and rejects duplicate addresses, so each host has its own loopback address, relayed to one shared
+//! `ipmi_sim`.
 
 use std::convert::Infallible;
 use std::io;
@@ -24,7 +24,7 @@ const DATAGRAM_BYTES_MAX: usize = 512;
 #[derive(Debug)]
 pub(super) struct Bmcs {
     behind: Bmc,
-    /// They stay bound: a closed port would say at once that nobody is there, and another program could take it.
+    /// They stay bound: a closed port would fail fast instead of timing out, and another program could take it.
     silent: Mutex<Vec<std::net::UdpSocket>>,
 }
 
@@ -60,7 +60,7 @@ impl Bmcs {
     }
 }
 
-/// Passes questions on to the BMC, and its answers to whoever asked last.
+/// Relays requests to the BMC, and its replies to the most recent sender.
 async fn relay(socket: &UdpSocket, bmc: SocketAddr) -> io::Result<Infallible> {
     let (mut datagram, mut caller) = ([0; DATAGRAM_BYTES_MAX], None);
     loop {

@@ -1,4 +1,4 @@
-//! One simulated agent's line to one controller.
+//! A simulated agent's connection to one controller.
 
 use std::collections::VecDeque;
 use std::convert::Infallible;
@@ -32,7 +32,7 @@ use super::SILENCE_MAX;
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
-/// Before a controller is called again.
+/// Delay before reconnecting.
 const AGAIN: Duration = Duration::from_secs(1);
 
 /// What libvirt 9.0 made of a guest with one disk and one network card: 4.3 KB, which compress as real ones do.
@@ -50,29 +50,29 @@ pub(super) struct Host {
     pub(super) id: HostId,
     boot: BootId,
     identity: Identity,
-    /// What it says to run, anew whenever a controller asks for a later list.
+    /// Its report, renewed whenever a controller asks for a later inventory.
     list: watch::Sender<Arc<AgentReport>>,
-    /// The last entry that it was told of.
+    /// The highest log index that it has received.
     told: AtomicU64,
-    /// Of its lines, by their numbers.
+    /// Indexed by connection number.
     last: Mutex<[Last; LINES]>,
     is_silent: AtomicBool,
     was_held_up: AtomicBool,
     began: Instant,
 }
 
-/// When a line last carried a heartbeat, and an answer.
+/// Times of a connection's last heartbeat and acknowledgement.
 #[derive(Debug, Default)]
 struct Last {
     spoke: Option<Instant>,
     answered: Option<Instant>,
 }
 
-/// How long one controller's answers took.
+/// Latencies of one controller's acknowledgements.
 #[derive(Debug, Default)]
 pub(super) struct Answers(Mutex<Vec<Duration>>);
 
-/// An agent's way to one controller.
+/// An agent's connection to one controller.
 #[derive(Debug)]
 pub(super) struct Line {
     pub(super) host: Arc<Host>,
@@ -107,7 +107,7 @@ impl Host {
         Self { id, boot, identity, list, told, last, is_silent, was_held_up, began: Instant::now() }
     }
 
-    /// Has it say nothing more. Its lines stay open, as those of a host without power seem to.
+    /// Stops all its messages. Its connections stay open, as after a power loss.
     pub(super) fn silence(&self) {
         self.is_silent.store(true, Ordering::SeqCst);
     }
@@ -116,7 +116,7 @@ impl Host {
         !self.is_silent.load(Ordering::SeqCst)
     }
 
-    /// Returns whether the process that plays it ever came to a heartbeat so late that the silence could condemn it.
+    /// Returns whether its worker ever sent a heartbeat late enough to justify a dead vote.
     pub(super) fn was_held_up(&self) -> bool {
         self.was_held_up.load(Ordering::SeqCst)
     }
@@ -135,7 +135,7 @@ impl Host {
         Millis(u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Lists anew what runs when a controller wants a later list than the last.
+    /// Renews the report when a controller asks for a later inventory.
     fn hear(&self, ack: &Ack) {
         let told = self.told.fetch_max(ack.applied.0, Ordering::SeqCst).max(ack.applied.0);
         if ack.list_as_of.is_none() {
@@ -152,7 +152,8 @@ impl Host {
     }
 }
 
-/// Returns a host with its guests' disks on a file server, and as many CPU models and features as a current server reports.
+/// Returns a host with its guests' disks on a file server, and as many CPU models and features as a current server
+/// reports.
 fn host_view() -> HostView {
     let mounts = Mounts::parse("40 1 0:50 / /srv rw - nfs4 nas.example:/vm rw");
     let mut details = HostDetails::default();
@@ -188,7 +189,7 @@ impl Answers {
 }
 
 impl Line {
-    /// Keeps the line for as long as its host speaks. `dials` limits how many connect at once.
+    /// Reconnects until the host is silenced. `dials` limits concurrent connection attempts.
     pub(super) async fn keep(self, dials: Arc<Semaphore>) {
         while self.host.speaks() {
             let Err(error) = self.attend(&dials).await;
@@ -204,7 +205,7 @@ impl Line {
         drop(permit);
         let mut lists = WatchStream::new(self.host.list.subscribe());
         let mut beats = interval_at(Instant::now() + self.offset, self.interval);
-        // Each keeps its moment in the interval. Otherwise all that one pause of this process held up would beat together ever after.
+        // Keeps each agent's phase, or one pause of this process would synchronise their heartbeats for good.
         beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut sequence, mut unanswered) = (1, VecDeque::from([(1, Instant::now())]));
         self.say(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
@@ -263,7 +264,7 @@ impl Line {
         }
     }
 
-    /// Notes how long an answer took. One that only asks for a list says again what was answered before.
+    /// Records an acknowledgement's latency. One that only requests an inventory repeats an earlier sequence number.
     fn answered(&self, ack: &Ack, unanswered: &mut VecDeque<(u64, Instant)>) {
         while let Some((_, sent)) = unanswered.pop_front_if(|(sequence, _)| *sequence <= ack.sequence) {
             lock(&self.answers.0).push(sent.elapsed());

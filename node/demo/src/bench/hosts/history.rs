@@ -1,4 +1,4 @@
-//! What the log says of the simulated hosts, as one controller tells it.
+//! Event follower: tracks the simulated hosts through one controller's event stream.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -15,19 +15,19 @@ use tonic::transport::Channel;
 
 use super::Fences;
 
-/// What was told so far.
+/// Summary of the events so far.
 #[derive(Debug, Default)]
 struct Told {
     /// The number of the next event.
     next: u64,
     admitted: u64,
-    /// The hosts that are lost, and when that was told.
+    /// The lost hosts, and when each event arrived.
     lost: BTreeMap<HostId, Instant>,
     ever_lost: BTreeSet<HostId>,
     fences: Fences,
 }
 
-/// Listens to the log for as long as it lives.
+/// Follows the event stream until dropped.
 #[derive(Debug)]
 pub(super) struct History {
     told: Arc<Mutex<Told>>,
@@ -73,7 +73,7 @@ impl History {
         lock(&self.told).ever_lost.clone()
     }
 
-    /// Waits until so many fences are decided, or the storm brake closes.
+    /// Waits until this many fences are decided, or the storm limit trips.
     pub(super) async fn all_are_decided(&mut self, hosts: u64, bar: &ProgressBar) -> Result<(), Failure> {
         let count = |told: &Told| if told.fences.brake_is_closed { hosts } else { told.fences.decided };
         self.reach("decided on", hosts, bar, count).await

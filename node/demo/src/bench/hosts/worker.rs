@@ -1,4 +1,4 @@
-//! A process that plays the agents of some of the simulated hosts: one process may not open the lines of all.
+//! Worker process: runs a share of the simulated agents, since one process cannot open all their connections.
 //!
 //! It is this program, and takes orders as lines of JSON until its input ends.
 
@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::PROFILE;
 use super::connection::{Answers, Host, LINES, Line};
 
-/// Hosts of one crew: their lines to three controllers fit below a limit of 16,384 open files.
+/// Hosts per worker: their connections to three controllers fit below a limit of 16,384 open files.
 pub(super) const HOSTS_MAX: usize = 5000;
 
 /// Connections that are opened at once to one controller: a TLS handshake costs more than a hundred heartbeats.
@@ -67,7 +67,7 @@ pub(super) type Took = BTreeMap<ControllerId, Vec<Duration>>;
 /// For each host, how long before the order it sent the last heartbeat to each controller.
 type Ages = BTreeMap<HostId, Vec<Duration>>;
 
-/// The process of a crew. It ends with this, or with this program.
+/// Handle to a worker process, which ends with the handle or with this program.
 #[derive(Debug)]
 pub(super) struct Crew {
     orders: ChildStdin,
@@ -76,7 +76,7 @@ pub(super) struct Crew {
 }
 
 impl Crew {
-    /// Starts a crew, whose agents call every controller.
+    /// Starts a worker whose agents connect to every controller.
     pub(super) async fn start(
         program: &Path,
         controllers: BTreeMap<ControllerId, String>,
@@ -84,7 +84,7 @@ impl Crew {
     ) -> Result<Self, Failure> {
         let mut command = Command::new(program);
         command.args(["bench", "agents"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
-        // What the agents spend on finding their pages is taken from the controllers, and their memory is not what is measured.
+        // Page faults here take CPU from the controllers, and the agents' memory is not measured.
         command.env("MIMALLOC_ALLOW_THP", "1");
         let mut process = command.spawn().map_err(failed)?;
         let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
@@ -113,14 +113,14 @@ impl Crew {
         self.order(&Order::Silence(hosts.to_vec())).await
     }
 
-    /// Returns when those of these hosts that are its own spoke last to each controller, or a little earlier.
+    /// Returns, for its own among these hosts, a lower bound of the last heartbeat's time to each controller.
     pub(super) async fn last_spoke(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
         let ordered = Instant::now();
         let ages: Ages = self.order(&Order::LastSpoke(hosts.to_vec())).await?;
         Ok(ages.into_iter().map(|(host, ages)| (host, ages.into_iter().map(|age| ordered - age).collect())).collect())
     }
 
-    /// Returns its hosts that it ever kept silent by lack of processor time, for so long that they could be condemned.
+    /// Returns its hosts that lack of CPU ever kept silent long enough to be voted dead.
     pub(super) async fn held_up(&mut self) -> Result<Vec<HostId>, Failure> {
         self.order(&Order::HeldUp).await
     }
@@ -132,9 +132,9 @@ impl Crew {
     }
 }
 
-/// Is a crew: obeys what comes on standard input.
+/// Runs as a worker, taking orders from standard input.
 pub async fn obey() -> Result<(), Failure> {
-    // This scheduler takes tasks in their order. The other one lets some of thousands wait for seconds.
+    // The current-thread scheduler is FIFO. The multi-threaded one lets some of thousands of tasks wait for seconds.
     let played =
         spawn_blocking(|| Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(play()));
     played.await.map_err(failed)?
