@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use prost::Message;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_demo::bench::load::{Asked, Subject};
+use quorumfence_node_demo::bench::load::{Asked, Target};
 use tempfile::TempDir;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -44,7 +44,7 @@ struct Range {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Nothing {}
+struct Empty {}
 
 #[derive(Clone, PartialEq, Message)]
 struct Header {
@@ -53,7 +53,7 @@ struct Header {
 }
 
 #[derive(Clone, PartialEq, Message)]
-struct Told {
+struct StatusResponse {
     #[prost(message, optional, tag = "1")]
     header: Option<Header>,
     #[prost(uint64, tag = "4")]
@@ -76,12 +76,12 @@ pub(crate) struct Etcd {
     /// For clients and for peers, by member.
     ports: Vec<[u16; 2]>,
     tls: Option<ClientTlsConfig>,
-    place: TempDir,
+    directory: TempDir,
 }
 
 /// A client of the members.
 #[derive(Debug, Clone)]
-pub(crate) struct Keys {
+pub(crate) struct EtcdClient {
     /// The leader's first.
     ports: Arc<[u16]>,
     tls: Option<ClientTlsConfig>,
@@ -92,7 +92,7 @@ impl Etcd {
     /// Starts three members with their files beside those of our controllers, and waits until they have a leader.
     pub(crate) async fn start(program: &Path, wire: Wire) -> Result<Self, Failure> {
         let unusable = |error: std::io::Error| Failure::of(Exit::Failed, &error);
-        let place = tempfile::tempdir().map_err(unusable)?;
+        let directory = tempfile::tempdir().map_err(unusable)?;
         let held: Vec<TcpListener> =
             (0..2 * MEMBERS).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>().map_err(unusable)?;
         let ports: Vec<u16> = held
@@ -102,13 +102,13 @@ impl Etcd {
             .map_err(unusable)?;
         drop(held);
         let ports = ports.chunks_exact(2).map(|pair| [pair[0], pair[1]]).collect();
-        let tls = (wire == Wire::Tls).then(|| certify(place.path())).transpose().map_err(unusable)?;
-        let mut etcd = Self { program: program.into(), members: Vec::new(), ports, tls, place };
+        let tls = (wire == Wire::Tls).then(|| certify(directory.path())).transpose().map_err(unusable)?;
+        let mut etcd = Self { program: program.into(), members: Vec::new(), ports, tls, directory };
         for member in 0..MEMBERS {
             let process = etcd.launch(member)?;
             etcd.members.push(Some(process));
         }
-        etcd.reach().await?;
+        etcd.wait_for_leader().await?;
         Ok(etcd)
     }
 
@@ -127,12 +127,12 @@ impl Etcd {
             .arg(&self.program)
             .args(["--name", &format!("m{member}"), "--log-level", "error"])
             .arg("--data-dir")
-            .arg(self.place.path().join(format!("m{member}")))
+            .arg(self.directory.path().join(format!("m{member}")))
             .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
             .args(["--listen-peer-urls", &peer, "--initial-advertise-peer-urls", &peer])
             .args(["--initial-cluster", &cluster.join(",")])
-            .args(files.iter().filter(|_| self.tls.is_some()).flat_map(|words| words.split(' ')))
-            .current_dir(self.place.path())
+            .args(files.iter().filter(|_| self.tls.is_some()).flat_map(|flags| flags.split(' ')))
+            .current_dir(self.directory.path())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -142,26 +142,27 @@ impl Etcd {
 
     /// Returns the leader, if all members agree on it.
     async fn leader(&self) -> Option<usize> {
-        let mut told = Vec::new();
+        let mut statuses = Vec::new();
         for [port, _] in &self.ports {
             let channel = dial(*port, self.tls.as_ref()).await.ok()?;
-            let status: Told = call(&channel, "/etcdserverpb.Maintenance/Status", Nothing {}).await.ok()?;
-            told.push((status.header?.member, status.leader));
+            let status: StatusResponse = call(&channel, "/etcdserverpb.Maintenance/Status", Empty {}).await.ok()?;
+            statuses.push((status.header?.member, status.leader));
         }
-        let leader = told.first()?.1;
-        let all_agree = told.iter().all(|(_, named)| *named == leader);
-        told.iter().position(|(member, _)| all_agree && *member == leader)
+        let leader = statuses.first()?.1;
+        let all_agree = statuses.iter().all(|(_, named)| *named == leader);
+        statuses.iter().position(|(member, _)| all_agree && *member == leader)
     }
 }
 
 impl Group for Etcd {
-    type Subject = Keys;
+    type Target = EtcdClient;
 
-    async fn reach(&self) -> Result<(Keys, usize), Failure> {
+    async fn wait_for_leader(&self) -> Result<(EtcdClient, usize), Failure> {
         for _ in 0..300 {
             if let Some(leader) = self.leader().await {
                 let members = (0..MEMBERS).map(|number| self.ports[(leader + number) % MEMBERS][0]);
-                let keys = Keys { ports: members.collect(), tls: self.tls.clone(), next: Arc::new(AtomicU64::new(0)) };
+                let keys =
+                    EtcdClient { ports: members.collect(), tls: self.tls.clone(), next: Arc::new(AtomicU64::new(0)) };
                 return Ok((keys, leader));
             }
             tokio::time::sleep(Duration::from_millis(100)).await;
@@ -181,7 +182,7 @@ impl Group for Etcd {
 
     async fn restart(&mut self, member: usize) -> Result<(), Failure> {
         self.members[member] = Some(self.launch(member)?);
-        self.reach().await.map(drop)
+        self.wait_for_leader().await.map(drop)
     }
 }
 
@@ -191,30 +192,30 @@ impl Drop for Etcd {
     }
 }
 
-impl Subject for Keys {
-    type Line = Channel;
+impl Target for EtcdClient {
+    type Connection = Channel;
 
     async fn connect(&self, member: usize) -> Result<Channel, Status> {
         dial(self.ports[member % MEMBERS], self.tls.as_ref()).await
     }
 
-    async fn ask(&self, line: &mut Channel, asked: Asked) -> Result<(), Status> {
+    async fn send(&self, connection: &mut Channel, asked: Asked) -> Result<(), Status> {
         let number = self.next.fetch_add(1, Ordering::Relaxed) % KEYS;
         let key = number.to_be_bytes().to_vec();
-        let Nothing {} = match asked {
-            Asked::Commit => call(line, "/etcdserverpb.KV/Put", Put { key, value: VALUE.into() }).await?,
-            Asked::Read => call(line, "/etcdserverpb.KV/Range", Range { key }).await?,
+        let Empty {} = match asked {
+            Asked::Commit => call(connection, "/etcdserverpb.KV/Put", Put { key, value: VALUE.into() }).await?,
+            Asked::Read => call(connection, "/etcdserverpb.KV/Range", Range { key }).await?,
         };
         Ok(())
     }
 }
 
 /// Writes one certificate that all parties present and trust, and returns the client's configuration.
-fn certify(place: &Path) -> std::io::Result<ClientTlsConfig> {
+fn certify(directory: &Path) -> std::io::Result<ClientTlsConfig> {
     let made = rcgen::generate_simple_self_signed(["127.0.0.1".into()]).map_err(std::io::Error::other)?;
     let (certificate, key) = (made.cert.pem(), made.signing_key.serialize_pem());
-    std::fs::write(place.join(CERTIFICATE), &certificate)?;
-    std::fs::write(place.join(KEY), &key)?;
+    std::fs::write(directory.join(CERTIFICATE), &certificate)?;
+    std::fs::write(directory.join(KEY), &key)?;
     let trusted = Certificate::from_pem(&certificate);
     Ok(ClientTlsConfig::new().ca_certificate(trusted).identity(Identity::from_pem(certificate, key)))
 }

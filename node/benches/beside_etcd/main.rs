@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_demo::bench::load::{Asked, Figures, Load, Subject};
+use quorumfence_node_demo::bench::load::{Asked, Figures, Load, Target};
 use quorumfence_node_demo::bench::process::usage;
 
 use self::etcd::{Etcd, Wire};
@@ -22,10 +22,10 @@ use self::ours::Ours;
 use self::report::{Report, Side};
 
 /// Longer than any answer of a group that has a leader.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Request timeout during failover. Short, so that a request stuck on the dead leader does not skew the result.
-const IMPATIENCE: Duration = Duration::from_millis(250);
+const FAIL_OVER_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// When the leader is killed, and how long clients go on asking.
 const KILLED_AFTER: Duration = Duration::from_secs(1);
@@ -62,10 +62,10 @@ struct Args {
 
 /// Three members that agree on what is committed.
 trait Group {
-    type Subject: Subject;
+    type Target: Target;
 
     /// Waits for a leader. Returns a client that tries it first, and its index.
-    async fn reach(&self) -> Result<(Self::Subject, usize), Failure>;
+    async fn wait_for_leader(&self) -> Result<(Self::Target, usize), Failure>;
     /// Returns the processes.
     fn processes(&self) -> Vec<u32>;
     /// Kills a member with SIGKILL.
@@ -104,43 +104,43 @@ async fn measure<A: Group, B: Group>(
             for clients in &args.clients {
                 eprintln!("round {} of {}: {asked:?}, {clients} clients", round + 1, args.rounds);
                 let lasts = Duration::from_secs(args.seconds);
-                let load = Load { asked, clients: *clients, lasts, patience: PATIENCE };
+                let load = Load { asked, clients: *clients, lasts, patience: REQUEST_TIMEOUT };
                 // The order alternates between rounds.
                 let sides = if round % 2 == 0 { [Side::Ours, Side::Theirs] } else { [Side::Theirs, Side::Ours] };
                 for side in sides {
                     let figures = match side {
-                        Side::Ours => bears(&ours, load).await?,
-                        Side::Theirs => bears(&theirs, load).await?,
+                        Side::Ours => run_load(&ours, load).await?,
+                        Side::Theirs => run_load(&theirs, load).await?,
                     };
                     report.add(side, load, figures);
                 }
             }
         }
     }
-    report.remember(Side::Ours, ours.processes().into_iter().filter_map(usage));
-    report.remember(Side::Theirs, theirs.processes().into_iter().filter_map(usage));
+    report.record_memory(Side::Ours, ours.processes().into_iter().filter_map(usage));
+    report.record_memory(Side::Theirs, theirs.processes().into_iter().filter_map(usage));
     for kill in 0..args.kills {
         eprintln!("leader {} of {} is killed", kill + 1, args.kills);
-        report.fail_over(Side::Ours, without_leader(&mut ours).await?);
-        report.fail_over(Side::Theirs, without_leader(&mut theirs).await?);
+        report.fail_over(Side::Ours, measure_fail_over(&mut ours).await?);
+        report.fail_over(Side::Theirs, measure_fail_over(&mut theirs).await?);
     }
     Ok(report)
 }
 
-async fn bears<G: Group>(group: &G, load: Load) -> Result<Figures, Failure> {
-    let (subject, _) = group.reach().await?;
-    Ok(load.run(&subject).await?)
+async fn run_load<G: Group>(group: &G, load: Load) -> Result<Figures, Failure> {
+    let (target, _) = group.wait_for_leader().await?;
+    Ok(load.run(&target).await?)
 }
 
 /// Kills the leader, and returns the longest time without a commit.
-async fn without_leader<G: Group>(group: &mut G) -> Result<Duration, Failure> {
-    let (subject, leader) = group.reach().await?;
-    let load = Load { asked: Asked::Commit, clients: FAIL_OVER_CLIENTS, lasts: FAIL_OVER, patience: IMPATIENCE };
+async fn measure_fail_over<G: Group>(group: &mut G) -> Result<Duration, Failure> {
+    let (target, leader) = group.wait_for_leader().await?;
+    let load = Load { asked: Asked::Commit, clients: FAIL_OVER_CLIENTS, lasts: FAIL_OVER, patience: FAIL_OVER_TIMEOUT };
     let killed = async {
         tokio::time::sleep(KILLED_AFTER).await;
         group.kill(leader);
     };
-    let (figures, ()) = tokio::join!(load.run(&subject), killed);
+    let (figures, ()) = tokio::join!(load.run(&target), killed);
     group.restart(leader).await?;
     Ok(figures?.longest_pause)
 }

@@ -12,7 +12,7 @@ use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::config::Profile;
 use quorumfence_proto::pb;
 
-use crate::{Group, PATIENCE};
+use crate::{Group, REQUEST_TIMEOUT};
 
 pub(crate) struct Ours(Controllers);
 
@@ -27,18 +27,18 @@ impl Ours {
 }
 
 impl Group for Ours {
-    type Subject = Commits;
+    type Target = Commits;
 
-    async fn reach(&self) -> Result<(Commits, usize), Failure> {
+    async fn wait_for_leader(&self) -> Result<(Commits, usize), Failure> {
         let path = self.0.context();
         let context = Context::load(&path).map_err(|error| Failure::of(Exit::Failed, &error))?;
-        let mut client = Client::new(context.clone(), path, PATIENCE);
+        let mut client = Client::new(context.clone(), path, REQUEST_TIMEOUT);
         let request = pb::ReadRequest { local: false };
         let status = client.read(request, |mut client, request| async move { client.status(request).await }).await?;
-        let subject = Commits::of(context, &status, Traces::EachARow);
-        let subject = subject.ok_or_else(|| Failure::new(Exit::Failed, "the controllers have no leader"))?;
-        let leader = self.0.ids().iter().position(|id| *id == subject.leader());
-        Ok((subject, leader.expect("it is one of them")))
+        let target = Commits::of(context, &status, Traces::EachARow);
+        let target = target.ok_or_else(|| Failure::new(Exit::Failed, "the controllers have no leader"))?;
+        let leader = self.0.ids().iter().position(|id| *id == target.leader());
+        Ok((target, leader.expect("it is one of them")))
     }
 
     fn processes(&self) -> Vec<u32> {

@@ -34,7 +34,7 @@ impl Report {
         self.loads.entry((load.asked, load.clients, side)).or_default().push(figures);
     }
 
-    pub(crate) fn remember(&mut self, side: Side, processes: impl Iterator<Item = Usage>) {
+    pub(crate) fn record_memory(&mut self, side: Side, processes: impl Iterator<Item = Usage>) {
         self.memory.insert(side, processes.map(|usage| usage.memory_mib).max().unwrap_or(0));
     }
 

@@ -46,7 +46,7 @@ pub enum Lesson {
 
 impl Lesson {
     /// Returns what the run is about to show.
-    pub(super) fn words(self) -> &'static str {
+    pub(super) fn description(self) -> &'static str {
         match self {
             Self::PowerCut => "power-cut: a host loses its power; its guests run elsewhere once it was read off twice",
             Self::Partition => "partition: a host lives but is cut off; it is off before anything starts elsewhere",

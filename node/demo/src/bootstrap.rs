@@ -13,33 +13,33 @@ use quorumfence_node_server::config::Profile;
 use super::console::Console;
 use super::remote::{Remote, until};
 use super::shell::Shell;
-use super::stage::{Seats, Stage};
+use super::testbed::{ControllerLauncher, Testbed};
 
 /// Controllers of the demo.
 pub(super) const CONTROLLERS: u64 = 3;
 
 /// Longest wait for one step.
-const PATIENCE: Duration = Duration::from_secs(120);
+const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
 const SEGMENT: &str = "demo";
 
 /// Builds the cluster on a testbed, and returns a client for it.
-pub(super) async fn bootstrap<S: Stage>(
-    stage: &mut S,
+pub(super) async fn bootstrap<S: Testbed>(
+    testbed: &mut S,
     shell: &Shell,
     console: Console,
     profile: Profile,
 ) -> Result<Remote, Failure> {
-    console.say("\nThe first controller founds the cluster, two more join it:")?;
-    seat_controllers(stage, shell, profile).await?;
-    console.say("\nHosts join through their agents; then each gets its segment and its BMC:")?;
+    console.print("\nThe first controller founds the cluster, two more join it:")?;
+    start_controllers(testbed, shell, profile).await?;
+    console.print("\nHosts join through their agents; then each gets its segment and its BMC:")?;
     let interval = check_interval(profile);
-    let shared = stage.shared_storage().map(|path| path.display().to_string());
+    let shared = testbed.shared_storage().map(|path| path.display().to_string());
     let mut create = vec!["segment", "create", SEGMENT, "--failure-threshold", "3", "--check-interval", interval];
     create.extend(shared.iter().flat_map(|path| ["--shared-storage", path]));
     shell.run(&create).await?;
-    join_hosts(stage, shell, console).await?;
-    stage.start_hosts(shell).await?;
+    join_hosts(testbed, shell, console).await?;
+    testbed.start_hosts(shell).await?;
     // It also writes the controllers' addresses into the operator's context.
     shell.run(&["status", "-o", "json"]).await?;
     let mut remote = Remote::open(&shell.context())?;
@@ -48,40 +48,49 @@ pub(super) async fn bootstrap<S: Stage>(
             format!("the operator's context names {} controllers instead of {CONTROLLERS}", remote.controllers());
         return Err(Failure::new(Exit::Failed, message));
     }
-    enrol_hosts(stage, shell, console, &mut remote).await?;
-    console.say("\nGuests start; the cluster learns of them from the agents:")?;
-    stage.start_guests().await?;
-    let guests = stage.guests().len();
-    until("the registration of every guest", PATIENCE, async || {
+    enrol_hosts(testbed, shell, console, &mut remote).await?;
+    console.print("\nGuests start; the cluster learns of them from the agents:")?;
+    testbed.start_guests().await?;
+    let guests = testbed.guests().len();
+    until("the registration of every guest", STEP_TIMEOUT, async || {
         Ok(usize::try_from(remote.status().await?.instances) == Ok(guests))
     })
     .await?;
     // An agent may not have reached every controller yet.
-    until("a cluster that is safe to arm", PATIENCE, async || Ok(shell.run_unseen(&["doctor"]).await.is_ok())).await?;
+    until("a cluster that is safe to arm", STEP_TIMEOUT, async || Ok(shell.run_quietly(&["doctor"]).await.is_ok()))
+        .await?;
     Ok(remote)
 }
 
 /// Makes a cluster that knows its hosts and has no segment yet, and lets the guests run.
-pub(super) async fn bootstrap_bare<S: Stage>(stage: &mut S, shell: &Shell, profile: Profile) -> Result<(), Failure> {
-    seat_controllers(stage, shell, profile).await?;
-    join_hosts(stage, shell, Console::Nowhere).await?;
-    stage.start_hosts(shell).await?;
-    hear_agents(&mut Remote::open(&shell.context())?, stage.hosts().len()).await?;
-    stage.start_guests().await
+pub(super) async fn bootstrap_bare<S: Testbed>(
+    testbed: &mut S,
+    shell: &Shell,
+    profile: Profile,
+) -> Result<(), Failure> {
+    start_controllers(testbed, shell, profile).await?;
+    join_hosts(testbed, shell, Console::Silent).await?;
+    testbed.start_hosts(shell).await?;
+    wait_for_agents(&mut Remote::open(&shell.context())?, testbed.hosts().len()).await?;
+    testbed.start_guests().await
 }
 
 /// Founds a cluster, and lets two more controllers join it and vote.
-pub(super) async fn seat_controllers<S: Seats>(seats: &mut S, shell: &Shell, profile: Profile) -> Result<(), Failure> {
-    found(seats, shell, profile).await?;
+pub(super) async fn start_controllers<S: ControllerLauncher>(
+    launcher: &mut S,
+    shell: &Shell,
+    profile: Profile,
+) -> Result<(), Failure> {
+    init_cluster(launcher, shell, profile).await?;
     for number in 2..=CONTROLLERS {
-        join(seats, shell, ControllerId(number), profile).await?;
+        join(launcher, shell, ControllerId(number), profile).await?;
     }
     Ok(())
 }
 
 /// Tests the victim's BMC, arms the cluster and shows it.
 pub(super) async fn arm(shell: &Shell, console: Console, victim: &HostId) -> Result<(), Failure> {
-    console.say("\nAll is green. The BMC is read, not switched; then the cluster may fence:")?;
+    console.print("\nAll is green. The BMC is read, not switched; then the cluster may fence:")?;
     shell.show(&["fence", "test", victim.as_str()]).await?;
     shell.run(&["arm", "--reason", "the demo begins"]).await?;
     shell.show(&["status"]).await
@@ -96,8 +105,8 @@ pub(super) fn check_interval(profile: Profile) -> &'static str {
 }
 
 /// Controllers accept simulated hosts only with `--laboratory`.
-fn laboratory<S: Seats>(seats: &S) -> &'static [&'static str] {
-    if seats.is_laboratory() { &["--laboratory"] } else { &[] }
+fn laboratory<S: ControllerLauncher>(launcher: &S) -> &'static [&'static str] {
+    if launcher.is_laboratory() { &["--laboratory"] } else { &[] }
 }
 
 fn profile_name(profile: Profile) -> &'static str {
@@ -107,82 +116,92 @@ fn profile_name(profile: Profile) -> &'static str {
     }
 }
 
-async fn found<S: Seats>(seats: &mut S, shell: &Shell, profile: Profile) -> Result<(), Failure> {
+async fn init_cluster<S: ControllerLauncher>(launcher: &mut S, shell: &Shell, profile: Profile) -> Result<(), Failure> {
     let first = ControllerId(1);
-    let address = seats.controller_address(first);
+    let address = launcher.controller_address(first);
     let directory = controller_directory(shell, first);
-    let place = directory.to_string_lossy();
+    let data_dir = directory.to_string_lossy();
     let profile = profile_name(profile);
-    let arguments = ["cluster", "init", "--name", "demo", "--data-dir", &place, "--listen", &address];
+    let arguments = ["cluster", "init", "--name", "demo", "--data-dir", &data_dir, "--listen", &address];
     let arguments = [&arguments[..], &["--advertise", &address, "--profile", profile]].concat();
-    shell.run(&[&arguments[..], laboratory(seats)].concat()).await?;
-    seats.start_controller(shell, first, &directory.join("controller.toml")).await?;
+    shell.run(&[&arguments[..], laboratory(launcher)].concat()).await?;
+    launcher.start_controller(shell, first, &directory.join("controller.toml")).await?;
     let mut remote = Remote::open(&shell.context())?;
-    until("the founding of the cluster", PATIENCE, async || Ok(remote.status().await?.cluster.is_some())).await
+    until("the founding of the cluster", STEP_TIMEOUT, async || Ok(remote.status().await?.cluster.is_some())).await
 }
 
-async fn join<S: Seats>(seats: &mut S, shell: &Shell, id: ControllerId, profile: Profile) -> Result<(), Failure> {
+async fn join<S: ControllerLauncher>(
+    launcher: &mut S,
+    shell: &Shell,
+    id: ControllerId,
+    profile: Profile,
+) -> Result<(), Failure> {
     let token = shell.run(&["token", "create", "--role", "controller"]).await?;
-    let first = seats.controller_address(ControllerId(1));
-    let address = seats.controller_address(id);
+    let first = launcher.controller_address(ControllerId(1));
+    let address = launcher.controller_address(id);
     let directory = controller_directory(shell, id);
-    let place = directory.to_string_lossy();
+    let data_dir = directory.to_string_lossy();
     let profile = profile_name(profile);
-    let arguments = ["controller", "join", "--token", token.trim(), "--controller", &first, "--data-dir", &place];
+    let arguments = ["controller", "join", "--token", token.trim(), "--controller", &first, "--data-dir", &data_dir];
     let arguments = [&arguments[..], &["--listen", &address, "--advertise", &address, "--profile", profile]].concat();
-    shell.run(&[&arguments[..], laboratory(seats)].concat()).await?;
-    seats.start_controller(shell, id, &directory.join("controller.toml")).await?;
+    shell.run(&[&arguments[..], laboratory(launcher)].concat()).await?;
+    launcher.start_controller(shell, id, &directory.join("controller.toml")).await?;
     let number = id.0.to_string();
     shell.run(&["member", "add", &number, "--promote", "--wait"]).await.map(drop)
 }
 
-async fn join_hosts<S: Stage>(stage: &S, shell: &Shell, console: Console) -> Result<(), Failure> {
-    let hosts = stage.hosts();
+async fn join_hosts<S: Testbed>(testbed: &S, shell: &Shell, console: Console) -> Result<(), Failure> {
+    let hosts = testbed.hosts();
     let uses = hosts.len().to_string();
     let token = shell.run(&["token", "create", "--role", "agent", "--uses", &uses]).await?;
-    let first = stage.controller_address(ControllerId(1));
+    let first = testbed.controller_address(ControllerId(1));
     for (number, host) in hosts.iter().enumerate() {
-        let directory = stage.agent_directory(host);
-        let place = directory.to_string_lossy();
+        let directory = testbed.agent_directory(host);
+        let data_dir = directory.to_string_lossy();
         let arguments = ["agent", "join", "--host", host.as_str(), "--token", token.trim()];
-        let arguments = [&arguments[..], &["--controller", &first, "--data-dir", &place]].concat();
+        let arguments = [&arguments[..], &["--controller", &first, "--data-dir", &data_dir]].concat();
         for_each_host(shell, number, &arguments).await?;
     }
     same_for_the_others(console, &hosts)
 }
 
-async fn enrol_hosts<S: Stage>(stage: &S, shell: &Shell, console: Console, remote: &mut Remote) -> Result<(), Failure> {
-    let hosts = stage.hosts();
-    hear_agents(remote, hosts.len()).await?;
+async fn enrol_hosts<S: Testbed>(
+    testbed: &S,
+    shell: &Shell,
+    console: Console,
+    remote: &mut Remote,
+) -> Result<(), Failure> {
+    let hosts = testbed.hosts();
+    wait_for_agents(remote, hosts.len()).await?;
     for (number, host) in hosts.iter().enumerate() {
-        let Some(bmc) = stage.bmc(host) else {
-            stage.enrol_past_the_command_line(host, &SEGMENT.parse().expect("it is a name")).await?;
+        let Some(bmc) = testbed.bmc(host) else {
+            testbed.enrol_directly(host, &SEGMENT.parse().expect("it is a name")).await?;
             continue;
         };
         let file = shell.context().with_file_name(format!("{host}.password"));
         write_private(&file, &bmc.password)?;
         let (address, file) = (bmc.address.to_string(), file.to_string_lossy());
         let mut arguments = vec!["host", "enrol", host.as_str(), "--segment", SEGMENT];
-        let ping = stage.ping(host);
+        let ping = testbed.ping(host);
         if let Some(ping) = &ping {
             arguments.extend(["--ping", ping]);
         }
         arguments.extend(["--bmc", &address, "--user", &bmc.user, "--password-file", &file]);
         for_each_host(shell, number, &arguments).await?;
     }
-    match stage.bmc(&hosts[0]) {
+    match testbed.bmc(&hosts[0]) {
         Some(_) => same_for_the_others(console, &hosts)?,
-        None => console.say("  (in the laboratory) every host is enrolled with a simulated BMC")?,
+        None => console.print("  (in the laboratory) every host is enrolled with a simulated BMC")?,
     }
-    until("the admission of every host", PATIENCE, async || {
+    until("the admission of every host", STEP_TIMEOUT, async || {
         let counts = remote.status().await?.hosts.unwrap_or_default();
         Ok(usize::try_from(counts.up) == Ok(hosts.len()))
     })
     .await
 }
 
-async fn hear_agents(remote: &mut Remote, hosts: usize) -> Result<(), Failure> {
-    until("the first report of every agent", PATIENCE, async || {
+async fn wait_for_agents(remote: &mut Remote, hosts: usize) -> Result<(), Failure> {
+    until("the first report of every agent", STEP_TIMEOUT, async || {
         let reports = remote.hosts().await?;
         let reported =
             |report: &&quorumfence_proto::pb::HostReport| report.host.as_ref().is_some_and(|host| host.agent.is_some());
@@ -195,13 +214,13 @@ async fn hear_agents(remote: &mut Remote, hosts: usize) -> Result<(), Failure> {
 async fn for_each_host(shell: &Shell, number: usize, arguments: &[&str]) -> Result<(), Failure> {
     match number {
         0 => shell.run(arguments).await.map(drop),
-        _ => shell.run_unseen(arguments).await.map(drop),
+        _ => shell.run_quietly(arguments).await.map(drop),
     }
 }
 
 fn same_for_the_others(console: Console, hosts: &[HostId]) -> Result<(), Failure> {
     let names: Vec<&str> = hosts.iter().skip(1).map(HostId::as_str).collect();
-    console.say(&format!("    and the same for {}", names.join(", ")))
+    console.print(&format!("    and the same for {}", names.join(", ")))
 }
 
 fn controller_directory(shell: &Shell, id: ControllerId) -> PathBuf {

@@ -31,15 +31,15 @@ impl Cloud {
         drop(free);
         let directory = directory.join("cloud");
         fs::create_dir(&directory).map_err(|error| Failure::of(Exit::Failed, &error))?;
-        let mut stage = Embedded::create_cloud(&directory, ADDRESS)?;
-        let shell = Shell::new(&directory, Console::Nowhere)?;
-        bootstrap::bootstrap_bare(&mut stage, &shell, profile).await?;
-        console.say(&format!(
+        let mut testbed = Embedded::create_cloud(&directory, ADDRESS)?;
+        let shell = Shell::new(&directory, Console::Silent)?;
+        bootstrap::bootstrap_bare(&mut testbed, &shell, profile).await?;
+        console.print(&format!(
             "\nClients of the Masakari API find another simulated cloud, with the hosts compute01 to compute08 and no segment yet, at\n  \
              http://{ADDRESS}/v1\nIt asks nobody for a token, and answers this machine alone. What clients make is seen with\n  \
              export QUORUMFENCE_CONTEXT={}",
             shell.context().display()
         ))?;
-        Ok(Self(stage))
+        Ok(Self(testbed))
     }
 }

@@ -21,8 +21,8 @@ use super::hosts::Rig;
 use super::real::{self, Real};
 use super::remote::Remote;
 use super::shell::Shell;
-use super::stage::{Guest, Seats, Stage};
-use crate::run_directory::Place;
+use super::testbed::{ControllerLauncher, Guest, Testbed};
+use crate::run_directory::RunDirectory;
 
 /// What to build.
 #[derive(Debug, Clone)]
@@ -43,10 +43,10 @@ pub struct Wanted<'a> {
 #[derive(Debug)]
 pub struct Cluster {
     // Fields are in drop order.
-    stage: Real,
+    testbed: Real,
     remote: Remote,
     shell: Shell,
-    place: Place,
+    run_directory: RunDirectory,
     runtime: Runtime,
 }
 
@@ -74,22 +74,22 @@ impl Cluster {
     fn build(wanted: &Wanted<'_>, is_for_chaos: bool) -> Result<Self, Failure> {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.map_err(|error| Failure::of(Exit::Failed, &error))?;
-        let mut place = Place::make()?;
-        let directory = place.path().to_path_buf();
-        let shell = Shell::of(wanted.program, &directory, Console::Nowhere);
+        let mut run_directory = RunDirectory::make()?;
+        let directory = run_directory.path().to_path_buf();
+        let shell = Shell::of(wanted.program, &directory, Console::Silent);
         let opened: Result<_, Failure> = runtime.block_on(async {
-            let mut stage = Real::build(&directory, Console::Nowhere, wanted.guests, wanted.records)?;
-            stage.witness = is_for_chaos.then(|| wanted.witness.into());
-            let remote = bootstrap::bootstrap(&mut stage, &shell, Console::Nowhere, wanted.profile).await?;
+            let mut testbed = Real::build(&directory, Console::Silent, wanted.guests, wanted.records)?;
+            testbed.observer_socket = is_for_chaos.then(|| wanted.witness.into());
+            let remote = bootstrap::bootstrap(&mut testbed, &shell, Console::Silent, wanted.profile).await?;
             if is_for_chaos {
-                shell.run_unseen(&["arm", "--reason", "the run begins"]).await?;
+                shell.run_quietly(&["arm", "--reason", "the run begins"]).await?;
             }
-            Ok((stage, remote))
+            Ok((testbed, remote))
         });
         match opened {
-            Ok((stage, remote)) => Ok(Self { stage, remote, shell, place, runtime }),
+            Ok((testbed, remote)) => Ok(Self { testbed, remote, shell, run_directory, runtime }),
             Err(failure) => {
-                place.keep();
+                run_directory.keep();
                 let kept = format!("the files of the run are kept in {}", directory.display());
                 Err(Failure { causes: failure.causes.into_iter().chain([kept]).collect(), ..failure })
             }
@@ -98,17 +98,17 @@ impl Cluster {
 
     /// Returns the hosts, their BMCs and what the guests write to their consoles.
     pub fn rig(&self) -> &Rig {
-        self.stage.rig()
+        self.testbed.rig()
     }
 
     /// Returns the guests.
     pub fn guests(&self) -> &[Guest] {
-        self.stage.guests()
+        self.testbed.guests()
     }
 
     /// Returns the file of a guest's log.
     pub fn log(&self, instance: InstanceId) -> Option<PathBuf> {
-        self.stage.log(instance)
+        self.testbed.log(instance)
     }
 
     /// Returns the path of the operator's context.
@@ -118,7 +118,7 @@ impl Cluster {
 
     /// Returns the file with what a controller's processes wrote.
     pub fn controller_log(&self, id: ControllerId) -> PathBuf {
-        self.stage.controllers().log(id)
+        self.testbed.controllers().log(id)
     }
 
     /// Returns all controllers.
@@ -128,39 +128,39 @@ impl Cluster {
 
     /// Returns those that have a process.
     pub fn running(&self) -> Vec<ControllerId> {
-        self.controllers().into_iter().filter(|id| self.stage.controllers().get(*id).is_some()).collect()
+        self.controllers().into_iter().filter(|id| self.testbed.controllers().get(*id).is_some()).collect()
     }
 
     /// Forgets the controllers that ended by themselves, and returns them.
     pub fn bury(&mut self) -> Vec<ControllerId> {
-        self.stage.controllers_mut().bury()
+        self.testbed.controllers_mut().bury()
     }
 
     /// Kills a controller, if it runs.
     pub fn kill(&mut self, id: ControllerId) -> Result<(), Failure> {
-        match self.stage.controllers().get(id) {
-            Some(_) => self.runtime.block_on(self.stage.kill_controller(id)),
+        match self.testbed.controllers().get(id) {
+            Some(_) => self.runtime.block_on(self.testbed.kill_controller(id)),
             None => Ok(()),
         }
     }
 
     /// Starts a controller from its disk, unless it runs, and waits until it listens.
     pub fn start(&mut self, id: ControllerId) -> Result<(), Failure> {
-        if self.stage.controllers().get(id).is_some() {
+        if self.testbed.controllers().get(id).is_some() {
             return Ok(());
         }
-        let config = self.place.path().join(id.to_string()).join("controller.toml");
-        self.runtime.block_on(self.stage.start_controller(&self.shell, id, &config))
+        let config = self.run_directory.path().join(id.to_string()).join("controller.toml");
+        self.runtime.block_on(self.testbed.start_controller(&self.shell, id, &config))
     }
 
     /// Suspends a controller, if it runs.
     pub fn freeze(&self, id: ControllerId) -> Result<(), Failure> {
-        self.stage.controllers().get(id).map_or(Ok(()), Daemon::freeze)
+        self.testbed.controllers().get(id).map_or(Ok(()), Daemon::freeze)
     }
 
     /// Resumes a controller, if it runs.
     pub fn thaw(&self, id: ControllerId) -> Result<(), Failure> {
-        self.stage.controllers().get(id).map_or(Ok(()), Daemon::thaw)
+        self.testbed.controllers().get(id).map_or(Ok(()), Daemon::thaw)
     }
 
     /// Returns the controller that leads, as those see it that answer within a second.
@@ -183,14 +183,14 @@ impl Cluster {
     /// Runs the command line as an operator does and returns what it printed. What takes longer than `limit` may still
     /// have happened.
     pub fn operate(&self, arguments: &[&str], limit: Duration) -> Result<String, Failure> {
-        let done = self.runtime.block_on(async { timeout(limit, self.shell.run_unseen(arguments)).await });
+        let done = self.runtime.block_on(async { timeout(limit, self.shell.run_quietly(arguments)).await });
         let late = format!("'{}' did not end within {} s", arguments.join(" "), limit.as_secs());
         done.unwrap_or_else(|_| Err(Failure::new(Exit::TimedOut, late)))
     }
 
     /// Keeps the files of the run for inspection, and returns where they are.
     pub fn keep(&mut self) -> &Path {
-        self.place.keep();
-        self.place.path()
+        self.run_directory.keep();
+        self.run_directory.path()
     }
 }

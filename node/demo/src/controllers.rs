@@ -16,16 +16,16 @@ use super::embedded::bmc;
 pub(crate) use super::embedded::bmc::Bmc;
 use super::processes::{Processes, free_addresses};
 use super::shell::Shell;
-use super::stage::Seats;
-use crate::run_directory::{Leftovers, Place, remove_leftovers};
+use super::testbed::ControllerLauncher;
+use crate::run_directory::{Leftovers, RunDirectory, remove_leftovers};
 
 /// Three controllers that vote. Dropping it ends them and removes their files.
 #[derive(Debug)]
 pub struct Controllers {
     // Fields are in drop order.
-    seats: Loopback,
+    launcher: Loopback,
     shell: Shell,
-    place: Place,
+    run_directory: RunDirectory,
 }
 
 /// How they are set up.
@@ -48,20 +48,21 @@ impl Controllers {
     /// Founds a cluster of three processes of this `quorumfence` program. Its files are kept when that fails.
     pub async fn open(program: &Path, profile: Profile, site: Site) -> Result<Self, Failure> {
         remove_leftovers(Leftovers::WithoutRig);
-        let mut place = Place::make()?;
-        let shell = Shell::of(program, place.path(), Console::Nowhere);
-        let mut seats = Loopback { site, processes: Processes::of(place.path()), addresses: free_addresses()? };
-        let seated = async {
-            bootstrap::seat_controllers(&mut seats, &shell, profile).await?;
+        let mut run_directory = RunDirectory::make()?;
+        let shell = Shell::of(program, run_directory.path(), Console::Silent);
+        let mut launcher =
+            Loopback { site, processes: Processes::of(run_directory.path()), addresses: free_addresses()? };
+        let started = async {
+            bootstrap::start_controllers(&mut launcher, &shell, profile).await?;
             // It also writes the controllers' addresses into the operator's context.
-            shell.run_unseen(&["status"]).await
+            shell.run_quietly(&["status"]).await
         };
-        if let Err(mut failure) = seated.await {
-            place.keep();
-            failure.causes.push(format!("the files of the controllers are kept in {}", place.path().display()));
+        if let Err(mut failure) = started.await {
+            run_directory.keep();
+            failure.causes.push(format!("the files of the controllers are kept in {}", run_directory.path().display()));
             return Err(failure);
         }
-        Ok(Self { seats, shell, place })
+        Ok(Self { launcher, shell, run_directory })
     }
 
     /// Returns the operator's context.
@@ -71,17 +72,17 @@ impl Controllers {
 
     /// Returns the process of a controller; `None` while it has none.
     pub fn process(&self, id: ControllerId) -> Option<u32> {
-        self.seats.processes.get(id).map(Daemon::id)
+        self.launcher.processes.get(id).map(Daemon::id)
     }
 
     /// Returns all controllers.
     pub fn ids(&self) -> Vec<ControllerId> {
-        self.seats.addresses.keys().copied().collect()
+        self.launcher.addresses.keys().copied().collect()
     }
 
     /// Kills a controller with SIGKILL, if it runs.
     pub fn kill(&mut self, id: ControllerId) {
-        self.seats.processes.kill(id);
+        self.launcher.processes.kill(id);
     }
 
     /// Suspends all controllers.
@@ -95,18 +96,18 @@ impl Controllers {
     }
 
     fn daemons(&self) -> impl Iterator<Item = &Daemon> {
-        self.seats.addresses.keys().filter_map(|id| self.seats.processes.get(*id))
+        self.launcher.addresses.keys().filter_map(|id| self.launcher.processes.get(*id))
     }
 
     /// Starts a controller from its disk, and waits until it listens.
     pub async fn start(&mut self, id: ControllerId) -> Result<(), Failure> {
-        let config = self.place.path().join(id.to_string()).join("controller.toml");
-        self.seats.start_controller(&self.shell, id, &config).await
+        let config = self.run_directory.path().join(id.to_string()).join("controller.toml");
+        self.launcher.start_controller(&self.shell, id, &config).await
     }
 
     /// Runs the command line as an operator does, and returns what it printed.
     pub async fn operate(&self, arguments: &[&str]) -> Result<String, Failure> {
-        self.shell.run_unseen(arguments).await
+        self.shell.run_quietly(arguments).await
     }
 
     /// Starts a BMC that switches nothing, with its files among theirs.
@@ -116,11 +117,11 @@ impl Controllers {
                 "no BMC can be simulated without ipmi_sim and setpriv; install the packages openipmi and util-linux";
             return Err(Failure::new(Exit::Failed, message));
         }
-        Bmc::start(&self.place.path().join("bmc"), SystemUuid(rand::random()))
+        Bmc::start(&self.run_directory.path().join("bmc"), SystemUuid(rand::random()))
     }
 }
 
-impl Seats for Loopback {
+impl ControllerLauncher for Loopback {
     fn controller_address(&self, id: ControllerId) -> String {
         self.addresses[&id].clone()
     }

@@ -38,7 +38,7 @@ use super::console::Console;
 use super::hosts::GuestRun;
 use super::processes::free_addresses;
 use super::shell::Shell;
-use super::stage::{BmcAccess, Guest, Seats, Stage, wall_at};
+use super::testbed::{BmcAccess, ControllerLauncher, Guest, Testbed, wall_at};
 
 const HOSTS: u8 = 8;
 
@@ -49,7 +49,7 @@ const PACE: Pace =
     Pace { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) };
 
 /// Longest wait for the end of a blocking call in a runtime that was killed.
-const DEATH_LIMIT: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Controllers on the laboratory's BMCs.
 #[derive(Debug)]
@@ -91,7 +91,7 @@ impl Devices for LaboratoryDevices {
 #[derive(Debug)]
 pub(super) struct Embedded {
     laboratory: Laboratory,
-    controllers: BTreeMap<ControllerId, Mortal>,
+    controllers: BTreeMap<ControllerId, KillableRuntime>,
     /// With laboratory BMCs only: used to enrol them directly, since the command line enrols only IPMI devices.
     replicas: BTreeMap<ControllerId, Replica<Simulated>>,
     addresses: BTreeMap<ControllerId, String>,
@@ -102,7 +102,7 @@ pub(super) struct Embedded {
     /// Where the first controller serves the Masakari API, if it does.
     masakari: Option<String>,
     /// Carries the BMCs' orders to the laboratory.
-    _carriers: JoinSet<()>,
+    _relays: JoinSet<()>,
 }
 
 /// One simulated host.
@@ -111,15 +111,15 @@ struct Simulation {
     machine: SystemUuid,
     boot: BootId,
     plugged: watch::Sender<bool>,
-    agent: Option<Mortal>,
+    agent: Option<KillableRuntime>,
     bmc: Option<Bmc>,
 }
 
 /// A dedicated runtime. Dropping it kills all its tasks at once.
 #[derive(Debug)]
-struct Mortal(Option<Runtime>);
+struct KillableRuntime(Option<Runtime>);
 
-impl Mortal {
+impl KillableRuntime {
     fn new(name: &str) -> Result<Self, Failure> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name(name).enable_all().build();
@@ -131,17 +131,17 @@ impl Mortal {
     }
 }
 
-impl Drop for Mortal {
+impl Drop for KillableRuntime {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             // Its files are about to be removed, so nothing of it may write any more.
-            block_in_place(|| runtime.shutdown_timeout(DEATH_LIMIT));
+            block_in_place(|| runtime.shutdown_timeout(SHUTDOWN_TIMEOUT));
         }
     }
 }
 
 /// Describes what is simulated.
-pub(super) fn bmc_words() -> &'static str {
+pub(super) fn simulated_parts() -> &'static str {
     if bmc::is_installed() {
         "hosts, hypervisors, instances, power and cables (the laboratory); BMCs are ipmi_sim, one for each host"
     } else {
@@ -158,7 +158,7 @@ impl Embedded {
     /// Opens another one, whose hosts have names as OpenStack's compute hosts often have, for clients of the Masakari
     /// API.
     pub(super) fn create_cloud(directory: &Path, masakari: &str) -> Result<Self, Failure> {
-        Self::open(directory, Console::Nowhere, |number| format!("compute{number:02}"), Some(masakari.into()))
+        Self::open(directory, Console::Silent, |number| format!("compute{number:02}"), Some(masakari.into()))
     }
 
     fn open(
@@ -189,8 +189,8 @@ impl Embedded {
                 home: host.clone(),
             }));
         }
-        let mut carriers = JoinSet::new();
-        carriers.spawn(bmc::carry_orders(laboratory.clone(), directories));
+        let mut relays = JoinSet::new();
+        relays.spawn(bmc::relay_power(laboratory.clone(), directories));
         Ok(Self {
             laboratory,
             controllers: BTreeMap::new(),
@@ -201,7 +201,7 @@ impl Embedded {
             directory: directory.into(),
             console,
             masakari,
-            _carriers: carriers,
+            _relays: relays,
         })
     }
 
@@ -238,11 +238,11 @@ impl Embedded {
             keep: Box::new(|_| true),
             laboratory: true,
         };
-        let mortal = Mortal::new(id.as_str())?;
-        let entered = mortal.runtime().enter();
+        let killable = KillableRuntime::new(id.as_str())?;
+        let entered = killable.runtime().enter();
         drop(Agent::<SimulatedHost>::start(setup));
         drop(entered);
-        host.agent = Some(mortal);
+        host.agent = Some(killable);
         Ok(())
     }
 }
@@ -253,47 +253,47 @@ async fn launch<E: Wired>(
     config: config::Controller,
     devices: impl FnOnce(quorumfence_drivers::secret::ClusterKey) -> E::Devices + Send + 'static,
 ) -> Result<Replica<E>, Failure> {
-    let (told, hears) = tokio::sync::oneshot::channel();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
     runtime.spawn(async move {
         let running = match start_with::<E>(&config, Version::NEWEST, devices).await {
             Ok(running) => running,
             Err(error) => {
-                if told.send(Err(Failure::of(Exit::Failed, &error))).is_err() {
+                if sender.send(Err(Failure::of(Exit::Failed, &error))).is_err() {
                     tracing::debug!("the demo ended before its controller started");
                 }
                 return;
             }
         };
-        if told.send(Ok(running.controller().replica().clone())).is_ok() {
+        if sender.send(Ok(running.controller().replica().clone())).is_ok() {
             std::future::pending::<()>().await;
         }
         drop(running);
     });
     let lost = |error| Failure::new(Exit::Failed, "a controller ended at its start").because(Some(&error));
-    hears.await.map_err(lost)?
+    receiver.await.map_err(lost)?
 }
 
-impl Seats for Embedded {
+impl ControllerLauncher for Embedded {
     fn controller_address(&self, id: ControllerId) -> String {
         self.addresses[&id].clone()
     }
 
     async fn start_controller(&mut self, shell: &Shell, id: ControllerId, config: &Path) -> Result<(), Failure> {
         let shown = shell.shorten(&config.to_string_lossy());
-        self.console.say(&format!("  (in this process) quorumfence controller run --config {shown}"))?;
+        self.console.print(&format!("  (in this process) quorumfence controller run --config {shown}"))?;
         let mut config = config::Controller::load(config).map_err(|error| failed(&error))?;
         if id == ControllerId(1) {
             config.masakari_listen.clone_from(&self.masakari);
         }
-        let mortal = Mortal::new(&id.to_string())?;
+        let killable = KillableRuntime::new(&id.to_string())?;
         if bmc::is_installed() {
-            launch::<Production>(mortal.runtime(), config, SealedDevices::new).await?;
+            launch::<Production>(killable.runtime(), config, SealedDevices::new).await?;
         } else {
             let laboratory = self.laboratory.clone();
-            let replica = launch::<Simulated>(mortal.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
+            let replica = launch::<Simulated>(killable.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
             self.replicas.insert(id, replica);
         }
-        self.controllers.insert(id, mortal);
+        self.controllers.insert(id, killable);
         Ok(())
     }
 
@@ -302,7 +302,7 @@ impl Seats for Embedded {
     }
 }
 
-impl Stage for Embedded {
+impl Testbed for Embedded {
     fn hosts(&self) -> Vec<HostId> {
         self.hosts.keys().cloned().collect()
     }
@@ -316,7 +316,7 @@ impl Stage for Embedded {
     }
 
     async fn start_hosts(&mut self, _shell: &Shell) -> Result<(), Failure> {
-        self.console.say(&format!("  (in this process) quorumfence agent run, {HOSTS} times"))?;
+        self.console.print(&format!("  (in this process) quorumfence agent run, {HOSTS} times"))?;
         for id in self.hosts() {
             self.laboratory.install_guard(&id);
             self.start_agent(&id)?;
@@ -328,7 +328,7 @@ impl Stage for Embedded {
         self.hosts[host].bmc.as_ref().map(|bmc| bmc.access.clone())
     }
 
-    async fn enrol_past_the_command_line(&self, host: &HostId, segment: &SegmentId) -> Result<(), Failure> {
+    async fn enrol_directly(&self, host: &HostId, segment: &SegmentId) -> Result<(), Failure> {
         let device = Device {
             driver: Driver::Laboratory,
             address: format!("{host}.laboratory:623"),
@@ -343,8 +343,8 @@ impl Stage for Embedded {
         let change = Change::HostEnrol { host: host.clone(), enrolment };
         let (id, replica) = self.replicas.first_key_value().expect("controllers run before hosts are enrolled");
         let by = Actor::Operator("admin".into());
-        let (replica, mortal) = (replica.clone(), &self.controllers[id]);
-        let proposed = mortal.runtime().spawn(async move { replica.propose(by, None, change).await }).await;
+        let (replica, killable) = (replica.clone(), &self.controllers[id]);
+        let proposed = killable.runtime().spawn(async move { replica.propose(by, None, change).await }).await;
         match proposed {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(error)) => Err(failed(&error)),
@@ -357,7 +357,7 @@ impl Stage for Embedded {
     }
 
     async fn start_guests(&mut self) -> Result<(), Failure> {
-        self.console.say(&format!("  (in the laboratory) {} instances start", self.guests.len()))?;
+        self.console.print(&format!("  (in the laboratory) {} instances start", self.guests.len()))?;
         for guest in &self.guests {
             self.laboratory.define_instance(&guest.home, domain(guest));
             self.laboratory.start_by_hand(&guest.home, domain(guest));
@@ -411,7 +411,7 @@ impl Stage for Embedded {
         Ok(())
     }
 
-    fn witness(&self) -> &'static str {
+    fn evidence_source(&self) -> &'static str {
         "the laboratory's facts about its hardware, which no controller can see"
     }
 

@@ -99,12 +99,12 @@ pub enum Error {
         source: io::Error,
     },
     /// A command failed.
-    #[error("{command} failed: {said}")]
+    #[error("{command} failed: {stderr}")]
     Failed {
         /// The command line.
         command: String,
         /// What it wrote to its standard error.
-        said: String,
+        stderr: String,
     },
     /// Something did not happen in time.
     #[error("{what} did not happen within {seconds} s")]

@@ -10,25 +10,25 @@ use super::args::Lesson;
 use super::console::Console;
 use super::remote::{Remote, until};
 use super::shell::Shell;
-use super::stage::{Stage, wall};
+use super::testbed::{Testbed, wall};
 use super::timeline::{Entry, Step};
 
 /// Longest wait for one step of a lesson.
-const PATIENCE: Duration = Duration::from_secs(240);
+const STEP_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// While no BMC answers, nothing may move for at least this long.
-const STILLNESS: Duration = Duration::from_secs(6);
+const NO_RECOVERY_WAIT: Duration = Duration::from_secs(6);
 
 /// A second copy would have written by then.
-const AFTERMATH: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 
 /// Poll interval for the new leader.
-const GLANCE: Duration = Duration::from_millis(5);
+const LEADER_POLL: Duration = Duration::from_millis(5);
 
 /// Everything that a lesson needs to run.
 #[derive(Debug)]
-pub(super) struct Scene<S> {
-    pub(super) stage: S,
+pub(super) struct Demo<S> {
+    pub(super) testbed: S,
     pub(super) remote: Remote,
     pub(super) shell: Shell,
     pub(super) console: Console,
@@ -38,7 +38,7 @@ pub(super) struct Scene<S> {
 
 /// What a lesson did, for the timeline and the verdict.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Story {
+pub(super) struct LessonRecord {
     /// When the fault began.
     pub(super) fault: WallMillis,
     /// What the demo itself did.
@@ -50,139 +50,139 @@ pub(super) struct Story {
 }
 
 /// Plays one lesson to its end.
-pub(super) async fn play<S: Stage>(scene: &mut Scene<S>, lesson: Lesson) -> Result<Story, Failure> {
-    let mut story = match lesson {
-        Lesson::PowerCut => power_cut(scene).await,
-        Lesson::Partition => partition(scene).await,
-        Lesson::BmcDead => bmc_dead(scene).await,
-        Lesson::HostReturns => shutdown(scene).await,
-        Lesson::LeaderDies => leader_dies(scene).await,
+pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Result<LessonRecord, Failure> {
+    let mut record = match lesson {
+        Lesson::PowerCut => power_cut(demo).await,
+        Lesson::Partition => partition(demo).await,
+        Lesson::BmcDead => bmc_dead(demo).await,
+        Lesson::HostReturns => shutdown(demo).await,
+        Lesson::LeaderDies => leader_dies(demo).await,
     }?;
-    recovered(scene, &story).await?;
+    recovered(demo, &record).await?;
     if lesson == Lesson::HostReturns {
-        host_returns(scene, &mut story).await?;
+        host_returns(demo, &mut record).await?;
     }
-    sleep(AFTERMATH).await;
-    story.notes.sort_by_key(|note| note.wall_ms);
-    Ok(story)
+    sleep(SETTLE_TIME).await;
+    record.notes.sort_by_key(|note| note.wall_ms);
+    Ok(record)
 }
 
-async fn power_cut<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
-    let mut story = begin(scene, &format!("the power of {} is cut, as a whole", scene.victim))?;
-    scene.stage.cut_power(&scene.victim).await?;
-    story.note(format!("everything on {} is dead", scene.victim));
-    Ok(story)
+async fn power_cut<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let mut record = begin(demo, &format!("the power of {} is cut, as a whole", demo.victim))?;
+    demo.testbed.cut_power(&demo.victim).await?;
+    record.note(format!("everything on {} is dead", demo.victim));
+    Ok(record)
 }
 
-async fn shutdown<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
-    until("the start guard's table", PATIENCE, async || Ok(scene.stage.is_guarded(&scene.victim))).await?;
-    scene
-        .console
-        .say(&format!("\n{} shuts down: its agent stops, and libvirt-guests saves its guests.", scene.victim))?;
-    scene.stage.save_guests(&scene.victim).await?;
-    power_cut(scene).await
+async fn shutdown<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    until("the start guard's table", STEP_TIMEOUT, async || Ok(demo.testbed.is_guarded(&demo.victim))).await?;
+    demo.console
+        .print(&format!("\n{} shuts down: its agent stops, and libvirt-guests saves its guests.", demo.victim))?;
+    demo.testbed.save_guests(&demo.victim).await?;
+    power_cut(demo).await
 }
 
-async fn host_returns<S: Stage>(scene: &mut Scene<S>, story: &mut Story) -> Result<(), Failure> {
-    let victim = scene.victim.clone();
-    scene
-        .console
-        .say(&format!("\n{victim} boots, and libvirt-guests tries to resume the guests that now run elsewhere:"))?;
-    let refusals = scene.stage.boot_and_resume(&victim).await?;
-    refusals.iter().try_for_each(|refusal| scene.console.say(&format!("  {refusal}")))?;
-    story.note(format!("the start guard on {victim} refused {} start(s)", refusals.len()));
-    scene.console.say(&format!("  ... waiting until {victim} is admitted"))?;
+async fn host_returns<S: Testbed>(demo: &mut Demo<S>, record: &mut LessonRecord) -> Result<(), Failure> {
+    let victim = demo.victim.clone();
+    demo.console
+        .print(&format!("\n{victim} boots, and libvirt-guests tries to resume the guests that now run elsewhere:"))?;
+    let refusals = demo.testbed.boot_and_resume(&victim).await?;
+    refusals.iter().try_for_each(|refusal| demo.console.print(&format!("  {refusal}")))?;
+    record.note(format!("the start guard on {victim} refused {} start(s)", refusals.len()));
+    demo.console.print(&format!("  ... waiting until {victim} is admitted"))?;
     let is_admitted = |event: &Event| matches!(event, Event::HostAdmitted { host, .. } if *host == victim);
-    wait_for_event(scene, story, "the host's admission", is_admitted).await?;
-    scene.shell.show(&["instance", "list"]).await
+    wait_for_event(demo, record, "the host's admission", is_admitted).await?;
+    demo.shell.show(&["instance", "list"]).await
 }
 
-async fn partition<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
-    let story =
-        begin(scene, &format!("the network cable of {} is pulled; the host and its guests live on", scene.victim))?;
-    scene.stage.isolate(&scene.victim).await?;
-    Ok(story)
+async fn partition<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let record =
+        begin(demo, &format!("the network cable of {} is pulled; the host and its guests live on", demo.victim))?;
+    demo.testbed.isolate(&demo.victim).await?;
+    Ok(record)
 }
 
-async fn bmc_dead<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
-    let victim = scene.victim.clone();
-    let mut story = begin(scene, &format!("the power of {victim} and of its BMC is cut"))?;
-    scene.stage.kill_bmc(&victim).await?;
-    scene.stage.cut_power(&victim).await?;
-    story.note(format!("{victim} and its BMC are dead"));
+async fn bmc_dead<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let victim = demo.victim.clone();
+    let mut record = begin(demo, &format!("the power of {victim} and of its BMC is cut"))?;
+    demo.testbed.kill_bmc(&victim).await?;
+    demo.testbed.cut_power(&victim).await?;
+    record.note(format!("{victim} and its BMC are dead"));
     wait_for_event(
-        scene,
-        &story,
+        demo,
+        &record,
         "a fence attempt that fails",
         |event| matches!(event, Event::FenceAttemptFailed { host, .. } if *host == victim),
     )
     .await?;
-    scene.console.say(&format!(
+    demo.console.print(&format!(
         "\nNo level can prove {victim} off, so nothing moves. The demo waits {} s; then an operator asks why:",
-        STILLNESS.as_secs()
+        NO_RECOVERY_WAIT.as_secs()
     ))?;
-    sleep(STILLNESS).await;
-    scene.shell.show(&["status"]).await?;
-    scene.shell.show(&["explain", "host", victim.as_str()]).await?;
-    scene.console.say(&format!("\nThe operator went to the rack, saw that {victim} has no power, and says so:"))?;
-    story.released = Some(wall());
-    story.note(format!("an operator confirms that {victim} is dead"));
+    sleep(NO_RECOVERY_WAIT).await;
+    demo.shell.show(&["status"]).await?;
+    demo.shell.show(&["explain", "host", victim.as_str()]).await?;
+    demo.console.print(&format!("\nThe operator went to the rack, saw that {victim} has no power, and says so:"))?;
+    record.released = Some(wall());
+    record.note(format!("an operator confirms that {victim} is dead"));
     let reason = "seen in the rack without power";
-    scene.shell.show(&["host", "confirm-dead", victim.as_str(), "--yes", "--reason", reason]).await?;
-    Ok(story)
+    demo.shell.show(&["host", "confirm-dead", victim.as_str(), "--yes", "--reason", reason]).await?;
+    Ok(record)
 }
 
-async fn leader_dies<S: Stage>(scene: &mut Scene<S>) -> Result<Story, Failure> {
-    let victim = scene.victim.clone();
+async fn leader_dies<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let victim = demo.victim.clone();
     // A silent BMC holds the moment between the decision and the power-off open.
-    scene.stage.silence_bmc(&victim).await?;
-    let mut story = begin(scene, &format!("the network cable of {victim} is pulled, and its BMC is slow to answer"))?;
-    let leader = scene.remote.leader().await?;
-    scene.stage.isolate(&victim).await?;
+    demo.testbed.silence_bmc(&victim).await?;
+    let mut record = begin(demo, &format!("the network cable of {victim} is pulled, and its BMC is slow to answer"))?;
+    let leader = demo.remote.leader().await?;
+    demo.testbed.isolate(&victim).await?;
     wait_for_event(
-        scene,
-        &story,
+        demo,
+        &record,
         "the decision",
         |event| matches!(event, Event::FenceDecided { host, .. } if *host == victim),
     )
     .await?;
     let killed = format!("{leader} is killed: it led, and the decision is committed");
-    story.notes.push(Entry::note(wall(), Step::LeaderKilled, &killed));
-    scene.stage.kill_controller(leader).await?;
-    story.next_commit_ms = Some(next_commit(scene, leader).await?);
-    scene.stage.wake_bmc(&victim).await?;
-    story.note(format!("the BMC of {victim} answers again"));
-    Ok(story)
+    record.notes.push(Entry::note(wall(), Step::LeaderKilled, &killed));
+    demo.testbed.kill_controller(leader).await?;
+    record.next_commit_ms = Some(next_commit(demo, leader).await?);
+    demo.testbed.wake_bmc(&victim).await?;
+    record.note(format!("the BMC of {victim} answers again"));
+    Ok(record)
 }
 
-fn begin<S: Stage>(scene: &Scene<S>, what: &str) -> Result<Story, Failure> {
+fn begin<S: Testbed>(demo: &Demo<S>, what: &str) -> Result<LessonRecord, Failure> {
     let fault = wall();
-    scene.console.say(&format!("\nFault: {what}."))?;
-    Ok(Story { fault, notes: vec![Entry::note(fault, Step::Fault, what)], ..Story::default() })
+    demo.console.print(&format!("\nFault: {what}."))?;
+    Ok(LessonRecord { fault, notes: vec![Entry::note(fault, Step::Fault, what)], ..LessonRecord::default() })
 }
 
-impl Story {
+impl LessonRecord {
     fn note(&mut self, what: String) {
         self.notes.push(Entry::note(wall(), Step::Demo, &what));
     }
 }
 
-async fn wait_for_event<S: Stage>(
-    scene: &Scene<S>,
-    story: &Story,
+async fn wait_for_event<S: Testbed>(
+    demo: &Demo<S>,
+    record: &LessonRecord,
     what: &str,
-    is_it: impl Fn(&Event) -> bool,
+    predicate: impl Fn(&Event) -> bool,
 ) -> Result<(), Failure> {
-    until(what, PATIENCE, async || Ok(scene.remote.committed(story.fault).iter().any(|entry| is_it(&entry.event))))
-        .await
+    until(what, STEP_TIMEOUT, async || {
+        Ok(demo.remote.committed(record.fault).iter().any(|entry| predicate(&entry.event)))
+    })
+    .await
 }
 
 /// Returns the milliseconds until the others have a leader whose entries are committed.
-async fn next_commit<S: Stage>(scene: &mut Scene<S>, dead: ControllerId) -> Result<u64, Failure> {
+async fn next_commit<S: Testbed>(demo: &mut Demo<S>, dead: ControllerId) -> Result<u64, Failure> {
     let death = wall();
     let mut before: Option<(u64, u64)> = None;
     loop {
-        let states = scene.remote.own_states().await;
+        let states = demo.remote.own_states().await;
         let newest =
             states.iter().filter(|state| state.controller != dead.0).map(|state| (state.term, state.applied)).max();
         let led = |term: u64| {
@@ -197,27 +197,27 @@ async fn next_commit<S: Stage>(scene: &mut Scene<S>, dead: ControllerId) -> Resu
             (Some((_, applied)), Some(newest)) if newest.1 > applied && led(newest.0) => return Ok(since),
             (Some(_), _) => {}
         }
-        if since > u64::try_from(PATIENCE.as_millis()).expect("some minutes") {
+        if since > u64::try_from(STEP_TIMEOUT.as_millis()).expect("some minutes") {
             return Err(Failure::new(Exit::TimedOut, "the two controllers that are left did not elect a leader"));
         }
-        sleep(GLANCE).await;
+        sleep(LEADER_POLL).await;
     }
 }
 
 /// Waits until every guest of the victim writes again elsewhere and the log says that the recovery is finished.
-async fn recovered<S: Stage>(scene: &Scene<S>, story: &Story) -> Result<(), Failure> {
-    let victim = &scene.victim;
-    scene.console.say("  ... waiting until every guest of the host writes again elsewhere")?;
+async fn recovered<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<(), Failure> {
+    let victim = &demo.victim;
+    demo.console.print("  ... waiting until every guest of the host writes again elsewhere")?;
     let what = format!("the recovery of every guest of {victim}");
-    until(&what, PATIENCE, async || {
-        let runs = scene.stage.runs();
-        let is_back = |guest: &super::stage::Guest| {
+    until(&what, STEP_TIMEOUT, async || {
+        let runs = demo.testbed.runs();
+        let is_back = |guest: &super::testbed::Guest| {
             let runs = runs.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
             runs.iter().any(|run| run.host != *victim)
         };
-        let mut lost = scene.stage.guests().iter().filter(|guest| guest.home == *victim);
+        let mut lost = demo.testbed.guests().iter().filter(|guest| guest.home == *victim);
         let finished = |event: &Event| matches!(event, Event::RecoveryFinished { host, .. } if host == victim);
-        Ok(lost.all(is_back) && scene.remote.committed(story.fault).iter().any(|entry| finished(&entry.event)))
+        Ok(lost.all(is_back) && demo.remote.committed(record.fault).iter().any(|entry| finished(&entry.event)))
     })
     .await
 }

@@ -29,7 +29,7 @@ mod real;
 mod remote;
 mod run_directory;
 mod shell;
-mod stage;
+mod testbed;
 mod timeline;
 mod verdict;
 
@@ -46,12 +46,12 @@ pub use self::args::{Args, Lesson};
 use self::cloud::Cloud;
 use self::console::Console;
 use self::embedded::Embedded;
-use self::lessons::{Scene, play};
+use self::lessons::{Demo, play};
 use self::real::Real;
-use self::run_directory::Place;
+use self::run_directory::RunDirectory;
 use self::shell::Shell;
-pub use self::stage::Guest;
-use self::stage::Stage;
+pub use self::testbed::Guest;
+use self::testbed::Testbed;
 use self::timeline::{Entry, Figures};
 use self::verdict::{Judgement, judge};
 
@@ -74,22 +74,22 @@ impl Printed for Run {
 
 /// Runs one lesson and checks the promises. A broken promise is an error.
 pub async fn run(args: Args, format: Format) -> Result<(), Failure> {
-    let is_for_programs = args.json || format == Format::Json;
-    let console = if is_for_programs { Console::Programs } else { Console::People };
+    let is_json = args.json || format == Format::Json;
+    let console = if is_json { Console::Stderr } else { Console::Stdout };
     let mode = mode(&args, console)?;
-    let mut place = Place::make()?;
-    let log = File::create(place.path().join("demo.log")).map_err(|error| Failure::of(Exit::Failed, &error))?;
+    let mut run_directory = RunDirectory::make()?;
+    let log = File::create(run_directory.path().join("demo.log")).map_err(|error| Failure::of(Exit::Failed, &error))?;
     telemetry::start_in(log);
     let played = tokio::select! {
-        played = stage_and_play(mode, &args, console, place.path()) => played,
+        played = build_and_run(mode, &args, console, run_directory.path()) => played,
         interrupted = interrupted() => match interrupted {
-            Ok(()) => console.say("\nInterrupted: everything of this run is being removed."),
+            Ok(()) => console.print("\nInterrupted: everything of this run is being removed."),
             Err(error) => Err(Failure::of(Exit::Failed, &error)),
         },
     };
     if played.is_err() {
-        place.keep();
-        console.say(&format!("\nThe files of this run are kept in {}.", place.path().display()))?;
+        run_directory.keep();
+        console.print(&format!("\nThe files of this run are kept in {}.", run_directory.path().display()))?;
     }
     played
 }
@@ -108,7 +108,7 @@ fn mode(args: &Args, console: Console) -> Result<Mode, Failure> {
         return Ok(Mode::Embedded);
     }
     if !rustix::process::geteuid().is_root() {
-        console.say("Real hosts need root, so the hosts are simulated in this process (--embedded).\n")?;
+        console.print("Real hosts need root, so the hosts are simulated in this process (--embedded).\n")?;
         return Ok(Mode::Embedded);
     }
     let missing = real::missing();
@@ -121,22 +121,27 @@ fn mode(args: &Args, console: Console) -> Result<Mode, Failure> {
     Err(failure)
 }
 
-async fn stage_and_play(mode: Mode, args: &Args, console: Console, directory: &Path) -> Result<(), Failure> {
+async fn build_and_run(mode: Mode, args: &Args, console: Console, directory: &Path) -> Result<(), Failure> {
     match mode {
         Mode::Real => {
-            let words =
+            let description =
                 "real: hosts are namespaces with libvirtd, QEMU guests and an agent; power-off really kills them";
-            banner(console, args, directory, [words, "the BMCs (ipmi_sim), the power and the cables of the hosts"])?;
-            let stage = Real::create(directory, console)?;
-            whole(args, console, directory, stage, mode).await
+            banner(
+                console,
+                args,
+                directory,
+                [description, "the BMCs (ipmi_sim), the power and the cables of the hosts"],
+            )?;
+            let testbed = Real::create(directory, console)?;
+            run_on(args, console, directory, testbed, mode).await
         }
         Mode::Embedded => {
-            let words =
+            let description =
                 "embedded: one process; three controllers over TLS on loopback with RocksDB, 8 hosts, 40 instances";
-            banner(console, args, directory, [words, embedded::bmc_words()])?;
+            banner(console, args, directory, [description, embedded::simulated_parts()])?;
             run_directory::remove_leftovers(run_directory::Leftovers::WithoutRig);
-            let stage = Embedded::create(directory, console)?;
-            whole(args, console, directory, stage, mode).await
+            let testbed = Embedded::create(directory, console)?;
+            run_on(args, console, directory, testbed, mode).await
         }
     }
 }
@@ -149,44 +154,44 @@ fn banner(console: Console, args: &Args, directory: &Path, [mode, simulated]: [&
             "profile",
             format!("{:?}, checks every {}", args.profile, bootstrap::check_interval(args.profile)).to_lowercase(),
         ),
-        ("lesson", args.lesson.words().to_string()),
+        ("lesson", args.lesson.description().to_string()),
         ("$DIR", directory.display().to_string()),
     ];
-    console.say(&format!("quorumfence {} demo\n", env!("CARGO_PKG_VERSION")))?;
-    console.say(output::facts(&facts).trim_end())
+    console.print(&format!("quorumfence {} demo\n", env!("CARGO_PKG_VERSION")))?;
+    console.print(output::facts(&facts).trim_end())
 }
 
 /// Bootstraps the cluster, runs the lesson, and prints the results.
-async fn whole<S: Stage>(
+async fn run_on<S: Testbed>(
     args: &Args,
     console: Console,
     directory: &Path,
-    mut stage: S,
+    mut testbed: S,
     mode: Mode,
 ) -> Result<(), Failure> {
     let shell = Shell::new(directory, console)?;
-    let remote = bootstrap::bootstrap(&mut stage, &shell, console, args.profile).await?;
+    let remote = bootstrap::bootstrap(&mut testbed, &shell, console, args.profile).await?;
     let victim: HostId = "host2".parse().expect("it is a name");
     bootstrap::arm(&shell, console, &victim).await?;
-    let mut scene = Scene { stage, remote, shell, console, victim };
-    let story = play(&mut scene, args.lesson).await?;
-    let timeline = timeline::of(&scene, &story)?;
-    let figures = Figures::of(&scene, &story, &timeline);
-    let verdict = judge(&scene, &story)?;
+    let mut demo = Demo { testbed, remote, shell, console, victim };
+    let record = play(&mut demo, args.lesson).await?;
+    let timeline = timeline::of(&demo, &record)?;
+    let figures = Figures::of(&demo, &record, &timeline);
+    let verdict = judge(&demo, &record)?;
     let held = verdict.held();
-    console.say(&format!("\nTimeline, in seconds since the fault:\n{}", timeline::lines(&timeline)))?;
-    console.say(&format!("\nFigures:\n{}", figures.lines().join("\n")))?;
-    console.say(&format!("\nVerdict, from {}:\n{}", scene.stage.witness(), verdict.text().trim_end()))?;
-    console.say(if held { "\nAll promises held." } else { "\nA PROMISE WAS BROKEN." })?;
-    if console == Console::Programs {
+    console.print(&format!("\nTimeline, in seconds since the fault:\n{}", timeline::lines(&timeline)))?;
+    console.print(&format!("\nFigures:\n{}", figures.lines().join("\n")))?;
+    console.print(&format!("\nVerdict, from {}:\n{}", demo.testbed.evidence_source(), verdict.text().trim_end()))?;
+    console.print(if held { "\nAll promises held." } else { "\nA PROMISE WAS BROKEN." })?;
+    if console == Console::Stderr {
         let run = Run { lesson: args.lesson, mode, profile: args.profile, held, timeline, figures, verdict };
         output::print(Format::Json, &[run], |_| String::new())?;
     }
     if args.hold {
-        console.say(&format!(
+        console.print(&format!(
             "\nThe cluster keeps running. In another terminal:\n  export QUORUMFENCE_CONTEXT={}\n  quorumfence status\n\
              Ctrl-C ends it.",
-            scene.shell.context().display()
+            demo.shell.context().display()
         ))?;
         let _cloud = match mode {
             Mode::Embedded => open_cloud(args, console, directory).await?,
@@ -205,7 +210,7 @@ async fn open_cloud(args: &Args, console: Console, directory: &Path) -> Result<O
     match Cloud::open(directory, console, args.profile).await {
         Ok(cloud) => Ok(Some(cloud)),
         Err(failure) => {
-            console.say(&format!("\nClients of the Masakari API are not answered.\n{failure}"))?;
+            console.print(&format!("\nClients of the Masakari API are not answered.\n{failure}"))?;
             Ok(None)
         }
     }

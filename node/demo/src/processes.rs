@@ -15,7 +15,7 @@ use super::remote::until;
 use super::shell::Shell;
 
 /// Longest start of a controller: it may share a few cores with guests that QEMU emulates.
-const START_PATIENCE: Duration = Duration::from_secs(120);
+const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The controllers that have a process, and the directory with what they wrote.
 #[derive(Debug)]
@@ -51,10 +51,10 @@ impl Processes {
         let (config, log) = (config.to_string_lossy(), self.log(id));
         let arguments = ["controller", "run", "--config", &config, "--log", "json"];
         let mut daemon = Daemon::start(shell.program(), &arguments, &log)?;
-        until(&format!("the start of {id} (see {})", log.display()), START_PATIENCE, async || {
+        until(&format!("the start of {id} (see {})", log.display()), START_TIMEOUT, async || {
             if daemon.has_ended() {
-                let said = fs::read_to_string(&log).unwrap_or_default();
-                return Err(Failure::new(Exit::Failed, format!("{id} ended at its start: {said}")));
+                let output = fs::read_to_string(&log).unwrap_or_default();
+                return Err(Failure::new(Exit::Failed, format!("{id} ended at its start: {output}")));
             }
             Ok(tokio::net::TcpStream::connect(address).await.is_ok())
         })

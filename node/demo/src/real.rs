@@ -18,7 +18,7 @@ use super::hosts::{self, GuestRun, GuestSpec, Host, Options, Rig};
 use super::processes::Processes;
 use super::remote::until;
 use super::shell::Shell;
-use super::stage::{BmcAccess, Guest, Seats, Stage};
+use super::testbed::{BmcAccess, ControllerLauncher, Guest, Testbed};
 use crate::run_directory;
 use crate::run_directory::Leftovers;
 
@@ -36,7 +36,7 @@ const GUESTS: [(&str, u8, u16); 4] = [("app1", 1, 500), ("db2", 2, 900), ("web2"
 const LINES_MIN: usize = 5;
 
 /// Longest boot of all guests: QEMU emulates, and they share a few cores.
-const GUEST_PATIENCE: Duration = Duration::from_secs(120);
+const GUEST_BOOT_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Records on the disk of a guest of the demo: it writes five a second, and stops when the disk is full.
 const RECORDS: u32 = 1024;
@@ -52,7 +52,7 @@ pub(super) struct Real {
     plain: Vec<Guest>,
     console: Console,
     /// The socket for the controllers' apply observers, if a checker listens.
-    pub(super) witness: Option<PathBuf>,
+    pub(super) observer_socket: Option<PathBuf>,
 }
 
 /// Returns what this machine lacks for real mode, one sentence each.
@@ -98,7 +98,7 @@ impl Real {
         let made = guests.iter().try_for_each(|(_, spec)| rig.add_log(spec, records).map(drop));
         made.map_err(|error| failed(&error))?;
         let plain = guests.iter().map(|(guest, _)| guest.clone()).collect();
-        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, console, witness: None })
+        Ok(Self { controllers: Processes::of(directory), rig, guests, plain, console, observer_socket: None })
     }
 
     /// Returns the hosts, their BMCs and what the guests write.
@@ -131,7 +131,7 @@ impl Real {
         let file = host.directory().join(format!("{}.xml", guest.name));
         let definition = self.rig.guest_definition_with_log(spec);
         fs::write(&file, definition).map_err(|error| failed(&error))?;
-        self.console.say(&format!("  {}$ virsh define {1}.xml && virsh start {1}", guest.home, guest.name))?;
+        self.console.print(&format!("  {}$ virsh define {1}.xml && virsh start {1}", guest.home, guest.name))?;
         let mut virsh = host.inside("virsh").map_err(|error| failed(&error))?;
         let output = virsh
             .arg("--quiet")
@@ -141,8 +141,11 @@ impl Real {
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_string();
-        Err(Failure::new(Exit::Failed, format!("libvirt on {} did not start guest {}: {said}", guest.home, guest.name)))
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_string();
+        Err(Failure::new(
+            Exit::Failed,
+            format!("libvirt on {} did not start guest {}: {stderr}", guest.home, guest.name),
+        ))
     }
 
     fn start_host(&self, host: &Host, shell: &Shell) -> Result<(), Failure> {
@@ -155,7 +158,7 @@ impl Real {
         let program = shell.program().display();
         let script = format!("exec '{program}' agent run --config '{}'\n", config.display());
         host.set_command(&script).and_then(|()| host.power_on()).map_err(|error| failed(&error))?;
-        self.console.say(&format!(
+        self.console.print(&format!(
             "  {}$ quorumfence agent run --config {} &",
             host.id(),
             shell.shorten(&config.to_string_lossy())
@@ -164,34 +167,34 @@ impl Real {
 
     /// Runs Debian's libvirt-guests script on a host, and returns its errors.
     fn libvirt_guests(&self, host: &HostId, verb: &str) -> Result<String, Failure> {
-        self.console.say(&format!("  {host}$ {LIBVIRT_GUESTS} {verb}"))?;
+        self.console.print(&format!("  {host}$ {LIBVIRT_GUESTS} {verb}"))?;
         let mut script = self.host(host).inside(LIBVIRT_GUESTS).map_err(|error| failed(&error))?;
         let output = script.arg(verb).output().map_err(|error| failed(&error))?;
         Ok(String::from_utf8_lossy(&output.stderr).into())
     }
 }
 
-impl Seats for Real {
+impl ControllerLauncher for Real {
     fn controller_address(&self, id: ControllerId) -> String {
         format!("{}:{}", self.rig.bridge_address(), PORT_BASE + id.0)
     }
 
     async fn start_controller(&mut self, shell: &Shell, id: ControllerId, config: &Path) -> Result<(), Failure> {
         let shown = shell.shorten(&config.to_string_lossy());
-        self.console.say(&format!("  $ quorumfence controller run --config {shown} &"))?;
-        if let Some(socket) = &self.witness {
-            name_witness(config, socket).map_err(|error| failed(&error))?;
+        self.console.print(&format!("  $ quorumfence controller run --config {shown} &"))?;
+        if let Some(socket) = &self.observer_socket {
+            configure_observer(config, socket).map_err(|error| failed(&error))?;
         }
         let address = self.controller_address(id);
         self.controllers.start(shell, id, &address, config).await
     }
 
     fn is_laboratory(&self) -> bool {
-        self.witness.is_some()
+        self.observer_socket.is_some()
     }
 }
 
-impl Stage for Real {
+impl Testbed for Real {
     fn hosts(&self) -> Vec<HostId> {
         self.rig.hosts().iter().map(|host| host.id().clone()).collect()
     }
@@ -208,8 +211,8 @@ impl Stage for Real {
         for host in self.rig.hosts() {
             let [data, hooks] = [self.agent_directory(host.id()), host.directory().join("etc/hooks")]
                 .map(|path| path.display().to_string());
-            shell.run_unseen(&["agent", "guard", "install", "--data-dir", &data, "--hooks-dir", &hooks]).await?;
-            self.console.say(&format!("  {}$ quorumfence agent guard install", host.id()))?;
+            shell.run_quietly(&["agent", "guard", "install", "--data-dir", &data, "--hooks-dir", &hooks]).await?;
+            self.console.print(&format!("  {}$ quorumfence agent guard install", host.id()))?;
         }
         block_in_place(|| {
             for host in self.rig.hosts() {
@@ -228,7 +231,7 @@ impl Stage for Real {
         })
     }
 
-    async fn enrol_past_the_command_line(&self, host: &HostId, _segment: &SegmentId) -> Result<(), Failure> {
+    async fn enrol_directly(&self, host: &HostId, _segment: &SegmentId) -> Result<(), Failure> {
         Err(Failure::new(Exit::Failed, format!("{host} has an IPMI BMC, which the command line enrols")))
     }
 
@@ -238,7 +241,7 @@ impl Stage for Real {
 
     async fn start_guests(&mut self) -> Result<(), Failure> {
         block_in_place(|| self.guests.iter().try_for_each(|(guest, spec)| self.start_guest(guest, spec)))?;
-        until("the first lines of every guest", GUEST_PATIENCE, async || {
+        until("the first lines of every guest", GUEST_BOOT_TIMEOUT, async || {
             let runs = self.rig.guests();
             Ok(self.plain.iter().all(|guest| runs.lines(guest.instance).len() >= LINES_MIN))
         })
@@ -274,7 +277,7 @@ impl Stage for Real {
         Ok(())
     }
 
-    fn witness(&self) -> &'static str {
+    fn evidence_source(&self) -> &'static str {
         "what the guests themselves wrote, and the chassis' own record"
     }
 
@@ -325,7 +328,7 @@ impl Stage for Real {
 }
 
 /// Adds the apply observer's socket to a controller's configuration.
-fn name_witness(config: &Path, socket: &Path) -> std::io::Result<()> {
+fn configure_observer(config: &Path, socket: &Path) -> std::io::Result<()> {
     let drop_ins = config.with_extension("d");
     fs::create_dir_all(&drop_ins)?;
     let socket = toml::Value::from(socket.to_string_lossy().as_ref());

@@ -31,7 +31,7 @@ const CONNECT_LIMIT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Delay before reconnecting to a controller.
-const AGAIN: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
 /// Connections to the controllers, and the timeline events received from them.
 #[derive(Debug)]
@@ -39,11 +39,11 @@ pub(super) struct Remote {
     context: Context,
     client: Client,
     channels: BTreeMap<ControllerId, Channel>,
-    told: Arc<Mutex<Told>>,
+    timelines: Arc<Mutex<Timelines>>,
     followers: JoinSet<()>,
 }
 
-type Told = BTreeMap<(ControllerId, u64), Moment>;
+type Timelines = BTreeMap<(ControllerId, u64), Moment>;
 
 /// One committed entry that is about a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,12 +61,12 @@ impl Remote {
     pub(super) fn open(context: &Path) -> Result<Self, Failure> {
         let loaded = Context::load(context).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let client = Client::new(loaded.clone(), context.into(), CALL_LIMIT);
-        let told = Arc::default();
+        let timelines = Arc::default();
         let mut followers = JoinSet::new();
         for id in loaded.controllers.keys() {
-            followers.spawn(follow(loaded.clone(), *id, Arc::clone(&told)));
+            followers.spawn(follow(loaded.clone(), *id, Arc::clone(&timelines)));
         }
-        Ok(Self { context: loaded, client, channels: BTreeMap::new(), told, followers })
+        Ok(Self { context: loaded, client, channels: BTreeMap::new(), timelines, followers })
     }
 
     /// Returns how many controllers are listened to.
@@ -111,8 +111,8 @@ impl Remote {
 
     /// Returns all timeline events since `from`, sorted by wall clock.
     pub(super) fn moments(&self, from: WallMillis) -> Vec<(ControllerId, Moment)> {
-        let told = lock(&self.told);
-        let recent = told.iter().filter(|(_, moment)| moment.wall >= from);
+        let timelines = lock(&self.timelines);
+        let recent = timelines.iter().filter(|(_, moment)| moment.wall >= from);
         let mut moments: Vec<_> = recent.map(|((id, _), moment)| (*id, moment.clone())).collect();
         moments.sort_by_key(|(id, moment)| (moment.wall, *id, moment.sequence));
         moments
@@ -172,13 +172,13 @@ impl Remote {
 /// Waits until `holds`, and says what did not happen when it does not.
 pub(super) async fn until(
     what: &str,
-    patience: Duration,
+    limit: Duration,
     mut holds: impl AsyncFnMut() -> Result<bool, Failure>,
 ) -> Result<(), Failure> {
     let began = Instant::now();
     while !holds().await? {
-        if began.elapsed() > patience {
-            let message = format!("{what} did not happen within {} s, so the demo ends here", patience.as_secs());
+        if began.elapsed() > limit {
+            let message = format!("{what} did not happen within {} s, so the demo ends here", limit.as_secs());
             return Err(Failure::new(Exit::TimedOut, message));
         }
         sleep(POLL).await;
@@ -187,23 +187,23 @@ pub(super) async fn until(
 }
 
 /// Listens to one controller until dropped; one that does not answer may come back.
-async fn follow(context: Context, id: ControllerId, told: Arc<Mutex<Told>>) {
+async fn follow(context: Context, id: ControllerId, timelines: Arc<Mutex<Timelines>>) {
     loop {
-        if let Err(status) = listen(&context, id, &told).await {
+        if let Err(status) = listen(&context, id, &timelines).await {
             tracing::debug!(controller = %id, reason = status.message(), "a controller tells no moments");
         }
-        sleep(AGAIN).await;
+        sleep(RECONNECT_DELAY).await;
     }
 }
 
-async fn listen(context: &Context, id: ControllerId, told: &Mutex<Told>) -> Result<(), Status> {
+async fn listen(context: &Context, id: ControllerId, timelines: &Mutex<Timelines>) -> Result<(), Status> {
     let channel = dial(context, id).await?;
-    let from = lock(told).range((id, 0)..=(id, u64::MAX)).next_back().map_or(0, |((_, newest), _)| newest + 1);
+    let from = lock(timelines).range((id, 0)..=(id, u64::MAX)).next_back().map_or(0, |((_, newest), _)| newest + 1);
     let request = pb::MomentListRequest { from, follow: true };
     let mut moments = TimingClient::new(channel).moment_list(request).await?.into_inner();
     while let Some(moment) = moments.message().await? {
         let moment = from_wire(moment)?;
-        lock(told).insert((id, moment.sequence), moment);
+        lock(timelines).insert((id, moment.sequence), moment);
     }
     Ok(())
 }
@@ -213,6 +213,6 @@ async fn dial(context: &Context, id: ControllerId) -> Result<Channel, Status> {
     connect(address, context.identity.client_tls(&Peer::Controller(id)), CONNECT_LIMIT).await
 }
 
-fn lock(told: &Mutex<Told>) -> MutexGuard<'_, Told> {
-    told.lock().expect("nobody panics while holding the moments")
+fn lock(timelines: &Mutex<Timelines>) -> MutexGuard<'_, Timelines> {
+    timelines.lock().expect("nobody panics while holding the moments")
 }

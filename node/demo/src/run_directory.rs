@@ -18,13 +18,13 @@ const LOCK: &str = "lock";
 
 /// A directory for one run. It is removed when this is dropped, unless it is kept.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct RunDirectory {
     path: PathBuf,
     is_kept: bool,
     _lock: File,
 }
 
-impl Place {
+impl RunDirectory {
     /// Makes a directory of a short name: sockets below it may have 107 bytes in all.
     pub(super) fn make() -> Result<Self, Failure> {
         let path = std::env::temp_dir().join(format!("{PREFIX}{:08x}", rand::random::<u32>()));
@@ -52,7 +52,7 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for RunDirectory {
     fn drop(&mut self) {
         if !self.is_kept {
             remove(&self.path);

@@ -12,7 +12,7 @@ use tokio::time::timeout;
 use super::console::Console;
 
 /// Longest run of one command; most take some tens of milliseconds.
-const PATIENCE: Duration = Duration::from_secs(120);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Runs commands of this very program with the operator's context of this run.
 #[derive(Debug)]
@@ -54,17 +54,17 @@ impl Shell {
 
     /// Shows a command, runs it to its end and returns what it printed.
     pub(super) async fn run(&self, arguments: &[&str]) -> Result<String, Failure> {
-        self.console.say(&format!("  $ {}", self.shown(arguments)))?;
-        self.run_unseen(arguments).await
+        self.console.print(&format!("  $ {}", self.shown(arguments)))?;
+        self.run_quietly(arguments).await
     }
 
     /// Runs a command to its end and returns what it printed.
-    pub(super) async fn run_unseen(&self, arguments: &[&str]) -> Result<String, Failure> {
+    pub(super) async fn run_quietly(&self, arguments: &[&str]) -> Result<String, Failure> {
         let shown = self.shown(arguments);
         let mut command = Command::new(&self.program);
         command.args(arguments).env(CONTEXT_VARIABLE, self.context()).stdin(Stdio::null()).kill_on_drop(true);
-        let output = timeout(PATIENCE, command.output()).await.map_err(|_| {
-            Failure::new(Exit::TimedOut, format!("'{shown}' did not end within {} s", PATIENCE.as_secs()))
+        let output = timeout(COMMAND_TIMEOUT, command.output()).await.map_err(|_| {
+            Failure::new(Exit::TimedOut, format!("'{shown}' did not end within {} s", COMMAND_TIMEOUT.as_secs()))
         })?;
         let output = output
             .map_err(|error| Failure::new(Exit::Failed, format!("'{shown}' cannot be run")).because(Some(&error)))?;

@@ -10,9 +10,9 @@ use quorumfence_node_core::controller::{Kind, Moment};
 use serde::Serialize;
 
 use super::hosts::GuestRun;
-use super::lessons::{Scene, Story};
+use super::lessons::{Demo, LessonRecord};
 use super::remote::Committed;
-use super::stage::{Guest, Stage, wall_at};
+use super::testbed::{Guest, Testbed, wall_at};
 
 /// Heartbeats before the fault belong to the timeline when they are this young.
 const BEFORE: u64 = 3000;
@@ -100,30 +100,30 @@ pub(super) fn seconds(millis: i64) -> String {
 }
 
 /// Returns the timeline of a lesson, from the last heartbeats to the end of the recovery.
-pub(super) fn of<S: Stage>(scene: &Scene<S>, story: &Story) -> Result<Vec<Entry>, Failure> {
+pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Vec<Entry>, Failure> {
     let names = Names {
-        victim: &scene.victim,
-        guests: scene.stage.guests().iter().map(|guest| (guest.instance, guest)).collect(),
+        victim: &demo.victim,
+        guests: demo.testbed.guests().iter().map(|guest| (guest.instance, guest)).collect(),
     };
-    let since = WallMillis(story.fault.0.saturating_sub(BEFORE));
-    let moments = scene.remote.moments(since);
-    let mut entries = story.notes.clone();
-    entries.extend(last_heartbeat(&moments, &names, story.fault));
-    entries.extend(moments.iter().filter_map(|(id, moment)| names.told(*id, moment)));
-    entries.extend(scene.remote.committed(story.fault).iter().filter_map(|entry| names.entered(entry)));
-    if let Some(off) = scene.stage.off_at(&scene.victim)? {
+    let since = WallMillis(record.fault.0.saturating_sub(BEFORE));
+    let moments = demo.remote.moments(since);
+    let mut entries = record.notes.clone();
+    entries.extend(last_heartbeat(&moments, &names, record.fault));
+    entries.extend(moments.iter().filter_map(|(id, moment)| names.local_entry(*id, moment)));
+    entries.extend(demo.remote.committed(record.fault).iter().filter_map(|entry| names.committed_entry(entry)));
+    if let Some(off) = demo.testbed.off_at(&demo.victim)? {
         // Two clocks are rounded to milliseconds: the chassis may seem to go off right before the fault.
-        let off = off.max(story.fault);
-        let what = format!("{} is off: every process on it is gone", scene.victim);
+        let off = off.max(record.fault);
+        let what = format!("{} is off: every process on it is gone", demo.victim);
         entries.push(Entry { who: "chassis".into(), ..Entry::note(off, Step::ChassisOff, &what) });
     }
-    for (instance, runs) in scene.stage.runs() {
-        let elsewhere = runs.iter().filter(|run| run.host != scene.victim);
-        entries.extend(elsewhere.flat_map(|run| names.ran(instance, run, scene.stage.first_line())));
+    for (instance, runs) in demo.testbed.runs() {
+        let elsewhere = runs.iter().filter(|run| run.host != demo.victim);
+        entries.extend(elsewhere.flat_map(|run| names.run_entries(instance, run, demo.testbed.first_line())));
     }
     causes_come_first(&mut entries);
     for entry in &mut entries {
-        let (at, fault) = (entry.wall_ms.cast_signed(), story.fault.0.cast_signed());
+        let (at, fault) = (entry.wall_ms.cast_signed(), record.fault.0.cast_signed());
         entry.since_fault_ms = at - fault;
     }
     entries.retain(|entry| entry.since_fault_ms >= 0 || entry.step == Step::LastHeartbeat);
@@ -179,20 +179,20 @@ impl Names<'_> {
     }
 
     /// Returns the entry for one controller's local event; committed entries come from the log.
-    fn told(&self, id: ControllerId, moment: &Moment) -> Option<Entry> {
+    fn local_entry(&self, id: ControllerId, moment: &Moment) -> Option<Entry> {
         if moment.host != *self.victim {
             return None;
         }
         let entry = |step, what: String| Some(Entry { who: id.to_string(), ..Entry::note(moment.wall, step, &what) });
         match &moment.kind {
             Kind::BmcRead(outcome) => {
-                let words = match outcome {
+                let description = match outcome {
                     Outcome::Observed(Power::Off) => "off, in two sessions".to_string(),
                     Outcome::Observed(Power::On) => "on".to_string(),
                     Outcome::Refused(refusal) => format!("nothing, it refused: {refusal}"),
                     Outcome::Unknown(doubt) => format!("nothing: {doubt}"),
                 };
-                entry(Step::BmcRead, format!("reads at the BMC: {words}"))
+                entry(Step::BmcRead, format!("reads at the BMC: {description}"))
             }
             Kind::OffSent { device, .. } => entry(Step::OffSent, format!("sends off to the BMC {device}")),
             Kind::OffAccepted { .. } => {
@@ -214,7 +214,7 @@ impl Names<'_> {
     }
 
     /// Returns the entry of a committed event, if it belongs to this recovery.
-    fn entered(&self, committed: &Committed) -> Option<Entry> {
+    fn committed_entry(&self, committed: &Committed) -> Option<Entry> {
         let event = &committed.event;
         let (about, step) = match event {
             Event::VoteCast { host, verdict, .. } if verdict.condemns() => (host, Step::Vote),
@@ -278,13 +278,13 @@ impl Names<'_> {
         if about != self.victim {
             return None;
         }
-        let (who, what, guest) = self.words(event);
+        let (who, what, guest) = self.description(event);
         let log_index = Some(committed.at.0);
         Some(Entry { who, log_index, guest, ..Entry::note(committed.wall, step, &what) })
     }
 
     /// Returns an event's source, text and guest.
-    fn words(&self, event: &Event) -> (String, String, Option<String>) {
+    fn description(&self, event: &Event) -> (String, String, Option<String>) {
         if let Event::VoteCast { controller, host, verdict } = event {
             return (controller.to_string(), format!("votes: {host} {verdict}"), None);
         }
@@ -304,7 +304,7 @@ impl Names<'_> {
         (log, event.to_string(), None)
     }
 
-    fn ran(&self, instance: InstanceId, run: &GuestRun, first_line: &str) -> Vec<Entry> {
+    fn run_entries(&self, instance: InstanceId, run: &GuestRun, first_line: &str) -> Vec<Entry> {
         let Some(guest) = self.guests.get(&instance).filter(|guest| guest.home == *self.victim) else {
             return Vec::new();
         };
@@ -342,13 +342,13 @@ pub(super) struct Figures {
 
 impl Figures {
     /// Measures a run.
-    pub(super) fn of<S: Stage>(scene: &Scene<S>, story: &Story, entries: &[Entry]) -> Self {
+    pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord, entries: &[Entry]) -> Self {
         let last = |step| entries.iter().filter(|entry| entry.step == step).map(|entry| entry.since_fault_ms).max();
         let first = |step| entries.iter().find(|entry| entry.step == step).map(|entry| entry.wall_ms);
-        let moments = scene.remote.moments(story.fault);
+        let moments = demo.remote.moments(record.fault);
         let mut vote_to_order: Option<Millis> = None;
         let mut proof_to_start: Option<Millis> = None;
-        for (_, moment) in moments.iter().filter(|(_, moment)| moment.host == scene.victim) {
+        for (_, moment) in moments.iter().filter(|(_, moment)| moment.host == demo.victim) {
             match &moment.kind {
                 Kind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
                 Kind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
@@ -370,7 +370,7 @@ impl Figures {
         let vote_to_order = vote_to_order.map(|time| time.0);
         let proof_to_start = proof_to_start.map(|time| time.0);
         // A dead leader or a dead BMC is waited for between the vote and the order: that is not the product's time.
-        let is_disturbed = story.next_commit_ms.is_some() || story.released.is_some();
+        let is_disturbed = record.next_commit_ms.is_some() || record.released.is_some();
         let killed = first(Step::LeaderKilled).unwrap_or(u64::MAX);
         let vote_to_permit = vote_to_permit.filter(|_| first(Step::Permit).is_some_and(|permit| permit <= killed));
         let before = if is_disturbed { vote_to_permit } else { vote_to_order.or(vote_to_permit) };
@@ -381,7 +381,7 @@ impl Figures {
             vote_to_permit_ms: vote_to_permit,
             proof_to_start_ms: proof_to_start,
             added_ms: before.zip(proof_to_start).map(|(before, after)| before + after),
-            leader_death_to_commit_ms: story.next_commit_ms,
+            leader_death_to_commit_ms: record.next_commit_ms,
         }
     }
 

@@ -7,8 +7,8 @@ use quorumfence_node_client::{Failure, output};
 use serde::Serialize;
 
 use super::hosts::GuestRun;
-use super::lessons::{Scene, Story};
-use super::stage::{Guest, Stage, wall_at};
+use super::lessons::{Demo, LessonRecord};
+use super::testbed::{Guest, Testbed, wall_at};
 use super::timeline::seconds;
 use crate::hosts::overlap::two_at_once;
 
@@ -85,46 +85,46 @@ impl Judgement {
 }
 
 /// Judges a run.
-pub(super) fn judge<S: Stage>(scene: &Scene<S>, story: &Story) -> Result<Judgement, Failure> {
-    let all = scene.stage.runs();
+pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Judgement, Failure> {
+    let all = demo.testbed.runs();
     let runs_of = |guest: &Guest| all.get(&guest.instance).map(Vec::as_slice).unwrap_or_default();
-    let guests: Vec<Witness<'_>> =
-        scene.stage.guests().iter().map(|guest| Witness { guest, runs: runs_of(guest) }).collect();
-    let off = scene.stage.off_at(&scene.victim)?;
-    let fences = scene.remote.committed(story.fault);
+    let guests: Vec<GuestHistory<'_>> =
+        demo.testbed.guests().iter().map(|guest| GuestHistory { guest, runs: runs_of(guest) }).collect();
+    let off = demo.testbed.off_at(&demo.victim)?;
+    let fences = demo.remote.committed(record.fault);
     let fences = fences.iter().filter(|entry| matches!(entry.event, Event::FenceDecided { .. })).count();
-    let victim = &scene.victim;
-    let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|witness| witness.guest.home == *victim);
+    let victim = &demo.victim;
+    let (lost, others): (Vec<_>, Vec<_>) = guests.iter().partition(|history| history.guest.home == *victim);
     let mut checks = vec![
-        check("S1", "no guest ever ran twice at the same time", guests.iter().filter_map(Witness::twice)),
+        check("S1", "no guest ever ran twice at the same time", guests.iter().filter_map(GuestHistory::twice)),
         check(
             "S2",
             &format!("nothing of {victim} started elsewhere before {victim} was off"),
-            lost.iter().flat_map(|witness| witness.early(victim, off, "was off")),
+            lost.iter().flat_map(|history| history.early(victim, off, "was off")),
         ),
         check(
             "L2",
             &format!("every protected guest of {victim} runs again"),
-            lost.iter().filter_map(|witness| witness.missing(victim)),
+            lost.iter().filter_map(|history| history.missing(victim)),
         ),
         check(
             "once",
             "one fence, and one start of each guest",
             lost.iter()
-                .filter_map(|witness| witness.restarted(victim))
+                .filter_map(|history| history.restarted(victim))
                 .chain((fences != 1).then(|| format!("{fences} fences were decided"))),
         ),
         check(
             "rest",
             "guests of the other hosts were not touched",
-            others.iter().filter_map(|witness| witness.disturbed()),
+            others.iter().filter_map(|history| history.disturbed()),
         ),
     ];
-    if let Some(released) = story.released {
-        let early = lost.iter().flat_map(|witness| witness.early(victim, Some(released), "was confirmed dead"));
+    if let Some(released) = record.released {
+        let early = lost.iter().flat_map(|history| history.early(victim, Some(released), "was confirmed dead"));
         checks.push(check("still", "nothing moved before a person vouched", early));
     }
-    let rows = guests.iter().flat_map(|witness| witness.runs.iter().map(|run| witness.row(run, story.fault)));
+    let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
     Ok(Judgement { checks, runs: rows.collect() })
 }
 
@@ -133,12 +133,12 @@ fn check(id: &'static str, promise: &str, broken: impl Iterator<Item = String>) 
 }
 
 /// One guest, and what it wrote.
-struct Witness<'a> {
+struct GuestHistory<'a> {
     guest: &'a Guest,
     runs: &'a [GuestRun],
 }
 
-impl Witness<'_> {
+impl GuestHistory<'_> {
     fn twice(&self) -> Option<String> {
         let (one, other) = two_at_once(self.runs)?;
         Some(format!("{} ran on {} and on {} at once", self.guest.name, one.host, other.host))
@@ -148,10 +148,10 @@ impl Witness<'_> {
         self.runs.iter().filter(move |run| run.host != *victim)
     }
 
-    fn early(&self, victim: &HostId, limit: Option<WallMillis>, words: &str) -> Vec<String> {
+    fn early(&self, victim: &HostId, limit: Option<WallMillis>, condition: &str) -> Vec<String> {
         let is_early = |run: &&GuestRun| limit.is_none_or(|limit| began(run).0 < limit.0 + SEEN_LATE_MS);
         let early = self.elsewhere(victim).filter(is_early);
-        early.map(|run| format!("{} started on {} before {victim} {words}", self.guest.name, run.host)).collect()
+        early.map(|run| format!("{} started on {} before {victim} {condition}", self.guest.name, run.host)).collect()
     }
 
     fn missing(&self, victim: &HostId) -> Option<String> {
@@ -196,7 +196,11 @@ mod tests {
     }
 
     /// Builds runs of one guest whose home is host2 from seconds: start, last line.
-    fn check(spans: &[(&str, u64, u64)], look: impl Fn(&Witness<'_>, Instant) -> Vec<String>, expected: &[&str]) {
+    fn check(
+        spans: &[(&str, u64, u64)],
+        checker: impl Fn(&GuestHistory<'_>, Instant) -> Vec<String>,
+        expected: &[&str],
+    ) {
         let began = Instant::now().checked_sub(Duration::from_secs(100)).expect("the machine runs for a while");
         let at = |seconds: u64| began + Duration::from_secs(seconds);
         let runs: Vec<GuestRun> = spans
@@ -211,37 +215,37 @@ mod tests {
             })
             .collect();
         let guest = Guest { instance: InstanceId([1; 16]), name: "db".into(), home: host("host2") };
-        assert_eq!(look(&Witness { guest: &guest, runs: &runs }, began), expected, "{spans:?}");
+        assert_eq!(checker(&GuestHistory { guest: &guest, runs: &runs }, began), expected, "{spans:?}");
     }
 
     #[test]
     fn a_guest_that_runs_twice_at_once_is_seen() {
-        let twice = |witness: &Witness<'_>, _| Vec::from_iter(witness.twice());
+        let twice = |history: &GuestHistory<'_>, _| Vec::from_iter(history.twice());
         check(&[("host2", 0, 10), ("host1", 12, 20)], twice, &[]);
         check(&[("host2", 0, 10), ("host1", 8, 20)], twice, &["db ran on host2 and on host1 at once"]);
     }
 
     #[test]
     fn a_start_before_the_host_was_off_is_seen() {
-        let early = |witness: &Witness<'_>, began: Instant| {
+        let early = |history: &GuestHistory<'_>, began: Instant| {
             let off = wall_at(began + Duration::from_secs(11));
-            witness.early(&host("host2"), Some(off), "was off")
+            history.early(&host("host2"), Some(off), "was off")
         };
         check(&[("host2", 0, 10), ("host1", 12, 20)], early, &[]);
         check(&[("host2", 0, 9), ("host1", 10, 20)], early, &["db started on host1 before host2 was off"]);
-        let never_off = |witness: &Witness<'_>, _| witness.early(&host("host2"), None, "was off");
+        let never_off = |history: &GuestHistory<'_>, _| history.early(&host("host2"), None, "was off");
         check(&[("host2", 0, 9), ("host1", 10, 20)], never_off, &["db started on host1 before host2 was off"]);
     }
 
     #[test]
     fn a_guest_that_is_missing_or_was_started_twice_is_seen() {
-        let missing = |witness: &Witness<'_>, _| Vec::from_iter(witness.missing(&host("host2")));
+        let missing = |history: &GuestHistory<'_>, _| Vec::from_iter(history.missing(&host("host2")));
         check(&[("host2", 0, 10), ("host1", 12, 20)], missing, &[]);
         check(&[("host2", 0, 10)], missing, &["db does not run again"]);
-        let restarted = |witness: &Witness<'_>, _| Vec::from_iter(witness.restarted(&host("host2")));
+        let restarted = |history: &GuestHistory<'_>, _| Vec::from_iter(history.restarted(&host("host2")));
         check(&[("host2", 0, 10), ("host1", 12, 20)], restarted, &[]);
         let starts = [("host2", 0, 10), ("host1", 12, 20), ("host3", 21, 30)];
         check(&starts, restarted, &["db was started 2 times"]);
-        check(&starts, |witness, _| Vec::from_iter(witness.disturbed()), &["db ran 3 times"]);
+        check(&starts, |history, _| Vec::from_iter(history.disturbed()), &["db ran 3 times"]);
     }
 }

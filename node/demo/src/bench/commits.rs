@@ -15,12 +15,12 @@ use quorumfence_proto::status::{self, Detail};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::load::{Asked, Subject};
+use super::load::{Asked, Target};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
 /// A join token id that cannot exist: real ones have eight hexadecimal digits.
-const NOBODYS_TOKEN: &str = "bench-commit";
+const UNKNOWN_TOKEN: &str = "bench-commit";
 
 /// What the cluster keeps of each commit besides its entry in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Shared {
 
 /// A connection and its request id.
 #[derive(Debug)]
-pub struct Line {
+pub struct Connection {
     client: ClusterClient<Channel>,
     request: [u8; 16],
 }
@@ -71,28 +71,28 @@ impl Commits {
     }
 }
 
-impl Subject for Commits {
-    type Line = Line;
+impl Target for Commits {
+    type Connection = Connection;
 
-    async fn connect(&self, member: usize) -> Result<Line, Status> {
+    async fn connect(&self, member: usize) -> Result<Connection, Status> {
         let Shared { context, members, .. } = &*self.shared;
         let pb::Peer { id, address } = &members[member % members.len()];
         let tls = context.identity.client_tls(&Peer::Controller(ControllerId(*id)));
         let channel = connect(address, tls, CONNECT_LIMIT).await?;
-        Ok(Line { client: ClusterClient::new(channel), request: request_id().0 })
+        Ok(Connection { client: ClusterClient::new(channel), request: request_id().0 })
     }
 
-    async fn ask(&self, line: &mut Line, asked: Asked) -> Result<(), Status> {
+    async fn send(&self, connection: &mut Connection, asked: Asked) -> Result<(), Status> {
         if asked == Asked::Read {
-            return line.client.segment_list(pb::ReadRequest { local: false }).await.map(drop);
+            return connection.client.segment_list(pb::ReadRequest { local: false }).await.map(drop);
         }
         if self.shared.traces == Traces::EachARow {
             let number = self.shared.asked.fetch_add(1, Ordering::Relaxed);
-            line.request[..8].copy_from_slice(&number.to_be_bytes());
+            connection.request[..8].copy_from_slice(&number.to_be_bytes());
         }
-        let mutation = pb::Mutation { request: line.request.to_vec(), reason: String::new() };
-        let request = pb::TokenRevokeRequest { mutation: Some(mutation), id: NOBODYS_TOKEN.into() };
-        match line.client.token_revoke(request).await {
+        let mutation = pb::Mutation { request: connection.request.to_vec(), reason: String::new() };
+        let request = pb::TokenRevokeRequest { mutation: Some(mutation), id: UNKNOWN_TOKEN.into() };
+        match connection.client.token_revoke(request).await {
             // The state machine says so after the entry was applied.
             Err(status) if is_committed(&status) => Ok(()),
             Err(status) => Err(status),

@@ -29,8 +29,8 @@ use tokio::time::{Instant, sleep};
 
 use self::bmcs::Bmcs;
 use self::history::History;
-use self::worker::{Crew, Took};
-use super::load::at_most;
+use self::worker::{LatenciesByController, Worker};
+use super::load::percentile;
 use super::process::{Usage, usage};
 use crate::controllers::{Controllers, Site};
 
@@ -44,7 +44,7 @@ const SILENCE_MAX: Millis = Millis(3000);
 const OTHER_FILES: usize = 500;
 
 /// A wait fails after this long without progress.
-const PATIENCE: Duration = Duration::from_secs(60);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Poll interval of waits.
 const POLL: Duration = Duration::from_millis(50);
@@ -80,12 +80,12 @@ pub struct Fences {
 #[derive(Debug)]
 pub struct Fleet {
     // Fields are in drop order.
-    crews: Vec<Crew>,
+    workers: Vec<Worker>,
     history: History,
     _bmcs: Option<Bmcs>,
     controllers: Controllers,
     context: Context,
-    speaking: Vec<HostId>,
+    active: Vec<HostId>,
     /// Those that were lost only when they had been silenced for long enough.
     rightly_lost: BTreeSet<HostId>,
 }
@@ -143,39 +143,39 @@ impl Fleet {
         bar: impl Fn(&'static str) -> ProgressBar,
     ) -> Result<Self, Failure> {
         let count = size.hosts as usize;
-        allow_open_files((count.max(connection::LINES * count.min(worker::HOSTS_MAX)) + OTHER_FILES) as u64)?;
+        allow_open_files((count.max(connection::CONNECTIONS * count.min(worker::HOSTS_MAX)) + OTHER_FILES) as u64)?;
         let controllers = Controllers::open(program, PROFILE, Site::Laboratory).await?;
         let context = Context::load(&controllers.context()).map_err(|error| Failure::of(Exit::Failed, &error))?;
-        let (address, channel) = admission::reach(&context).await?;
+        let (address, channel) = admission::connect_as_operator(&context).await?;
         let mut history = History::follow(channel.clone()).await?;
         let bmcs = (fencing == Fencing::Armed).then(|| Bmcs::start(&controllers)).transpose()?;
         let mut hosts =
             admission::join_all(&controllers, size, bmcs.as_ref(), &address, channel.clone(), &bar("hosts join"))
                 .await?;
-        let speaking = hosts.iter().map(|host| host.id.clone()).collect();
-        let mut crews = Vec::new();
+        let active = hosts.iter().map(|host| host.id.clone()).collect();
+        let mut workers = Vec::new();
         while !hosts.is_empty() {
             let some = hosts.split_off(hosts.len().saturating_sub(worker::HOSTS_MAX));
-            crews.push(Crew::start(program, context.controllers.clone(), some).await?);
+            workers.push(Worker::start(program, context.controllers.clone(), some).await?);
         }
         history.all_are_admitted(size.hosts.into(), &bar("hosts are admitted")).await?;
         if fencing == Fencing::Armed {
             admission::arm(channel).await?;
         }
-        Ok(Self { crews, history, _bmcs: bmcs, controllers, context, speaking, rightly_lost: BTreeSet::new() })
+        Ok(Self { workers, history, _bmcs: bmcs, controllers, context, active, rightly_lost: BTreeSet::new() })
     }
 
     /// Measures each controller's load for about this long.
     pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
         let (began, before) = (Instant::now(), self.usages()?);
-        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
+        try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
         sleep(lasts).await;
         let (lasts, after) = (began.elapsed(), self.usages()?);
-        let borne = |(controller, mut took): (ControllerId, Vec<Duration>)| {
+        let load = |(controller, mut took): (ControllerId, Vec<Duration>)| {
             took.sort_unstable();
-            let nobody =
+            let no_reply =
                 || Failure::new(Exit::Failed, format!("{controller} answered no heartbeat; the machine is too busy"));
-            let (Some(p50), Some(p99)) = (at_most(&took, 50), at_most(&took, 99)) else { return Err(nobody()) };
+            let (Some(p50), Some(p99)) = (percentile(&took, 50), percentile(&took, 99)) else { return Err(no_reply()) };
             let (before, after) = (before[&controller], after[&controller]);
             let answered = u32::try_from(took.len()).unwrap_or(u32::MAX);
             Ok(Borne {
@@ -188,7 +188,7 @@ impl Fleet {
                 p99,
             })
         };
-        self.take_answers().await?.into_iter().map(borne).collect()
+        self.take_answers().await?.into_iter().map(load).collect()
     }
 
     /// Stops all controllers for this time, and returns how long after it every agent has an answer from each.
@@ -196,27 +196,28 @@ impl Fleet {
         self.controllers.freeze()?;
         sleep(lasts).await;
         let went_on = Instant::now();
-        try_join_all(self.crews.iter_mut().map(Crew::forget_answers)).await?;
+        try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
         self.controllers.thaw()?;
-        self.history.follow_anew(admission::reach(&self.context).await?.1).await?;
-        let answered = async || Ok(try_join_all(self.crews.iter_mut().map(Crew::answered)).await?.into_iter().sum());
-        reach("answered", self.speaking.len() as u64, bar, answered).await?;
+        self.history.resume(admission::connect_as_operator(&self.context).await?.1).await?;
+        let answered =
+            async || Ok(try_join_all(self.workers.iter_mut().map(Worker::answered)).await?.into_iter().sum());
+        wait_for_count("answered", self.active.len() as u64, bar, answered).await?;
         Ok(went_on.elapsed())
     }
 
     /// Silences this many hosts at once, and measures the detection delay.
     pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
-        let group = self.speaking.split_off(self.speaking.len().saturating_sub(hosts));
+        let group = self.active.split_off(self.active.len().saturating_sub(hosts));
         let lost_before = self.history.ever_lost();
-        try_join_all(self.crews.iter_mut().map(|crew| crew.silence(&group))).await?;
+        try_join_all(self.workers.iter_mut().map(|worker| worker.silence(&group))).await?;
         let lost = self.history.all_are_lost(group.iter(), bar).await?;
-        let silenced = try_join_all(self.crews.iter_mut().map(|crew| crew.last_spoke(&group))).await?;
+        let silenced = try_join_all(self.workers.iter_mut().map(|worker| worker.last_heartbeats(&group))).await?;
         let majority = self.controllers.ids().len() / 2 + 1;
         let mut late = Vec::new();
-        for (host, mut spoke) in silenced.into_iter().flatten() {
-            spoke.sort_unstable();
+        for (host, mut heartbeat_at) in silenced.into_iter().flatten() {
+            heartbeat_at.sort_unstable();
             // A majority has had no heartbeat since then.
-            let Some(last) = spoke.get(majority - 1) else {
+            let Some(last) = heartbeat_at.get(majority - 1) else {
                 return Err(Failure::new(
                     Exit::Failed,
                     format!("{host} never spoke to a majority; the machine is too busy"),
@@ -230,7 +231,7 @@ impl Fleet {
             }
         }
         late.sort_unstable();
-        let rank = |percent| at_most(&late, percent);
+        let rank = |percent| percentile(&late, percent);
         Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
     }
 
@@ -243,15 +244,15 @@ impl Fleet {
     /// Returns how many hosts were ever declared lost while they sent heartbeats.
     pub async fn wrongly_lost(&mut self) -> Result<WronglyLost, Failure> {
         let wrong = &self.history.ever_lost() - &self.rightly_lost;
-        let held_up = try_join_all(self.crews.iter_mut().map(Crew::held_up)).await?;
+        let held_up = try_join_all(self.workers.iter_mut().map(Worker::held_up)).await?;
         let held_up = held_up.iter().flatten().filter(|host| wrong.contains(host)).count();
         Ok(WronglyLost { hosts: wrong.len(), held_up })
     }
 
-    async fn take_answers(&mut self) -> Result<Took, Failure> {
-        let mut all = Took::new();
+    async fn take_answers(&mut self) -> Result<LatenciesByController, Failure> {
+        let mut all = LatenciesByController::new();
         for (controller, took) in
-            try_join_all(self.crews.iter_mut().map(Crew::take_answers)).await?.into_iter().flatten()
+            try_join_all(self.workers.iter_mut().map(Worker::take_answers)).await?.into_iter().flatten()
         {
             all.entry(controller).or_default().extend(took);
         }
@@ -268,7 +269,7 @@ impl Fleet {
 }
 
 /// Waits until `count` reaches `wanted`, for as long as it makes progress.
-async fn reach(
+async fn wait_for_count(
     what: &str,
     wanted: u64,
     bar: &ProgressBar,
@@ -284,8 +285,9 @@ async fn reach(
         if now >= wanted {
             return Ok(());
         }
-        if since.elapsed() > PATIENCE {
-            let message = format!("{now} of {wanted} hosts are {what}, and no more were for {} s", PATIENCE.as_secs());
+        if since.elapsed() > PROGRESS_TIMEOUT {
+            let message =
+                format!("{now} of {wanted} hosts are {what}, and no more were for {} s", PROGRESS_TIMEOUT.as_secs());
             return Err(Failure::new(Exit::TimedOut, message));
         }
         sleep(POLL).await;

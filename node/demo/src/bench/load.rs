@@ -28,15 +28,15 @@ pub enum Asked {
 }
 
 /// The system under load.
-pub trait Subject: Clone + Send + Sync + 'static {
+pub trait Target: Clone + Send + Sync + 'static {
     /// A connection to one member.
-    type Line: Send + 'static;
+    type Connection: Send + 'static;
 
     /// Connects to a member; 0 is the leader, and any number is good.
-    fn connect(&self, member: usize) -> impl Future<Output = Result<Self::Line, Status>> + Send;
+    fn connect(&self, member: usize) -> impl Future<Output = Result<Self::Connection, Status>> + Send;
 
     /// Sends one request. MUST NOT return `Ok` before it has completed.
-    fn ask(&self, line: &mut Self::Line, asked: Asked) -> impl Future<Output = Result<(), Status>> + Send;
+    fn send(&self, connection: &mut Self::Connection, asked: Asked) -> impl Future<Output = Result<(), Status>> + Send;
 }
 
 /// Parameters of one measurement.
@@ -68,14 +68,14 @@ pub struct Figures {
 }
 
 #[derive(Debug, Default)]
-struct Told {
-    answers: Vec<Answer>,
+struct ClientResults {
+    answers: Vec<Sample>,
     failed: u64,
     why: Option<Status>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Answer {
+struct Sample {
     /// Since the beginning.
     at: Duration,
     took: Duration,
@@ -83,60 +83,60 @@ struct Answer {
 
 impl Load {
     /// Runs the load against `target`. Fails if no request succeeds.
-    pub async fn run<S: Subject>(self, subject: &S) -> Result<Figures, Status> {
-        let lines = stream::iter(0..self.clients).map(|_| subject.connect(0)).buffer_unordered(DIALS_MAX);
-        let lines: Vec<S::Line> = lines.try_collect().await?;
+    pub async fn run<S: Target>(self, target: &S) -> Result<Figures, Status> {
+        let connections = stream::iter(0..self.clients).map(|_| target.connect(0)).buffer_unordered(DIALS_MAX);
+        let connections: Vec<S::Connection> = connections.try_collect().await?;
         let from = Instant::now() + WARM_UP;
         let mut clients = JoinSet::new();
-        for line in lines {
-            clients.spawn(ask_on(subject.clone(), line, self, from));
+        for connection in connections {
+            clients.spawn(run_client(target.clone(), connection, self, from));
         }
-        let mut all = Told::default();
-        while let Some(told) = clients.join_next().await {
-            let told = told.map_err(|error| Status::internal(format!("a client failed: {error}")))?;
-            all.answers.extend(told.answers);
-            all.failed += told.failed;
-            all.why = all.why.or(told.why);
+        let mut all = ClientResults::default();
+        while let Some(results) = clients.join_next().await {
+            let results = results.map_err(|error| Status::internal(format!("a client failed: {error}")))?;
+            all.answers.extend(results.answers);
+            all.failed += results.failed;
+            all.why = all.why.or(results.why);
         }
-        let nobody = || Status::unavailable("nobody had an answer in time");
-        figures(all.answers, all.failed, self.lasts).ok_or_else(|| all.why.unwrap_or_else(nobody))
+        let no_reply = || Status::unavailable("nobody had an answer in time");
+        figures(all.answers, all.failed, self.lasts).ok_or_else(|| all.why.unwrap_or_else(no_reply))
     }
 }
 
-async fn ask_on<S: Subject>(subject: S, line: S::Line, load: Load, from: Instant) -> Told {
-    let (mut line, mut member) = (Some(line), 0);
-    let mut told = Told::default();
+async fn run_client<S: Target>(target: S, connection: S::Connection, load: Load, from: Instant) -> ClientResults {
+    let (mut connection, mut member) = (Some(connection), 0);
+    let mut results = ClientResults::default();
     loop {
         let began = Instant::now();
         if began >= from + load.lasts {
-            return told;
+            return results;
         }
         let asked = timeout(load.patience, async {
-            if line.is_none() {
-                line = Some(subject.connect(member).await?);
+            if connection.is_none() {
+                connection = Some(target.connect(member).await?);
             }
-            let line = line.as_mut().expect("it was made in the line above");
-            subject.ask(line, load.asked).await
+            let connection = connection.as_mut().expect("it was made in the line above");
+            target.send(connection, load.asked).await
         });
         let why = match asked.await {
             Ok(Ok(())) => {
                 if began >= from {
-                    told.answers.push(Answer { at: from.elapsed(), took: began.elapsed() });
+                    results.answers.push(Sample { at: from.elapsed(), took: began.elapsed() });
                 }
                 continue;
             }
             Ok(Err(status)) => status,
             Err(_) => Status::deadline_exceeded("no answer in time"),
         };
-        told.failed += 1;
-        told.why.get_or_insert(why);
-        (line, member) = (None, member + 1);
+        results.failed += 1;
+        results.why.get_or_insert(why);
+        (connection, member) = (None, member + 1);
         sleep(PAUSE).await;
     }
 }
 
 /// Returns the figures of all answers that came in time; `None` when none did.
-fn figures(mut answers: Vec<Answer>, failed: u64, lasts: Duration) -> Option<Figures> {
+fn figures(mut answers: Vec<Sample>, failed: u64, lasts: Duration) -> Option<Figures> {
     answers.retain(|answer| answer.at <= lasts);
     answers.sort_by_key(|answer| answer.at);
     let ends = answers.iter().map(|answer| answer.at).chain([lasts]);
@@ -147,15 +147,15 @@ fn figures(mut answers: Vec<Answer>, failed: u64, lasts: Duration) -> Option<Fig
     let millis = u64::try_from(lasts.as_millis()).ok()?.max(1);
     Some(Figures {
         per_second: u64::try_from(answers.len()).ok()? * 1000 / millis,
-        p50: at_most(&took, 50)?,
-        p99: at_most(&took, 99)?,
+        p50: percentile(&took, 50)?,
+        p99: percentile(&took, 99)?,
         longest_pause,
         failed,
     })
 }
 
 /// Returns a percentile of `sorted`, which MUST be ascending; `None` if it is empty.
-pub(super) fn at_most(sorted: &[Duration], percent: usize) -> Option<Duration> {
+pub(super) fn percentile(sorted: &[Duration], percent: usize) -> Option<Duration> {
     sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
 }
 
@@ -169,8 +169,8 @@ mod tests {
 
     #[test]
     fn figures_are_ranks_of_the_answers_that_came_in_time() {
-        let answer = |at: u64, took: u64| Answer { at: millis(at), took: millis(took) };
-        let mut answers: Vec<Answer> = (1..=200).map(|number| answer(number * 2, number)).collect();
+        let answer = |at: u64, took: u64| Sample { at: millis(at), took: millis(took) };
+        let mut answers: Vec<Sample> = (1..=200).map(|number| answer(number * 2, number)).collect();
         answers.reverse();
         answers.push(answer(1001, 999));
         let Figures { per_second, p50, p99, longest_pause, failed } =

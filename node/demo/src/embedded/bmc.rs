@@ -14,7 +14,7 @@ use quorumfence_node_client::{Exit, Failure};
 use tokio::time::sleep;
 
 use super::super::daemon::Daemon;
-use super::super::stage::BmcAccess;
+use super::super::testbed::BmcAccess;
 
 /// Whether BMCs can be processes on this machine.
 pub(crate) fn is_installed() -> bool {
@@ -98,10 +98,10 @@ impl Bmc {
 }
 
 /// Carries orders of the BMCs to the laboratory, and its power back to them, until dropped.
-pub(super) async fn carry_orders(laboratory: Laboratory, hosts: BTreeMap<HostId, PathBuf>) {
+pub(super) async fn relay_power(laboratory: Laboratory, hosts: BTreeMap<HostId, PathBuf>) {
     loop {
         for (host, directory) in &hosts {
-            if let Err(error) = carry(&laboratory, host, directory).await {
+            if let Err(error) = relay_once(&laboratory, host, directory).await {
                 tracing::warn!(%host, %error, "the BMC and the host do not agree about the power");
             }
         }
@@ -109,7 +109,7 @@ pub(super) async fn carry_orders(laboratory: Laboratory, hosts: BTreeMap<HostId,
     }
 }
 
-async fn carry(laboratory: &Laboratory, host: &HostId, directory: &Path) -> std::io::Result<()> {
+async fn relay_once(laboratory: &Laboratory, host: &HostId, directory: &Path) -> std::io::Result<()> {
     let order = directory.join("order");
     if order.exists() {
         if laboratory.is_on(host)

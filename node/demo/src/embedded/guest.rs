@@ -4,7 +4,7 @@ use quorumfence_drivers::hypervisor::describe::describe;
 use quorumfence_drivers::hypervisor::needs::HostView;
 use quorumfence_drivers::order::Domain;
 
-use crate::stage::Guest;
+use crate::testbed::Guest;
 
 pub(super) fn domain(guest: &Guest) -> Domain {
     const MEMORY_MIB: u64 = 64;

@@ -18,7 +18,7 @@ use super::{Error, Options, file_error, make_directory};
 const PORT_BASE: u16 = 6230;
 
 /// Longest wait for a BMC's socket.
-const PATIENCE: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A BMC that can be silenced and killed.
 #[derive(Debug)]
@@ -108,7 +108,7 @@ impl Bmc {
         let started = started_at(pid).unwrap_or_default();
         write(&self.pid_file, &format!("{pid} {started}\n"))?;
         drop(process);
-        wait(&format!("the start of the BMC at {}", self.address), PATIENCE, || Ok(self.listens()))
+        wait(&format!("the start of the BMC at {}", self.address), START_TIMEOUT, || Ok(self.listens()))
     }
 
     /// Suspends it: it keeps its port and answers nothing.

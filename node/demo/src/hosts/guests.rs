@@ -89,14 +89,14 @@ pub struct GuestRun {
 /// The guests of one rig, watched until this is dropped.
 #[derive(Debug)]
 pub struct Guests {
-    seen: Arc<Mutex<BTreeMap<InstanceId, Seen>>>,
+    seen: Arc<Mutex<BTreeMap<InstanceId, GuestOutput>>>,
     over: Arc<AtomicBool>,
     watcher: Option<JoinHandle<()>>,
 }
 
 /// What was seen of one instance.
 #[derive(Debug, Default)]
-struct Seen {
+struct GuestOutput {
     lines: Vec<GuestLine>,
     runs: Vec<GuestRun>,
 }
@@ -106,10 +106,10 @@ impl Guests {
         let seen = Arc::new(Mutex::new(BTreeMap::new()));
         let over = Arc::new(AtomicBool::new(false));
         let mut files = Files { rig: rig.into(), tails: BTreeMap::new(), seen: Arc::clone(&seen) };
-        let told = Arc::clone(&over);
+        let stopped = Arc::clone(&over);
         let watch = move || {
-            while !told.load(Ordering::Relaxed) {
-                files.look();
+            while !stopped.load(Ordering::Relaxed) {
+                files.poll();
                 thread::sleep(POLL);
             }
         };
@@ -141,7 +141,7 @@ impl Drop for Guests {
     }
 }
 
-fn lock(seen: &Mutex<BTreeMap<InstanceId, Seen>>) -> MutexGuard<'_, BTreeMap<InstanceId, Seen>> {
+fn lock(seen: &Mutex<BTreeMap<InstanceId, GuestOutput>>) -> MutexGuard<'_, BTreeMap<InstanceId, GuestOutput>> {
     seen.lock().expect("nobody panics while holding what was seen")
 }
 
@@ -149,7 +149,7 @@ fn lock(seen: &Mutex<BTreeMap<InstanceId, Seen>>) -> MutexGuard<'_, BTreeMap<Ins
 struct Files {
     rig: PathBuf,
     tails: BTreeMap<PathBuf, Tail>,
-    seen: Arc<Mutex<BTreeMap<InstanceId, Seen>>>,
+    seen: Arc<Mutex<BTreeMap<InstanceId, GuestOutput>>>,
 }
 
 /// How far one file was read.
@@ -165,7 +165,7 @@ struct Tail {
 
 impl Files {
     /// Reads new output. An unreadable file is retried at the next poll.
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let shared = self.rig.join("shared/guests");
         for directory in list(&shared) {
             let Some(host) = name_of(&directory).and_then(|name| name.parse::<HostId>().ok()) else { continue };
@@ -185,11 +185,11 @@ impl Files {
                 record(&self.seen, tail, line, now);
             }
         }
-        self.look_for_qemu();
+        self.poll_qemu();
     }
 
     /// Notes the moment at which libvirt wrote a QEMU process's pid.
-    fn look_for_qemu(&mut self) {
+    fn poll_qemu(&mut self) {
         for (path, tail) in &mut self.tails {
             let Some(instance) = path.file_stem() else { continue };
             let run = self.rig.join("hosts").join(tail.host.as_str()).join("run/libvirt/qemu");
@@ -221,7 +221,7 @@ impl Tail {
 }
 
 /// Adds one line, if it is a guest's: `quorumfence-guest INSTANCE RUN` on the console, with a counter on the data port.
-fn record(seen: &Mutex<BTreeMap<InstanceId, Seen>>, tail: &Tail, line: &str, at: Instant) {
+fn record(seen: &Mutex<BTreeMap<InstanceId, GuestOutput>>, tail: &Tail, line: &str, at: Instant) {
     let words: Vec<&str> = line.split_whitespace().collect();
     let ["quorumfence-guest", instance, run, rest @ ..] = words.as_slice() else { return };
     let Ok(instance) = instance.parse::<InstanceId>() else { return };

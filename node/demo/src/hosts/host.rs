@@ -13,7 +13,7 @@ use super::run::{command, read, wait, write};
 use super::{Error, Network, Options, file_error, make_directory};
 
 /// Longest wait for libvirtd after power-on. It probes QEMU once per rig, which takes seconds on a busy machine.
-const LIBVIRT_PATIENCE: Duration = Duration::from_secs(30);
+const LIBVIRT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A simulated hypervisor host.
 #[derive(Debug)]
@@ -161,7 +161,7 @@ impl Host {
     /// Waits until its libvirt answers.
     pub fn wait_for_libvirt(&self) -> Result<(), Error> {
         let socket = self.libvirt_socket();
-        wait(&format!("libvirt's start on {}", self.id), LIBVIRT_PATIENCE, || {
+        wait(&format!("libvirt's start on {}", self.id), LIBVIRT_TIMEOUT, || {
             Ok(std::os::unix::net::UnixStream::connect(&socket).is_ok())
         })
     }
@@ -233,8 +233,8 @@ impl Host {
         if output.status.success() {
             return Ok(());
         }
-        let said = String::from_utf8_lossy(&output.stderr).trim().to_string();
-        Err(Error::Failed { command: format!("kill {signal} {pid} on {}", self.id), said })
+        let stderr = String::from_utf8_lossy(&output.stderr).trim().to_string();
+        Err(Error::Failed { command: format!("kill {signal} {pid} on {}", self.id), stderr })
     }
 
     fn libvirt_socket(&self) -> PathBuf {

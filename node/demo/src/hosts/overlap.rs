@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     /// Builds runs from milliseconds: QEMU's start, first line, last line.
-    fn check(spans: &[(Option<u64>, u64, u64)], convicted: Option<(usize, usize)>) {
+    fn check(spans: &[(Option<u64>, u64, u64)], overlap: Option<(usize, usize)>) {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let runs: Vec<GuestRun> = spans
@@ -43,7 +43,7 @@ mod tests {
                 last_at: at(*last),
             })
             .collect();
-        assert_eq!(two_at_once(&runs), convicted.map(|(one, other)| (&runs[one], &runs[other])), "{spans:?}");
+        assert_eq!(two_at_once(&runs), overlap.map(|(one, other)| (&runs[one], &runs[other])), "{spans:?}");
     }
 
     #[test]

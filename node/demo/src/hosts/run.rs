@@ -19,8 +19,8 @@ pub(super) fn command<A: AsRef<OsStr>>(program: &str, arguments: impl IntoIterat
     if output.status.success() {
         return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
     }
-    let said = format!("{} ({})", String::from_utf8_lossy(&output.stderr).trim(), output.status);
-    Err(Error::Failed { command: format!("{command:?}"), said })
+    let stderr = format!("{} ({})", String::from_utf8_lossy(&output.stderr).trim(), output.status);
+    Err(Error::Failed { command: format!("{command:?}"), stderr })
 }
 
 /// Returns where a program is.
@@ -40,11 +40,11 @@ pub(super) fn read(path: &Path) -> Result<String, Error> {
 }
 
 /// Waits until `done` says so.
-pub(super) fn wait(what: &str, patience: Duration, mut done: impl FnMut() -> Result<bool, Error>) -> Result<(), Error> {
+pub(super) fn wait(what: &str, limit: Duration, mut done: impl FnMut() -> Result<bool, Error>) -> Result<(), Error> {
     let began = Instant::now();
     while !done()? {
-        if began.elapsed() > patience {
-            return Err(Error::Late { what: what.into(), seconds: patience.as_secs() });
+        if began.elapsed() > limit {
+            return Err(Error::Late { what: what.into(), seconds: limit.as_secs() });
         }
         thread::sleep(POLL);
     }

@@ -21,7 +21,7 @@ use tonic::transport::Channel;
 
 use super::Size;
 use super::bmcs::Bmcs;
-use super::worker::Recruit;
+use super::worker::JoinedHost;
 use crate::controllers::Controllers;
 
 /// Longest wait for a connection on the same machine.
@@ -34,7 +34,7 @@ const ENROLMENTS_MAX: usize = 64;
 const TOKEN_USES: u32 = 1000;
 
 /// Connects to a controller as an operator does, and returns its address too.
-pub(super) async fn reach(context: &Context) -> Result<(String, Channel), Failure> {
+pub(super) async fn connect_as_operator(context: &Context) -> Result<(String, Channel), Failure> {
     let first = context.controllers.iter().next();
     let (id, address) =
         first.ok_or_else(|| Failure::new(Exit::Failed, "the operator's context names no controller"))?;
@@ -55,7 +55,7 @@ pub(super) async fn join_all(
     address: &str,
     operator: Channel,
     bar: &ProgressBar,
-) -> Result<Vec<Recruit>, Failure> {
+) -> Result<Vec<JoinedHost>, Failure> {
     let segment = segment();
     let create = pb::SegmentCreateRequest { mutation: Some(mutation("")), segment: Some(segment.clone().into()) };
     let operator = ClusterClient::new(operator);
@@ -74,7 +74,7 @@ pub(super) async fn join_all(
             async move {
                 let id = name(number);
                 let identity = join_one(joining, &token, &id).await?;
-                Ok::<Recruit, Failure>(Recruit::new(id, &identity, instances_of(number, size)))
+                Ok::<JoinedHost, Failure>(JoinedHost::new(id, &identity, instances_of(number, size)))
             }
         });
         let enrolled = joined.buffered(STRANGER_TURNS).map(|joined| {
@@ -88,10 +88,10 @@ pub(super) async fn join_all(
                     None => enrol(operator, &host.id, segment, None).await?,
                 }
                 bar.inc(1);
-                Ok::<Recruit, Failure>(host)
+                Ok::<JoinedHost, Failure>(host)
             }
         });
-        hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<Recruit>>().await?);
+        hosts.extend(enrolled.buffered(ENROLMENTS_MAX).try_collect::<Vec<JoinedHost>>().await?);
     }
     Ok(hosts)
 }

@@ -33,13 +33,13 @@ use super::SILENCE_MAX;
 const CONNECT_LIMIT: Duration = Duration::from_secs(10);
 
 /// Delay before reconnecting.
-const AGAIN: Duration = Duration::from_secs(1);
+const RECONNECT_DELAY: Duration = Duration::from_secs(1);
 
 /// What libvirt 9.0 made of a guest with one disk and one network card: 4.3 KB, which compress as real ones do.
 const DEFINITION: &str = include_str!("guest.xml");
 
 /// One to each controller of a measurement.
-pub(super) const LINES: usize = 3;
+pub(super) const CONNECTIONS: usize = 3;
 
 const MEMORY_MIB: u64 = 256 * 1024;
 const INSTANCE_MEMORY_MIB: u64 = 2048;
@@ -53,9 +53,9 @@ pub(super) struct Host {
     /// Its report, renewed whenever a controller asks for a later inventory.
     list: watch::Sender<Arc<AgentReport>>,
     /// The highest log index that it has received.
-    told: AtomicU64,
+    known_index: AtomicU64,
     /// Indexed by connection number.
-    last: Mutex<[Last; LINES]>,
+    last: Mutex<[LastActivity; CONNECTIONS]>,
     is_silent: AtomicBool,
     was_held_up: AtomicBool,
     began: Instant,
@@ -63,23 +63,23 @@ pub(super) struct Host {
 
 /// Times of a connection's last heartbeat and acknowledgement.
 #[derive(Debug, Default)]
-struct Last {
-    spoke: Option<Instant>,
+struct LastActivity {
+    heartbeat_at: Option<Instant>,
     answered: Option<Instant>,
 }
 
 /// Latencies of one controller's acknowledgements.
 #[derive(Debug, Default)]
-pub(super) struct Answers(Mutex<Vec<Duration>>);
+pub(super) struct AckLatencies(Mutex<Vec<Duration>>);
 
 /// An agent's connection to one controller.
 #[derive(Debug)]
-pub(super) struct Line {
+pub(super) struct Connection {
     pub(super) host: Arc<Host>,
-    /// Below [`LINES`].
+    /// Below [`CONNECTIONS`].
     pub(super) number: usize,
     pub(super) controller: Peer,
-    pub(super) answers: Arc<Answers>,
+    pub(super) answers: Arc<AckLatencies>,
     /// Between two heartbeats.
     pub(super) interval: Duration,
     /// Between the first and the second.
@@ -103,8 +103,8 @@ impl Host {
             as_of: Some(LogIndex::default()),
             details: Added(Some(Arc::new(view.details))),
         }));
-        let (told, last, is_silent, was_held_up) = Default::default();
-        Self { id, boot, identity, list, told, last, is_silent, was_held_up, began: Instant::now() }
+        let (known_index, last, is_silent, was_held_up) = Default::default();
+        Self { id, boot, identity, list, known_index, last, is_silent, was_held_up, began: Instant::now() }
     }
 
     /// Stops all its messages. Its connections stay open, as after a power loss.
@@ -112,7 +112,7 @@ impl Host {
         self.is_silent.store(true, Ordering::SeqCst);
     }
 
-    fn speaks(&self) -> bool {
+    fn is_active(&self) -> bool {
         !self.is_silent.load(Ordering::SeqCst)
     }
 
@@ -122,8 +122,8 @@ impl Host {
     }
 
     /// Returns when it sent the last heartbeat to each controller.
-    pub(super) fn spoke(&self) -> Vec<Instant> {
-        lock(&self.last).iter().filter_map(|last| last.spoke).collect()
+    pub(super) fn heartbeat_at(&self) -> Vec<Instant> {
+        lock(&self.last).iter().filter_map(|last| last.heartbeat_at).collect()
     }
 
     /// Returns how many controllers have answered it after this moment.
@@ -136,15 +136,15 @@ impl Host {
     }
 
     /// Renews the report when a controller asks for a later inventory.
-    fn hear(&self, ack: &Ack) {
-        let told = self.told.fetch_max(ack.applied.0, Ordering::SeqCst).max(ack.applied.0);
+    fn refresh_report(&self, ack: &Ack) {
+        let known_index = self.known_index.fetch_max(ack.applied.0, Ordering::SeqCst).max(ack.applied.0);
         if ack.list_as_of.is_none() {
             return;
         }
         self.list.send_if_modified(|list| {
             let is_wanted = ack.list_as_of > list.as_of;
             if is_wanted {
-                let as_of = Some(LogIndex(told)).max(ack.list_as_of);
+                let as_of = Some(LogIndex(known_index)).max(ack.list_as_of);
                 *list = Arc::new(AgentReport { as_of, listed: self.clock(), ..(**list).clone() });
             }
             is_wanted
@@ -181,24 +181,24 @@ fn instance(host: &HostId, number: u32, view: &HostView) -> InstanceReport {
     }
 }
 
-impl Answers {
+impl AckLatencies {
     /// Returns what was noted since the last call.
     pub(super) fn take(&self) -> Vec<Duration> {
         std::mem::take(&mut *lock(&self.0))
     }
 }
 
-impl Line {
+impl Connection {
     /// Reconnects until the host is silenced. `dials` limits concurrent connection attempts.
-    pub(super) async fn keep(self, dials: Arc<Semaphore>) {
-        while self.host.speaks() {
-            let Err(error) = self.attend(&dials).await;
+    pub(super) async fn run(self, dials: Arc<Semaphore>) {
+        while self.host.is_active() {
+            let Err(error) = self.serve(&dials).await;
             tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a line ended");
-            sleep(AGAIN).await;
+            sleep(RECONNECT_DELAY).await;
         }
     }
 
-    async fn attend(&self, dials: &Semaphore) -> io::Result<Infallible> {
+    async fn serve(&self, dials: &Semaphore) -> io::Result<Infallible> {
         let permit = dials.acquire().await.map_err(io::Error::other)?;
         let stream = Box::pin(open_line(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
         let mut frames = Frames::new(stream.map_err(io::Error::other)?);
@@ -208,7 +208,7 @@ impl Line {
         // Keeps each agent's phase, or one pause of this process would synchronise their heartbeats for good.
         beats.set_missed_tick_behavior(MissedTickBehavior::Skip);
         let (mut sequence, mut unanswered) = (1, VecDeque::from([(1, Instant::now())]));
-        self.say(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
+        self.send(&mut frames, AgentMessage::Beat(self.beat(sequence))).await?;
         loop {
             let message = tokio::select! {
                 biased;
@@ -220,7 +220,7 @@ impl Line {
                     }
                     continue;
                 }
-                due = beats.tick(), if self.host.speaks() => {
+                due = beats.tick(), if self.host.is_active() => {
                     if self.interval + due.elapsed() > Duration::from(SILENCE_MAX) {
                         self.host.was_held_up.store(true, Ordering::SeqCst);
                     }
@@ -234,16 +234,16 @@ impl Line {
                 }
                 Some(list) = lists.next() => AgentMessage::Report(list),
             };
-            self.say(&mut frames, message).await?;
+            self.send(&mut frames, message).await?;
         }
     }
 
-    async fn say(&self, frames: &mut Frames<impl AsyncWrite + Unpin>, message: AgentMessage) -> io::Result<()> {
-        if !self.host.speaks() {
+    async fn send(&self, frames: &mut Frames<impl AsyncWrite + Unpin>, message: AgentMessage) -> io::Result<()> {
+        if !self.host.is_active() {
             return Ok(());
         }
         if let AgentMessage::Beat(_) = message {
-            lock(&self.host.last)[self.number].spoke = Some(Instant::now());
+            lock(&self.host.last)[self.number].heartbeat_at = Some(Instant::now());
         }
         frames.send(pb::AgentFrame { kind: Some(agent_frame::Kind::Message(agent_to_wire(message))) }).await
     }
@@ -270,7 +270,7 @@ impl Line {
             lock(&self.answers.0).push(sent.elapsed());
             lock(&self.host.last)[self.number].answered = Some(Instant::now());
         }
-        self.host.hear(ack);
+        self.host.refresh_report(ack);
     }
 }
 

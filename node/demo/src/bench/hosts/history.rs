@@ -17,7 +17,7 @@ use super::Fences;
 
 /// Summary of the events so far.
 #[derive(Debug, Default)]
-struct Told {
+struct Summary {
     /// The number of the next event.
     next: u64,
     admitted: u64,
@@ -30,31 +30,31 @@ struct Told {
 /// Follows the event stream until dropped.
 #[derive(Debug)]
 pub(super) struct History {
-    told: Arc<Mutex<Told>>,
+    summary: Arc<Mutex<Summary>>,
     follower: JoinSet<()>,
 }
 
 impl History {
     /// Begins with the first event that is kept.
     pub(super) async fn follow(controller: Channel) -> Result<Self, Failure> {
-        let mut history = Self { told: Arc::default(), follower: JoinSet::new() };
-        history.follow_anew(controller).await?;
+        let mut history = Self { summary: Arc::default(), follower: JoinSet::new() };
+        history.resume(controller).await?;
         Ok(history)
     }
 
     /// Goes on over another connection.
-    pub(super) async fn follow_anew(&mut self, controller: Channel) -> Result<(), Failure> {
+    pub(super) async fn resume(&mut self, controller: Channel) -> Result<(), Failure> {
         self.follower.shutdown().await;
         let request =
-            pb::EventListRequest { from: lock(&self.told).next, follow: true, known_version: Version::NEWEST.0 };
+            pb::EventListRequest { from: lock(&self.summary).next, follow: true, known_version: Version::NEWEST.0 };
         let rows = ClusterClient::new(controller).event_list(request).await?.into_inner();
-        self.follower.spawn(listen(rows, Arc::clone(&self.told)));
+        self.follower.spawn(listen(rows, Arc::clone(&self.summary)));
         Ok(())
     }
 
     /// Waits until so many hosts were admitted.
     pub(super) async fn all_are_admitted(&mut self, hosts: u64, bar: &ProgressBar) -> Result<(), Failure> {
-        self.reach("admitted", hosts, bar, |told| told.admitted).await
+        self.wait_for_count("admitted", hosts, bar, |summary| summary.admitted).await
     }
 
     /// Waits until all of these hosts are lost, and returns when each was.
@@ -63,51 +63,51 @@ impl History {
         hosts: impl Iterator<Item = &HostId> + Clone,
         bar: &ProgressBar,
     ) -> Result<BTreeMap<HostId, Instant>, Failure> {
-        let count = |told: &Told| hosts.clone().filter(|host| told.lost.contains_key(*host)).count() as u64;
-        self.reach("lost", hosts.clone().count() as u64, bar, count).await?;
-        Ok(lock(&self.told).lost.clone())
+        let count = |summary: &Summary| hosts.clone().filter(|host| summary.lost.contains_key(*host)).count() as u64;
+        self.wait_for_count("lost", hosts.clone().count() as u64, bar, count).await?;
+        Ok(lock(&self.summary).lost.clone())
     }
 
     /// Returns the hosts that were lost at any time.
     pub(super) fn ever_lost(&self) -> BTreeSet<HostId> {
-        lock(&self.told).ever_lost.clone()
+        lock(&self.summary).ever_lost.clone()
     }
 
     /// Waits until this many fences are decided, or the storm limit trips.
     pub(super) async fn all_are_decided(&mut self, hosts: u64, bar: &ProgressBar) -> Result<(), Failure> {
-        let count = |told: &Told| if told.fences.brake_is_closed { hosts } else { told.fences.decided };
-        self.reach("decided on", hosts, bar, count).await
+        let count = |summary: &Summary| if summary.fences.brake_is_closed { hosts } else { summary.fences.decided };
+        self.wait_for_count("decided on", hosts, bar, count).await
     }
 
     /// Returns what was decided so far.
     pub(super) fn fences(&self) -> Fences {
-        lock(&self.told).fences
+        lock(&self.summary).fences
     }
 
-    async fn reach(
+    async fn wait_for_count(
         &mut self,
         what: &str,
         wanted: u64,
         bar: &ProgressBar,
-        count: impl Fn(&Told) -> u64,
+        count: impl Fn(&Summary) -> u64,
     ) -> Result<(), Failure> {
         let count = async || match self.follower.try_join_next() {
             Some(_) => Err(Failure::new(Exit::Failed, "the controller that told of the hosts ended")),
-            None => Ok(count(&lock(&self.told))),
+            None => Ok(count(&lock(&self.summary))),
         };
-        super::reach(what, wanted, bar, count).await
+        super::wait_for_count(what, wanted, bar, count).await
     }
 }
 
-async fn listen(mut rows: Streaming<pb::EventRecord>, told: Arc<Mutex<Told>>) {
+async fn listen(mut rows: Streaming<pb::EventRecord>, summary: Arc<Mutex<Summary>>) {
     while let Ok(Some(row)) = rows.message().await {
         let Ok(record) = EventRecord::try_from(row) else { return };
-        lock(&told).hear(record);
+        lock(&summary).apply(record);
     }
 }
 
-impl Told {
-    fn hear(&mut self, EventRecord { sequence, event, .. }: EventRecord) {
+impl Summary {
+    fn apply(&mut self, EventRecord { sequence, event, .. }: EventRecord) {
         self.next = sequence + 1;
         if let Event::HostAdmitted { .. } = event {
             self.admitted += 1;
@@ -124,6 +124,6 @@ impl Told {
     }
 }
 
-fn lock(told: &Mutex<Told>) -> MutexGuard<'_, Told> {
-    told.lock().expect("nothing panics while it holds what was told")
+fn lock(summary: &Mutex<Summary>) -> MutexGuard<'_, Summary> {
+    summary.lock().expect("nothing panics while it holds what was told")
 }

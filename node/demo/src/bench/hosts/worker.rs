@@ -24,7 +24,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::Instant;
 
 use super::PROFILE;
-use super::connection::{Answers, Host, LINES, Line};
+use super::connection::{AckLatencies, CONNECTIONS, Connection, Host};
 
 /// Hosts per worker: their connections to three controllers fit below a limit of 16,384 open files.
 pub(super) const HOSTS_MAX: usize = 5000;
@@ -34,7 +34,7 @@ const DIALS_MAX: usize = 16;
 
 /// A host that has joined. Its key opens nothing but the controllers of this measurement.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Recruit {
+pub(super) struct JoinedHost {
     pub(super) id: HostId,
     certificate: String,
     key: String,
@@ -42,7 +42,7 @@ pub(super) struct Recruit {
     instances: u32,
 }
 
-impl Recruit {
+impl JoinedHost {
     pub(super) fn new(id: HostId, identity: &Identity, instances: u32) -> Self {
         let key = String::from_utf8_lossy(identity.key_pem().expose()).into_owned();
         let (certificate, authority) = (identity.certificate_pem().into(), identity.authority_pem().into());
@@ -52,7 +52,7 @@ impl Recruit {
 
 #[derive(Serialize, Deserialize)]
 enum Order {
-    Attend { controllers: BTreeMap<ControllerId, String>, hosts: Vec<Recruit> },
+    Attend { controllers: BTreeMap<ControllerId, String>, hosts: Vec<JoinedHost> },
     ForgetAnswers,
     TakeAnswers,
     Answered,
@@ -62,25 +62,25 @@ enum Order {
 }
 
 /// How long each controller's answers took.
-pub(super) type Took = BTreeMap<ControllerId, Vec<Duration>>;
+pub(super) type LatenciesByController = BTreeMap<ControllerId, Vec<Duration>>;
 
 /// For each host, how long before the order it sent the last heartbeat to each controller.
 type Ages = BTreeMap<HostId, Vec<Duration>>;
 
 /// Handle to a worker process, which ends with the handle or with this program.
 #[derive(Debug)]
-pub(super) struct Crew {
+pub(super) struct Worker {
     orders: ChildStdin,
     replies: BufReader<ChildStdout>,
     _process: Child,
 }
 
-impl Crew {
+impl Worker {
     /// Starts a worker whose agents connect to every controller.
     pub(super) async fn start(
         program: &Path,
         controllers: BTreeMap<ControllerId, String>,
-        hosts: Vec<Recruit>,
+        hosts: Vec<JoinedHost>,
     ) -> Result<Self, Failure> {
         let mut command = Command::new(program);
         command.args(["bench", "agents"]).stdin(Stdio::piped()).stdout(Stdio::piped()).kill_on_drop(true);
@@ -88,9 +88,9 @@ impl Crew {
         command.env("MIMALLOC_ALLOW_THP", "1");
         let mut process = command.spawn().map_err(failed)?;
         let (orders, replies) = process.stdin.take().zip(process.stdout.take()).expect("both are pipes");
-        let mut crew = Self { orders, replies: BufReader::new(replies), _process: process };
-        crew.order::<()>(&Order::Attend { controllers, hosts }).await?;
-        Ok(crew)
+        let mut worker = Self { orders, replies: BufReader::new(replies), _process: process };
+        worker.order::<()>(&Order::Attend { controllers, hosts }).await?;
+        Ok(worker)
     }
 
     /// Forgets how long the answers took so far.
@@ -99,7 +99,7 @@ impl Crew {
     }
 
     /// Returns how long the answers took since they were forgotten.
-    pub(super) async fn take_answers(&mut self) -> Result<Took, Failure> {
+    pub(super) async fn take_answers(&mut self) -> Result<LatenciesByController, Failure> {
         self.order(&Order::TakeAnswers).await
     }
 
@@ -114,7 +114,10 @@ impl Crew {
     }
 
     /// Returns, for its own among these hosts, a lower bound of the last heartbeat's time to each controller.
-    pub(super) async fn last_spoke(&mut self, hosts: &[HostId]) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
+    pub(super) async fn last_heartbeats(
+        &mut self,
+        hosts: &[HostId],
+    ) -> Result<BTreeMap<HostId, Vec<Instant>>, Failure> {
         let ordered = Instant::now();
         let ages: Ages = self.order(&Order::LastSpoke(hosts.to_vec())).await?;
         Ok(ages.into_iter().map(|(host, ages)| (host, ages.into_iter().map(|age| ordered - age).collect())).collect())
@@ -135,12 +138,12 @@ impl Crew {
 /// Runs as a worker, taking orders from standard input.
 pub async fn obey() -> Result<(), Failure> {
     // The current-thread scheduler is FIFO. The multi-threaded one lets some of thousands of tasks wait for seconds.
-    let played =
-        spawn_blocking(|| Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(play()));
-    played.await.map_err(failed)?
+    let served =
+        spawn_blocking(|| Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(serve()));
+    served.await.map_err(failed)?
 }
 
-async fn play() -> Result<(), Failure> {
+async fn serve() -> Result<(), Failure> {
     let alone = |error: std::io::Error| {
         Failure::new(Exit::Usage, "this is a part of 'quorumfence bench hosts'; run that").because(Some(&error))
     };
@@ -149,14 +152,15 @@ async fn play() -> Result<(), Failure> {
     let mut agents = Agents::default();
     while let Some(order) = read(&mut orders).await? {
         match order {
-            Order::Attend { controllers, hosts } => write(&mut replies, &agents.attend(&controllers, hosts)?).await?,
+            Order::Attend { controllers, hosts } => write(&mut replies, &agents.connect(&controllers, hosts)?).await?,
             Order::ForgetAnswers => {
                 agents.answers.values().for_each(|answers| drop(answers.take()));
                 agents.forgot = Some(Instant::now());
                 write(&mut replies, &()).await?;
             }
             Order::TakeAnswers => {
-                let took: Took = agents.answers.iter().map(|(id, answers)| (*id, answers.take())).collect();
+                let took: LatenciesByController =
+                    agents.answers.iter().map(|(id, answers)| (*id, answers.take())).collect();
                 write(&mut replies, &took).await?;
             }
             Order::Answered => write(&mut replies, &agents.answered()).await?,
@@ -177,31 +181,31 @@ async fn play() -> Result<(), Failure> {
 #[derive(Debug, Default)]
 struct Agents {
     hosts: BTreeMap<HostId, Arc<Host>>,
-    lines: JoinSet<()>,
-    answers: BTreeMap<ControllerId, Arc<Answers>>,
+    connections: JoinSet<()>,
+    answers: BTreeMap<ControllerId, Arc<AckLatencies>>,
     /// When the answers were forgotten last.
     forgot: Option<Instant>,
 }
 
 impl Agents {
-    fn attend(&mut self, controllers: &BTreeMap<ControllerId, String>, hosts: Vec<Recruit>) -> Result<(), Failure> {
+    fn connect(&mut self, controllers: &BTreeMap<ControllerId, String>, hosts: Vec<JoinedHost>) -> Result<(), Failure> {
         let dials: BTreeMap<_, _> = controllers.keys().map(|id| (id, Arc::new(Semaphore::new(DIALS_MAX)))).collect();
         let count = u32::try_from(hosts.len()).expect("the hosts were counted in 32 bits");
         let interval: Duration = PROFILE.settings().heartbeat_interval.into();
-        for (number, Recruit { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
+        for (number, JoinedHost { id, certificate, key, authority, instances }) in (0..).zip(hosts) {
             let identity = Identity::from_pem(&certificate, Secret::new(key), &authority).map_err(failed)?;
             let host = Arc::new(Host::new(id.clone(), identity, instances));
-            for (line, (controller, address)) in (0..LINES).zip(controllers) {
-                let line = Line {
+            for (index, (controller, address)) in (0..CONNECTIONS).zip(controllers) {
+                let connection = Connection {
                     host: Arc::clone(&host),
-                    number: line,
+                    number: index,
                     controller: Peer { id: *controller, address: address.clone() },
                     answers: Arc::clone(self.answers.entry(*controller).or_default()),
                     interval,
                     // Spread over the interval, as the heartbeats of real hosts are.
                     offset: interval * number / count,
                 };
-                self.lines.spawn(line.keep(Arc::clone(&dials[controller])));
+                self.connections.spawn(connection.run(Arc::clone(&dials[controller])));
             }
             self.hosts.insert(id, host);
         }
@@ -218,13 +222,14 @@ impl Agents {
 
     fn ages(&self, hosts: &[HostId]) -> Ages {
         let ordered = Instant::now();
-        let ages = |host: &Host| host.spoke().into_iter().map(|sent| ordered.saturating_duration_since(sent)).collect();
+        let ages =
+            |host: &Host| host.heartbeat_at().into_iter().map(|sent| ordered.saturating_duration_since(sent)).collect();
         self.among(hosts).map(|host| (host.id.clone(), ages(host))).collect()
     }
 }
 
-async fn write(pipe: &mut (impl AsyncWrite + Unpin), said: &impl Serialize) -> Result<(), Failure> {
-    let mut line = serde_json::to_vec(said).map_err(failed)?;
+async fn write(pipe: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> Result<(), Failure> {
+    let mut line = serde_json::to_vec(message).map_err(failed)?;
     line.push(b'\n');
     pipe.write_all(&line).await.map_err(failed)
 }

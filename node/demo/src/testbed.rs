@@ -32,7 +32,7 @@ pub(crate) struct BmcAccess {
 }
 
 /// Starts controllers.
-pub(super) trait Seats {
+pub(super) trait ControllerLauncher {
     /// Returns where controller `id` may listen.
     fn controller_address(&self, id: ControllerId) -> String;
     /// Starts a controller from its configuration.
@@ -45,7 +45,7 @@ pub(super) trait Seats {
 ///
 /// Faults take effect before a method returns. The results of [`Self::runs`] and [`Self::off_at`] MUST NOT come from
 /// the product: the verdict rests on them.
-pub(super) trait Stage: Seats {
+pub(super) trait Testbed: ControllerLauncher {
     /// Returns the hosts, in order.
     fn hosts(&self) -> Vec<HostId>;
     /// Returns the guests that were started at first.
@@ -57,7 +57,7 @@ pub(super) trait Stage: Seats {
     /// Returns a host's BMC; `None` when it is nothing that the command line could enrol.
     fn bmc(&self, host: &HostId) -> Option<BmcAccess>;
     /// Enrols a host whose BMC the command line cannot enrol.
-    async fn enrol_past_the_command_line(&self, host: &HostId, segment: &SegmentId) -> Result<(), Failure>;
+    async fn enrol_directly(&self, host: &HostId, segment: &SegmentId) -> Result<(), Failure>;
     /// Returns the address by which a host can be pinged, if it has one of its own.
     fn ping(&self, host: &HostId) -> Option<String>;
     /// Starts the guests, each on its home.
@@ -77,7 +77,7 @@ pub(super) trait Stage: Seats {
     async fn kill_controller(&mut self, id: ControllerId) -> Result<(), Failure>;
 
     /// Describes the source of the verdict's evidence.
-    fn witness(&self) -> &'static str;
+    fn evidence_source(&self) -> &'static str;
     /// Returns the words before a guest's name when its first line is seen.
     fn first_line(&self) -> &'static str;
     /// Returns every run of every guest so far.
