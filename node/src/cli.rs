@@ -105,9 +105,9 @@ pub fn main() -> ExitCode {
         Ok(runtime) => runtime,
         Err(error) => return Failure::of(Exit::Failed, &error).report(),
     };
-    let tells_its_progress = cli.command.tells_its_progress();
+    let reports_own_progress = cli.command.reports_own_progress();
     let run = || runtime.block_on(cli.command.run(&cli.globals));
-    let ended = if tells_its_progress { run() } else { quorumfence_node_client::output::progress::during(run) };
+    let ended = if reports_own_progress { run() } else { quorumfence_node_client::output::progress::during(run) };
     match ended {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(),

@@ -121,7 +121,7 @@ pub enum Command {
 
 impl Command {
     /// Returns whether the command reports its own progress, in its log or its output.
-    pub(super) fn tells_its_progress(&self) -> bool {
+    pub(super) fn reports_own_progress(&self) -> bool {
         matches!(
             self,
             Self::Controller(controller::Verb::Run(_))

@@ -14,26 +14,26 @@ const ANSWER_BYTES_MAX: u64 = 4096;
 
 /// The optional `--reason` of a change.
 #[derive(Debug, clap::Args)]
-pub(super) struct Why {
+pub(super) struct ReasonArgs {
     /// The reason, recorded with your name in the audit trail.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: Option<String>,
 }
 
-impl Why {
+impl ReasonArgs {
     /// Returns a fresh request id with the reason.
     pub(super) fn mutation(&self) -> pb::Mutation {
-        mutation(self.words())
+        mutation(self.as_str())
     }
 
     /// Returns the reason; it is empty where none was given.
-    pub(super) fn words(&self) -> &str {
+    pub(super) fn as_str(&self) -> &str {
         self.reason.as_deref().unwrap_or_default()
     }
 }
 
 /// Fails unless there is a terminal or `--yes` to confirm `meaning`.
-pub(super) fn somebody_is_there(globals: &Globals, meaning: &str) -> Result<(), Failure> {
+pub(super) fn require_terminal_or_yes(globals: &Globals, meaning: &str) -> Result<(), Failure> {
     if globals.yes || std::io::stdin().is_terminal() {
         return Ok(());
     }
@@ -48,8 +48,8 @@ pub(super) fn somebody_is_there(globals: &Globals, meaning: &str) -> Result<(), 
 /// Asks the operator to type the name of the affected object, unless `--yes` was given.
 ///
 /// `meaning` describes the consequences. Without a terminal and without `--yes` the answer is no.
-pub(super) fn typed_name(globals: &Globals, name: &str, meaning: &str) -> Result<(), Failure> {
-    somebody_is_there(globals, meaning)?;
+pub(super) fn confirm_by_name(globals: &Globals, name: &str, meaning: &str) -> Result<(), Failure> {
+    require_terminal_or_yes(globals, meaning)?;
     if globals.yes {
         return Ok(());
     }

@@ -22,63 +22,63 @@ pub(super) struct DryRun {
 /// What a change would do.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Foreseen {
+pub(super) struct DryRunReport {
     /// What it would change.
     pub(super) events: Vec<String>,
     /// What the leader would decide as a result.
     pub(super) next: Vec<String>,
 }
 
-impl Printed for Foreseen {
+impl Printed for DryRunReport {
     const KIND: &'static str = "DryRun";
 }
 
 /// Prints what a change would do if it were made at this moment, or fails as it would.
-pub(super) async fn foresee(client: &mut Client, globals: &Globals, change: Change) -> Result<(), Failure> {
-    foreseen(client, Wish::Change(change.into())).await?.print(globals)
+pub(super) async fn print_dry_run(client: &mut Client, globals: &Globals, change: Change) -> Result<(), Failure> {
+    dry_run_report(client, Wish::Change(change.into())).await?.print(globals)
 }
 
 /// Prints what a change of the members would do if it were made at this moment, or fails as it would.
-pub(super) async fn foresee_member(globals: &Globals, wish: member_wish::Wish) -> Result<(), Failure> {
-    foreseen_member(globals, wish).await?.print(globals)
+pub(super) async fn print_member_dry_run(globals: &Globals, wish: member_wish::Wish) -> Result<(), Failure> {
+    member_dry_run(globals, wish).await?.print(globals)
 }
 
 /// Returns what a change of the members would do if it were made at this moment, or fails as it would.
-pub(super) async fn foreseen_member(globals: &Globals, wish: member_wish::Wish) -> Result<Foreseen, Failure> {
+pub(super) async fn member_dry_run(globals: &Globals, wish: member_wish::Wish) -> Result<DryRunReport, Failure> {
     let wish = Wish::Member(pb::MemberWish { wish: Some(wish) });
-    foreseen(&mut globals.client()?, wish).await
+    dry_run_report(&mut globals.client()?, wish).await
 }
 
 /// Returns what a request would do at this moment, or fails as it would.
-pub(super) async fn foreseen(client: &mut Client, wish: Wish) -> Result<Foreseen, Failure> {
-    Ok(foreseen_with_effects(client, wish).await?.0)
+pub(super) async fn dry_run_report(client: &mut Client, wish: Wish) -> Result<DryRunReport, Failure> {
+    Ok(dry_run_with_effects(client, wish).await?.0)
 }
 
-/// As [`foreseen`], with what arming would set off.
-pub(super) async fn foreseen_with_effects(
+/// As [`dry_run_report`], with what arming would set off.
+pub(super) async fn dry_run_with_effects(
     client: &mut Client,
     wish: Wish,
-) -> Result<(Foreseen, Vec<pb::ArmEffect>), Failure> {
+) -> Result<(DryRunReport, Vec<pb::ArmEffect>), Failure> {
     let request = pb::ForeseeRequest { wish: Some(wish), known_version: Version::NEWEST.0 };
     let reply = client.read(request, |mut client, request| async move { client.foresee(request).await }).await?;
     let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let events: Vec<Event> = convert::list(reply.events, "events").map_err(odd)?;
     let next: Vec<Event> = convert::list(reply.next, "next").map_err(odd)?;
-    let words = |events: Vec<Event>| events.into_iter().map(|event| event.to_string());
-    let events = reply.steps.into_iter().chain(words(events)).collect();
-    Ok((Foreseen { events, next: words(next).collect() }, reply.arm_effects))
+    let describe = |events: Vec<Event>| events.into_iter().map(|event| event.to_string());
+    let events = reply.steps.into_iter().chain(describe(events)).collect();
+    Ok((DryRunReport { events, next: describe(next).collect() }, reply.arm_effects))
 }
 
-impl Foreseen {
+impl DryRunReport {
     /// Prints it.
     pub(super) fn print(self, globals: &Globals) -> Result<(), Failure> {
-        output::print(globals.output, &[self], |foreseen| foreseen.iter().map(text).collect())
+        output::print(globals.output, &[self], |dry_run_report| dry_run_report.iter().map(text).collect())
     }
 }
 
-pub(super) fn text(foreseen: &Foreseen) -> String {
+pub(super) fn text(dry_run_report: &DryRunReport) -> String {
     let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
-    let Foreseen { events, next } = foreseen;
+    let DryRunReport { events, next } = dry_run_report;
     if events.is_empty() {
         return "Nothing was changed, and nothing would be: the cluster is already in that state.\n".into();
     }

@@ -14,7 +14,7 @@ use super::Globals;
 
 /// The option of every command that shows something.
 #[derive(Debug, clap::Args)]
-pub struct Look {
+pub struct WatchArgs {
     /// Refresh at this interval (2s if none is given), until interrupted.
     #[arg(long, value_name = "TIME", num_args = 0..=1, require_equals = true, default_missing_value = "2s",
         value_parser = duration::parse)]
@@ -23,32 +23,32 @@ pub struct Look {
 
 /// The options of every command that lists something.
 #[derive(Debug, clap::Args)]
-pub struct LookAtList {
+pub struct TableArgs {
     /// Print these columns, in this order, such as host,state. '-o wide' prints all columns.
     #[arg(long, value_name = "COLUMN", value_delimiter = ',')]
     columns: Vec<String>,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
-impl LookAtList {
+impl TableArgs {
     /// Prints what `fetch` returns, once or at each refresh.
     pub async fn print<T: Listed>(
         &self,
         globals: &Globals,
-        ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
+        fetch: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
     ) -> Result<(), Failure> {
         let columns = chosen::<T>(globals.output, &self.columns)?;
-        self.look.show(globals, ask, |items| list(globals.output, &columns, items)).await
+        self.display.show(globals, fetch, |items| list(globals.output, &columns, items)).await
     }
 }
 
-impl Look {
+impl WatchArgs {
     /// Prints what `fetch` returns, once or at each refresh. `text` renders the table format.
     pub async fn print<T: Printed>(
         &self,
         globals: &Globals,
-        ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
+        fetch: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
         text: impl Fn(&[T]) -> String,
     ) -> Result<(), Failure> {
         if globals.output == Format::Name {
@@ -57,26 +57,26 @@ impl Look {
                 "-o name is for lists, and this command prints no list; use -o json",
             ));
         }
-        self.show(globals, ask, text).await
+        self.show(globals, fetch, text).await
     }
 
     /// With `--watch`, transient failures are printed and only a permanent one ends the loop.
     async fn show<T: Printed>(
         &self,
         globals: &Globals,
-        ask: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
+        fetch: impl AsyncFn(&mut Client) -> Result<Vec<T>, Failure>,
         text: impl Fn(&[T]) -> String,
     ) -> Result<(), Failure> {
         let mut client = globals.client()?;
         let Some(pause) = self.watch else {
-            return output::print(globals.output, &ask(&mut client).await?, text);
+            return output::print(globals.output, &fetch(&mut client).await?, text);
         };
         let _no_progress = Pause::begin();
         loop {
-            match ask(&mut client).await {
-                Ok(items) => output::write(&(fresh_screen() + &output::part(globals.output, &items, &text)))?,
+            match fetch(&mut client).await {
+                Ok(items) => output::write(&(clear_screen() + &output::part(globals.output, &items, &text)))?,
                 Err(failure) if matches!(failure.exit, Exit::TimedOut | Exit::Unreachable) => {
-                    output::write(&fresh_screen())?;
+                    output::write(&clear_screen())?;
                     write!(std::io::stderr().lock(), "{failure}").map_err(|error| Failure::of(Exit::Failed, &error))?;
                 }
                 Err(failure) => return Err(failure),
@@ -87,7 +87,7 @@ impl Look {
 }
 
 /// Returns the sequence that clears the screen, or nothing if the output is not a terminal.
-fn fresh_screen() -> String {
+fn clear_screen() -> String {
     if std::io::stdout().is_terminal() { "\x1b[H\x1b[2J".into() } else { String::new() }
 }
 

@@ -10,19 +10,19 @@ use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::dry_run::foreseen;
+use super::dry_run::dry_run_report;
 
 /// The option of every command that changes the cluster. A command with several steps uses the id for its last one, so
 /// that it can resume after an interruption.
 #[derive(Debug, clap::Args)]
-pub(super) struct Once {
+pub(super) struct RequestIdArgs {
     /// Any text that makes this command safe to retry. If you repeat the command with the same text, it changes
     /// nothing, reports the first result and exits with code 7. The cluster remembers the last 4096 requests.
     #[arg(long, value_name = "TEXT", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     request_id: Option<String>,
 }
 
-impl Once {
+impl RequestIdArgs {
     /// Returns the request id and reason of one change. `operation` MUST be the same whenever the command is.
     ///
     /// A request that was already answered fails here. Replaying its answer would mislead: "disarmed", of a cluster
@@ -30,10 +30,10 @@ impl Once {
     pub(super) async fn mutation(
         &self,
         client: &mut Client,
-        wish: &Change,
+        operation: &Change,
         reason: &str,
     ) -> Result<pb::Mutation, Failure> {
-        self.frame(client, &pb::Change::from(wish.clone()).encode_to_vec(), reason).await
+        self.checked_mutation(client, &pb::Change::from(operation.clone()).encode_to_vec(), reason).await
     }
 
     /// As [`Self::mutation`], for a change that depends on what is in force, or that a controller completes.
@@ -45,17 +45,17 @@ impl Once {
         verb: &str,
         given: &impl Serialize,
     ) -> Result<pb::Mutation, Failure> {
-        self.frame(client, words(verb, given).as_bytes(), "").await
+        self.checked_mutation(client, canonical_text(verb, given).as_bytes(), "").await
     }
 
     /// As [`Self::mutation`], for a change that a short text identifies, such as `member demote controller-2`.
     pub(super) async fn mutation_to(
         &self,
         client: &mut Client,
-        wish: &str,
+        operation: &str,
         reason: &str,
     ) -> Result<pb::Mutation, Failure> {
-        self.frame(client, wish.as_bytes(), reason).await
+        self.checked_mutation(client, operation.as_bytes(), reason).await
     }
 
     /// Returns whether a text was given.
@@ -63,16 +63,21 @@ impl Once {
         self.request_id.is_some()
     }
 
-    async fn frame(&self, client: &mut Client, wish: &[u8], reason: &str) -> Result<pb::Mutation, Failure> {
+    async fn checked_mutation(
+        &self,
+        client: &mut Client,
+        operation: &[u8],
+        reason: &str,
+    ) -> Result<pb::Mutation, Failure> {
         let Some(text) = &self.request_id else { return Ok(mutation(reason)) };
-        let request = name(client.person(), text, wish).to_vec();
-        foreseen(client, Wish::Request(request.clone())).await?;
+        let request = derive_id(client.person(), text, operation).to_vec();
+        dry_run_report(client, Wish::Request(request.clone())).await?;
         Ok(pb::Mutation { request, reason: reason.into() })
     }
 }
 
 /// Adds to the error for a repeated request that the first one may have had another password.
-pub(super) fn whatever_password(mut failure: Failure) -> Failure {
+pub(super) fn note_password_not_compared(mut failure: Failure) -> Failure {
     if failure.exit == Exit::Conflict {
         failure.message.push_str(". Passwords are not compared: if this one is new, the cluster does not have it");
     }
@@ -80,14 +85,14 @@ pub(super) fn whatever_password(mut failure: Failure) -> Failure {
 }
 
 /// TOML omits absent options and sorts the rest, so a release with more options produces the same text.
-fn words(verb: &str, given: &impl Serialize) -> String {
+fn canonical_text(verb: &str, given: &impl Serialize) -> String {
     format!("{verb} {}", toml::Value::try_from(given).expect("arguments are words, small numbers and lists"))
 }
 
 /// The state machine deduplicates by id alone, so the id covers the caller and the operation. Otherwise a script that
 /// disarms and arms with one text would be told that it has armed.
-fn name(by: &Peer, text: &str, wish: &[u8]) -> [u8; 16] {
-    let parts = [by.to_string().into_bytes(), text.into(), wish.into()];
+fn derive_id(by: &Peer, text: &str, operation: &[u8]) -> [u8; 16] {
+    let parts = [by.to_string().into_bytes(), text.into(), operation.into()];
     let hash = parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part))).finalize();
     *hash.first_chunk().expect("SHA-256 has 32 bytes")
 }
@@ -107,7 +112,7 @@ mod tests {
             attempts: Option<u8>,
         }
         let given = Given { segment: "north", method: None, attempts: Some(3) };
-        assert_eq!(words("verb", &given), r#"verb { attempts = 3, segment = "north" }"#);
+        assert_eq!(canonical_text("verb", &given), r#"verb { attempts = 3, segment = "north" }"#);
     }
 
     #[test]
@@ -115,7 +120,8 @@ mod tests {
         let (ada, bob) = (Peer::Operator("ada".into()), Peer::Operator("bob".into()));
         let (arm, disarm) = (Change::Arm { reason: "drill".into() }, Change::Disarm { reason: "drill".into() });
         let asked = [(&ada, "1", &arm), (&ada, "1", &arm), (&bob, "1", &arm), (&ada, "2", &arm), (&ada, "1", &disarm)];
-        let names = asked.map(|(by, text, wish)| name(by, text, &pb::Change::from(wish.clone()).encode_to_vec()));
+        let names = asked
+            .map(|(by, text, operation)| derive_id(by, text, &pb::Change::from(operation.clone()).encode_to_vec()));
         assert_eq!((names[0] == names[1], BTreeSet::from(names).len()), (true, 4));
     }
 }

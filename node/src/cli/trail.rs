@@ -20,7 +20,7 @@ const LINE_BYTES_MAX: u64 = 8 * CONTROL_MESSAGE_BYTES_MAX as u64;
 
 /// One line of an exported trail.
 #[derive(Debug, Serialize, Deserialize)]
-struct Line {
+struct ExportedEvent {
     #[serde(flatten)]
     record: EventRecord,
     /// Of the event before this one.
@@ -31,7 +31,7 @@ struct Line {
 
 /// The first inconsistency in a trail.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Flaw {
+pub(super) enum ChainError {
     #[error("'quorumfence audit export' writes no such line")]
     Unreadable,
     #[error("the line is not UTF-8 text; if the file was saved as UTF-16, convert it back")]
@@ -78,27 +78,29 @@ pub(super) struct Exported {
     /// The bytes after the last complete line, as a crash during an export leaves them.
     pub(super) rest: Vec<u8>,
     /// The line number and the error at which reading ended.
-    pub(super) flaw: Option<(usize, Flaw)>,
+    pub(super) chain_error: Option<(usize, ChainError)>,
 }
 
 impl Chain {
     /// Appends the next event.
-    pub(super) fn push(&mut self, audited: Audited) -> Result<(), Flaw> {
+    pub(super) fn push(&mut self, audited: Audited) -> Result<(), ChainError> {
         let link = audited.link();
         let Audited { previous, record } = audited;
         let event = record.sequence;
         match self.head() {
-            None if event == 0 => return Err(Flaw::Inserted { event, after: 0 }),
-            None if event == 1 && previous != Link::default() => return Err(Flaw::Replaced { event }),
+            None if event == 0 => return Err(ChainError::Inserted { event, after: 0 }),
+            None if event == 1 && previous != Link::default() => return Err(ChainError::Replaced { event }),
             None => {
                 self.first = event;
                 self.links.insert(event - 1, previous);
             }
-            Some((last, _)) if event <= last => return Err(Flaw::Inserted { event, after: last }),
+            Some((last, _)) if event <= last => return Err(ChainError::Inserted { event, after: last }),
             // Events that were evicted by the entry that made them are in no trail, and the chain skips them.
             Some((_, head)) if previous == head => {}
-            Some((last, _)) if event > last + 1 => return Err(Flaw::Removed { first: last + 1, last: event - 1 }),
-            Some(_) => return Err(Flaw::Replaced { event }),
+            Some((last, _)) if event > last + 1 => {
+                return Err(ChainError::Removed { first: last + 1, last: event - 1 });
+            }
+            Some(_) => return Err(ChainError::Replaced { event }),
         }
         self.links.insert(event, link);
         self.events.insert(event, record);
@@ -143,11 +145,11 @@ impl Chain {
             return Comparison::DiffersBefore { event: from };
         };
         // The same event under another number tells which way the others moved.
-        let says =
+        let content =
             |chain: &Self, event| chain.events.get(&event).cloned().map(|record| EventRecord { sequence: 0, ..record });
-        let how = if says(self, event + 1).is_some_and(|next| says(other, event) == Some(next)) {
+        let how = if content(self, event + 1).is_some_and(|next| content(other, event) == Some(next)) {
             "removed"
-        } else if says(other, event + 1).is_some_and(|next| says(self, event) == Some(next)) {
+        } else if content(other, event + 1).is_some_and(|next| content(self, event) == Some(next)) {
             "inserted"
         } else {
             "changed"
@@ -157,20 +159,20 @@ impl Chain {
 }
 
 /// Returns the trail that most of these agree with, and how many do. A lagging trail agrees if it is a prefix.
-pub(super) fn told_by_most<'a>(chains: &[&'a Chain]) -> Option<(&'a Chain, usize)> {
-    let tell = |chain: &Chain| {
+pub(super) fn majority_trail<'a>(chains: &[&'a Chain]) -> Option<(&'a Chain, usize)> {
+    let agreement = |chain: &Chain| {
         let equal = |other: &&&Chain| matches!(chain.compare(other), Comparison::Equal { .. });
         chains.iter().filter(equal).count()
     };
-    let told = chains.iter().filter(|chain| chain.head().is_some()).map(|chain| (*chain, tell(chain)));
-    told.max_by_key(|(chain, tellers)| (*tellers, chain.head()))
+    let candidates = chains.iter().filter(|chain| chain.head().is_some()).map(|chain| (*chain, agreement(chain)));
+    candidates.max_by_key(|(chain, agreeing)| (*agreeing, chain.head()))
 }
 
 /// Returns an event as its line in a file.
 pub(super) fn line(audited: Audited) -> String {
     let link = audited.link();
     let Audited { previous, record } = audited;
-    serde_json::to_string(&Line { record, previous, link }).expect("events have text keys") + "\n"
+    serde_json::to_string(&ExportedEvent { record, previous, link }).expect("events have text keys") + "\n"
 }
 
 /// Reads an exported trail up to its first error. A trail grows for years, so the limit is on each line.
@@ -183,31 +185,31 @@ pub(super) fn read(mut file: impl BufRead) -> io::Result<Exported> {
             exported.rest = text;
             break;
         }
-        if let Err(flaw) = take(&mut exported.chain, &text) {
-            exported.flaw = Some((number, flaw));
+        if let Err(chain_error) = take(&mut exported.chain, &text) {
+            exported.chain_error = Some((number, chain_error));
             break;
         }
     }
     Ok(exported)
 }
 
-fn take(chain: &mut Chain, text: &[u8]) -> Result<(), Flaw> {
+fn take(chain: &mut Chain, text: &[u8]) -> Result<(), ChainError> {
     if text.len() as u64 >= LINE_BYTES_MAX {
-        return Err(Flaw::TooLong);
+        return Err(ChainError::TooLong);
     }
     if !text.ends_with(b"\n") {
-        return Err(Flaw::LineEnding);
+        return Err(ChainError::LineEnding);
     }
-    let text = input::text(text, LINE_BYTES_MAX).map_err(|_| Flaw::Encoding)?;
+    let text = input::text(text, LINE_BYTES_MAX).map_err(|_| ChainError::Encoding)?;
     let text = text.trim_ascii_end();
     if text.is_empty() {
         return Ok(());
     }
-    let Line { record, previous, link } = serde_json::from_str(text).map_err(|_| Flaw::Unreadable)?;
+    let ExportedEvent { record, previous, link } = serde_json::from_str(text).map_err(|_| ChainError::Unreadable)?;
     let (event, audited) = (record.sequence, Audited { previous, record });
     // Compare the bytes too, so that a line cannot show anything that the link does not cover.
     if audited.link() != link || line(audited.clone()).trim_ascii_end() != text {
-        return Err(Flaw::Changed { event });
+        return Err(ChainError::Changed { event });
     }
     chain.push(audited)
 }

@@ -19,8 +19,8 @@ use super::super::Globals;
 use super::doctor::{self, Devices};
 use super::status;
 use crate::cli::dry_run;
-use crate::cli::dry_run::{DryRun, Foreseen, foreseen_with_effects};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, DryRunReport, dry_run_with_effects};
+use crate::cli::request_id::RequestIdArgs;
 
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ pub struct Args {
     #[arg(long, value_name = "REASON")]
     despite: Option<String>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -60,23 +60,23 @@ impl<T: Printed> Printed for WithPreview<'_, T> {
 /// is broken. It never prompts, because scripts run on terminals too.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
-    let status = status::glance(&mut client, false).await?;
+    let status = status::read_any(&mut client, false).await?;
     let mut preview = consult_doctor(&mut client, status.never_armed).await;
     let reason = if status.never_armed { first_reason(&args, &preview.objections)? } else { args.reason.clone() };
-    let foreseen = foresee(&mut client, &reason, &mut preview).await;
+    let report = preview_effects(&mut client, &reason, &mut preview).await;
     if args.dry_run.is_wanted {
-        let document = foreseen?;
+        let document = report?;
         let text = dry_run::text(&document) + &preview.text(globals.output);
         return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
     }
     // The findings may differ on a retry, so they are not part of the request id.
-    let request = args.once.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
+    let request = args.request_id.mutation(&mut client, &Change::Arm { reason: args.reason }, &reason).await?;
     // A dry run that fails does not stop the command. If the change is refused too, that is the only error.
-    if foreseen.is_ok() {
+    if report.is_ok() {
         show(&preview, globals);
     }
     let reply = client.change(request, |mut client, request| async move { client.arm(request).await }).await?;
-    if foreseen.is_err() {
+    if report.is_err() {
         show(&preview, globals);
     }
     let document = view::Change { log_index: reply.at, message: "the cluster may fence".into() };
@@ -101,24 +101,24 @@ async fn consult_doctor(client: &mut Client, is_first: bool) -> Preview {
     }
 }
 
-async fn foresee(client: &mut Client, reason: &str, preview: &mut Preview) -> Result<Foreseen, Failure> {
+async fn preview_effects(client: &mut Client, reason: &str, preview: &mut Preview) -> Result<DryRunReport, Failure> {
     let wish = Wish::Change(Change::Arm { reason: reason.into() }.into());
-    let (foreseen, effects) = foreseen_with_effects(client, wish).await?;
+    let (report, effects) = dry_run_with_effects(client, wish).await?;
     // A leader of release 0.1.0 lists its next decisions, but no effects.
-    if !effects.is_empty() || foreseen.next.is_empty() {
+    if !effects.is_empty() || report.next.is_empty() {
         preview.sets_off = Some(effects.into_iter().map(Into::into).collect());
     }
-    Ok(foreseen)
+    Ok(report)
 }
 
-fn is_for_people(globals: &Globals) -> bool {
+fn is_table_output(globals: &Globals) -> bool {
     matches!(globals.output, Format::Table | Format::Wide)
 }
 
 /// Writes the preview to standard error, so that standard output stays the one line that scripts read.
 fn show(preview: &Preview, globals: &Globals) {
     let _pause = Pause::begin();
-    if is_for_people(globals)
+    if is_table_output(globals)
         && let Err(error) = stderr().write_all(preview.text(globals.output).as_bytes())
     {
         tracing::debug!(%error, "the preview cannot be written");

@@ -53,7 +53,7 @@ async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateR
     Ok(reply.certificates)
 }
 
-fn bearer(report: &pb::CertificateReport) -> Result<Peer, Failure> {
+fn holder(report: &pb::CertificateReport) -> Result<Peer, Failure> {
     let of = quorumfence_node_client::view::carried(report.of.clone())?;
     quorumfence_node_client::client::understood::<_, quorumfence_machine::Actor>(of).map(Peer::from)
 }

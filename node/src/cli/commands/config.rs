@@ -40,7 +40,7 @@ impl Verb {
 }
 
 /// A configuration that has been loaded and checked.
-struct Accepted {
+struct LoadedConfig {
     node: &'static str,
     values: toml::Table,
     places: Places,
@@ -49,7 +49,7 @@ struct Accepted {
 }
 
 /// Loads a configuration. It is an agent's if it has the key `host`.
-fn accepted(path: &Path) -> Result<Accepted, Failure> {
+fn accepted(path: &Path) -> Result<LoadedConfig, Failure> {
     let refused = |error: Error| Failure::of(Exit::Usage, &error);
     let text =
         input::file_text(path, FILE_BYTES_MAX).map_err(|source| refused(Error::Read { path: path.into(), source }))?;
@@ -57,11 +57,17 @@ fn accepted(path: &Path) -> Result<Accepted, Failure> {
     if is_agent {
         let config = Agent::load(path).map_err(refused)?;
         let (_, places) = layers::read::<Agent>(path).map_err(refused)?;
-        return Ok(Accepted { node: "agent", values: table(&config), places, openstack: None, masakari_tokens: None });
+        return Ok(LoadedConfig {
+            node: "agent",
+            values: table(&config),
+            places,
+            openstack: None,
+            masakari_tokens: None,
+        });
     }
     let config = Controller::load(path).map_err(refused)?;
     let (_, places) = layers::read::<Controller>(path).map_err(refused)?;
-    Ok(Accepted {
+    Ok(LoadedConfig {
         node: "controller",
         values: table(&config),
         places,

@@ -9,8 +9,8 @@ use quorumfence_proto::pb;
 
 use super::super::Globals;
 use super::status;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `disarm`.
 #[derive(Debug, clap::Args)]
@@ -22,13 +22,13 @@ pub struct Args {
     #[arg(long = "for", value_name = "TIME", value_parser = duration::parse)]
     lasts: Option<Duration>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { reason, lasts, once, dry_run } = args;
+    let Args { reason, lasts, request_id, dry_run } = args;
     let lasts_ms = lasts.map(|lasts| u64::try_from(lasts.as_millis()).expect("durations are limited to ten years"));
     let change = match lasts_ms {
         Some(lasts) => Change::DisarmFor { reason: reason.clone(), lasts: Millis(lasts) },
@@ -36,9 +36,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let mut client = globals.client()?;
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
-    let mutation = once.mutation(&mut client, &change, &reason).await?;
+    let mutation = request_id.mutation(&mut client, &change, &reason).await?;
     let reply = match lasts_ms {
         Some(lasts_ms) => {
             let request = pb::DisarmForRequest { mutation: Some(mutation), lasts_ms };

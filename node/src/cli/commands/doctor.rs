@@ -31,9 +31,9 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use serde::Serialize;
 
-use self::grouping::{Likeness, grouped};
+use self::grouping::{GroupKey, grouped};
 use super::super::Globals;
-use super::super::listing::Look;
+use super::super::listing::WatchArgs;
 
 /// Rows of a table of hosts, unless it is wide. With more hosts than this, healthy ones are left out.
 const HOSTS_SHOWN: usize = 20;
@@ -45,7 +45,7 @@ pub struct Args {
     #[command(subcommand)]
     of: Option<Subject>,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 /// Subcommands of `doctor`.
@@ -67,7 +67,7 @@ pub(super) enum Devices {
 }
 
 /// The input of all checks.
-struct Patient {
+struct ClusterView {
     settings: Settings,
     version: Version,
     is_armed: bool,
@@ -83,7 +83,7 @@ struct Patient {
     /// As the leader reports them.
     host_problems: BTreeMap<HostId, Vec<HostProblemView>>,
     /// What each controller sees, or why it cannot be asked.
-    sights: BTreeMap<ControllerId, Result<Sight, String>>,
+    observations: BTreeMap<ControllerId, Result<ControllerObservation, String>>,
     /// Fresh readings from the fencing devices of doubtful hosts.
     tests: BTreeMap<HostId, Readings>,
 }
@@ -98,13 +98,13 @@ struct Member {
 }
 
 /// What one controller sees.
-struct Sight {
+struct ControllerObservation {
     clock: Clock,
     /// Whether it could read its boot id; release 0.1.0 does not say.
     knows_boot: Option<bool>,
     /// How long each other member takes to answer it, or why it does not.
     members: BTreeMap<ControllerId, Result<Millis, String>>,
-    hosts: BTreeMap<HostId, Glance>,
+    hosts: BTreeMap<HostId, HostObservation>,
 }
 
 /// How far a controller's clock is ahead of this machine's, both in milliseconds.
@@ -112,11 +112,11 @@ struct Sight {
 struct Clock {
     ahead: i64,
     /// The error bound, in both directions.
-    doubt: u64,
+    uncertainty: u64,
 }
 
 /// What one controller sees of one host.
-struct Glance {
+struct HostObservation {
     heartbeat_age: Option<Millis>,
     readings: Option<Readings>,
     probes: Vec<pb::ProbeReading>,
@@ -136,7 +136,7 @@ struct Readings {
 /// What a finding means for arming.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "camelCase")]
-enum Grade {
+enum Severity {
     /// Protection is weaker than the operator may expect.
     Warning,
     /// It must be fixed before arming.
@@ -147,7 +147,7 @@ enum Grade {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct Finding {
-    grade: Grade,
+    grade: Severity,
     /// The observed fact.
     what: String,
     /// What it means.
@@ -155,7 +155,7 @@ struct Finding {
     /// What to do.
     advice: String,
     #[serde(skip)]
-    likeness: Option<Likeness>,
+    group_key: Option<GroupKey>,
 }
 
 /// The result of one check.
@@ -198,12 +198,12 @@ struct ControllerRow {
 struct HostRow {
     host: HostId,
     /// Controllers that could not be asked are left out.
-    seen_by: BTreeMap<ControllerId, Seen>,
+    seen_by: BTreeMap<ControllerId, HostReachability>,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Seen {
+struct HostReachability {
     /// Null without a heartbeat.
     heartbeat_age_ms: Option<u64>,
     /// Null before the first reading.
@@ -221,12 +221,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return openstack::run(&args, globals).await;
     }
     let refusal = std::cell::Cell::new(None);
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let diagnosis = examine(client, Devices::TestDoubtful).await?;
         refusal.set(diagnosis.refusal());
         Ok(vec![diagnosis])
     };
-    args.look.print(globals, ask, |all| all.iter().map(|one| one.text(globals.output)).collect()).await?;
+    args.display.print(globals, fetch, |all| all.iter().map(|one| one.text(globals.output)).collect()).await?;
     refusal.take().map_or(Ok(()), |message| Err(Failure::new(Exit::Held, message)))
 }
 
@@ -238,23 +238,23 @@ pub(super) async fn examine(client: &mut Client, devices: Devices) -> Result<Dia
 impl Finding {
     fn warning(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
         Self {
-            grade: Grade::Warning,
+            grade: Severity::Warning,
             what: what.into(),
             meaning: meaning.into(),
             advice: advice.into(),
-            likeness: None,
+            group_key: None,
         }
     }
 
     fn stop(what: impl Into<String>, meaning: impl Into<String>, advice: impl Into<String>) -> Self {
-        Self { grade: Grade::Stop, ..Self::warning(what, meaning, advice) }
+        Self { grade: Severity::Stop, ..Self::warning(what, meaning, advice) }
     }
 }
 
-impl Patient {
+impl ClusterView {
     /// Returns the controllers that could be asked, with what they see.
-    fn seen(&self) -> impl Iterator<Item = (ControllerId, &Sight)> {
-        self.sights.iter().filter_map(|(id, sight)| Some((*id, sight.as_ref().ok()?)))
+    fn seen(&self) -> impl Iterator<Item = (ControllerId, &ControllerObservation)> {
+        self.observations.iter().filter_map(|(id, observation)| Some((*id, observation.as_ref().ok()?)))
     }
 
     fn address(&self, id: ControllerId) -> &str {
@@ -263,38 +263,38 @@ impl Patient {
 }
 
 impl Diagnosis {
-    fn of(patient: &Patient) -> Self {
+    fn of(cluster: &ClusterView) -> Self {
         let checks = vec![
-            clocks::check(patient),
-            controllers::check(patient),
-            hosts::check(patient),
-            fencing::check(patient),
-            times::check(patient),
-            guests::check(patient),
-            capacity::check(patient),
-            probes::check(patient),
+            clocks::check(cluster),
+            controllers::check(cluster),
+            hosts::check(cluster),
+            fencing::check(cluster),
+            times::check(cluster),
+            guests::check(cluster),
+            capacity::check(cluster),
+            probes::check(cluster),
         ];
-        let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Grade::Stop);
-        let ids: Vec<ControllerId> = patient.members.iter().map(|member| member.id).collect();
+        let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Severity::Stop);
+        let ids: Vec<ControllerId> = cluster.members.iter().map(|member| member.id).collect();
         let controllers = ids.iter().map(|from| {
-            let sight = patient.sights.get(from).and_then(|sight| sight.as_ref().ok());
-            let reached = sight.iter().flat_map(|sight| &sight.members);
+            let observation = cluster.observations.get(from).and_then(|observation| observation.as_ref().ok());
+            let reached = observation.iter().flat_map(|observation| &observation.members);
             let reached = reached.map(|(to, time)| (*to, time.as_ref().ok().map(|time| time.0)));
             ControllerRow { controller: *from, reaches_ms: reached.collect() }
         });
         Self {
             safe_to_arm: is_safe,
-            is_armed: patient.is_armed,
-            guests: patient.targets.clone(),
+            is_armed: cluster.is_armed,
+            guests: cluster.targets.clone(),
             controllers: controllers.collect(),
-            hosts: patient.hosts.iter().filter_map(|host| HostRow::of(patient, host)).collect(),
+            hosts: cluster.hosts.iter().filter_map(|host| HostRow::of(cluster, host)).collect(),
             checks,
         }
     }
 
     /// Returns the findings that block arming.
     pub(super) fn stops(&self) -> Vec<String> {
-        grouped(self.findings(Grade::Stop)).into_iter().map(|finding| finding.what).collect()
+        grouped(self.findings(Severity::Stop)).into_iter().map(|finding| finding.what).collect()
     }
 
     /// Returns the command's error message, if any finding is a stop.
@@ -308,33 +308,37 @@ impl Diagnosis {
 
     /// Returns how many warnings the text shows.
     pub(super) fn warnings(&self) -> usize {
-        grouped(self.findings(Grade::Warning)).len()
+        grouped(self.findings(Severity::Warning)).len()
     }
 
-    fn findings(&self, grade: Grade) -> impl Iterator<Item = &Finding> {
+    fn findings(&self, grade: Severity) -> impl Iterator<Item = &Finding> {
         self.checks.iter().flat_map(|check| &check.findings).filter(move |finding| finding.grade == grade)
     }
 
     fn text(&self, format: Format) -> String {
         let row = |check: &Check| {
             let grade = check.findings.iter().map(|finding| finding.grade).max();
-            vec![check.name.to_string(), word(grade).to_string(), check.seen.clone()]
+            vec![check.name.to_string(), severity_label(grade).to_string(), check.seen.clone()]
         };
         let mut text = table(&["CHECK", "RESULT", "SEEN"], self.checks.iter().map(row).collect(), "");
-        let all = || self.findings(Grade::Stop).chain(self.findings(Grade::Warning));
+        let all = || self.findings(Severity::Stop).chain(self.findings(Severity::Warning));
         let findings = if format == Format::Wide { all().cloned().collect() } else { grouped(all()) };
         for Finding { grade, what, meaning, advice, .. } in &findings {
-            let grade = word(Some(*grade));
+            let grade = severity_label(Some(*grade));
             write!(text, "\n{grade:<9}{what}.\n{:9}{meaning}\n{:9}{advice}\n", "", "").expect("a text grows as needed");
         }
         if findings.len() < all().count() {
             text += "\nSimilar findings are grouped; 'quorumfence doctor -o wide' lists each.\n";
         }
-        text + "\n" + &self.reach() + "\n" + &self.hearing(format) + &guests::table(&self.guests, format)
+        text + "\n"
+            + &self.connectivity_table()
+            + "\n"
+            + &self.heartbeat_table(format)
+            + &guests::table(&self.guests, format)
     }
 
     /// Returns how long controllers take to answer each other.
-    fn reach(&self) -> String {
+    fn connectivity_table(&self) -> String {
         let row = |row: &ControllerRow| {
             let cell = |to: &ControllerRow| match row.reaches_ms.get(&to.controller) {
                 None if to.controller == row.controller => "-".into(),
@@ -350,15 +354,22 @@ impl Diagnosis {
     }
 
     /// Returns the table of each host's heartbeat age and fencing readiness at each controller.
-    fn hearing(&self, format: Format) -> String {
+    fn heartbeat_table(&self, format: Format) -> String {
         let all = format == Format::Wide || self.hosts.len() <= HOSTS_SHOWN;
         let row = |row: &HostRow| {
-            let cell = |by: &ControllerRow| row.seen_by.get(&by.controller).map_or_else(|| "?".into(), Seen::words);
+            let cell = |by: &ControllerRow| {
+                row.seen_by.get(&by.controller).map_or_else(|| "?".into(), HostReachability::summary)
+            };
             std::iter::once(row.host.to_string()).chain(self.controllers.iter().map(cell)).collect()
         };
         let names: Vec<String> = self.controllers.iter().map(|by| by.controller.to_string()).collect();
         let names: Vec<&str> = std::iter::once("HEARD BY").chain(names.iter().map(String::as_str)).collect();
-        let rows = self.hosts.iter().filter(|row| all || !row.seen_by.values().all(Seen::is_well)).map(row).collect();
+        let rows = self
+            .hosts
+            .iter()
+            .filter(|row| all || !row.seen_by.values().all(HostReachability::is_well))
+            .map(row)
+            .collect();
         let none = if self.hosts.is_empty() {
             "No host is enrolled."
         } else {
@@ -369,24 +380,28 @@ impl Diagnosis {
 }
 
 impl HostRow {
-    fn of(patient: &Patient, host: &Host) -> Option<Self> {
+    fn of(cluster: &ClusterView, host: &Host) -> Option<Self> {
         host.enrolment.as_ref()?;
-        let seen = |(by, sight): (ControllerId, &Sight)| {
-            let glance = sight.hosts.get(&host.id);
-            let heartbeat_age_ms = glance.and_then(|glance| glance.heartbeat_age).map(|age| age.0);
-            let can_fence = glance.and_then(|glance| glance.readings.as_ref()).map(|seen| seen.fenceable);
-            (by, Seen { heartbeat_age_ms, can_fence, is_heard: hosts::is_heard(patient, sight, host) })
+        let seen = |(by, observation): (ControllerId, &ControllerObservation)| {
+            let observed_host = observation.hosts.get(&host.id);
+            let heartbeat_age_ms = observed_host.and_then(|observed_host| observed_host.heartbeat_age).map(|age| age.0);
+            let can_fence =
+                observed_host.and_then(|observed_host| observed_host.readings.as_ref()).map(|seen| seen.fenceable);
+            (
+                by,
+                HostReachability { heartbeat_age_ms, can_fence, is_heard: hosts::is_heard(cluster, observation, host) },
+            )
         };
-        Some(Self { host: host.id.clone(), seen_by: patient.seen().map(seen).collect() })
+        Some(Self { host: host.id.clone(), seen_by: cluster.seen().map(seen).collect() })
     }
 }
 
-impl Seen {
+impl HostReachability {
     fn is_well(&self) -> bool {
         self.is_heard && self.can_fence != Some(false)
     }
 
-    fn words(&self) -> String {
+    fn summary(&self) -> String {
         let heard = self.heartbeat_age_ms.map_or_else(|| "NO".into(), |_| age(self.heartbeat_age_ms));
         match self.can_fence {
             Some(true) => heard + ", can fence",
@@ -396,11 +411,11 @@ impl Seen {
     }
 }
 
-fn word(grade: Option<Grade>) -> &'static str {
+fn severity_label(grade: Option<Severity>) -> &'static str {
     match grade {
         None => "ok",
-        Some(Grade::Warning) => "warning",
-        Some(Grade::Stop) => "STOP",
+        Some(Severity::Warning) => "warning",
+        Some(Severity::Stop) => "STOP",
     }
 }
 
@@ -420,9 +435,9 @@ mod tests {
     #[test]
     fn an_armed_cluster_is_not_called_unsafe_to_arm() {
         let refusal = |is_armed| {
-            let mut patient = Patient { is_armed, ..sample::patient() };
-            patient.members[1].answers = false;
-            Diagnosis::of(&patient).refusal().expect("a voter is down")
+            let mut cluster = ClusterView { is_armed, ..sample::cluster() };
+            cluster.members[1].answers = false;
+            Diagnosis::of(&cluster).refusal().expect("a voter is down")
         };
         assert_eq!(refusal(true), "the cluster is armed, and 1 finding(s) need attention now");
         assert_eq!(refusal(false), "it is not safe to arm the cluster: 1 finding(s) must be fixed first");

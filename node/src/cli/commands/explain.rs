@@ -16,7 +16,7 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::Globals;
-use super::super::listing::Look;
+use super::super::listing::WatchArgs;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -49,20 +49,20 @@ impl Printed for Explained {
     const KIND: &'static str = "Explanation";
 }
 
-async fn explain(subject: pb::explain_request::Subject, look: &Look, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+async fn explain(subject: pb::explain_request::Subject, display: &WatchArgs, globals: &Globals) -> Result<(), Failure> {
+    let fetch = async |client: &mut Client| {
         let request = pb::ExplainRequest { subject: Some(subject.clone()), known_version: Version::NEWEST.0 };
         let reply = client.read(request, |mut client, request| async move { client.explain(request).await }).await?;
         Ok(vec![explained(reply)?])
     };
-    look.print(globals, ask, |explained| explained.iter().map(|one| text(one, globals.output)).collect()).await
+    display.print(globals, fetch, |explained| explained.iter().map(|one| text(one, globals.output)).collect()).await
 }
 
 fn explained(reply: pb::ExplainReply) -> Result<Explained, Failure> {
-    let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
 
-    let fences: Vec<Fence> = convert::list(reply.fences, "fences").map_err(odd)?;
-    let events: Vec<EventRecord> = convert::list(reply.events, "events").map_err(odd)?;
+    let fences: Vec<Fence> = convert::list(reply.fences, "fences").map_err(malformed)?;
+    let events: Vec<EventRecord> = convert::list(reply.events, "events").map_err(malformed)?;
     let paused = reply.host.as_ref().and_then(|host| host.paused_fence.clone());
     Ok(Explained {
         host: reply.host.map(HostView::of).transpose()?,

@@ -29,7 +29,7 @@ use tokio::time::{Instant, sleep};
 use super::super::Globals;
 
 /// Interval between polls while waiting for a host.
-const LOOK_PAUSE: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -108,6 +108,6 @@ async fn wait_until(client: &mut Client, host: &HostId, wanted: &str) -> Result<
             let message = format!("host {host} is not {wanted} within {limit}: it is {}", seen.state);
             return Err(Failure { causes: seen.reasons, ..Failure::new(Exit::TimedOut, message) });
         }
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }

@@ -12,10 +12,10 @@ use quorumfence_proto::pb;
 use super::policy::{self, InheritableArgs};
 use super::segment;
 use crate::cli::Globals;
-use crate::cli::confirm::{Why, typed_name};
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::listing::LookAtList;
-use crate::cli::request_id::Once;
+use crate::cli::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::listing::TableArgs;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -43,9 +43,9 @@ pub struct Target {
     /// The location's name.
     location: LocationId,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -66,7 +66,7 @@ pub struct ListArgs {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 impl Verb {
@@ -86,7 +86,7 @@ impl Target {
         if self.dry_run.is_wanted {
             return Ok(None);
         }
-        self.once.mutation(client, &Change::Policy(change.clone()), self.why.words()).await.map(Some)
+        self.request_id.mutation(client, &Change::Policy(change.clone()), self.why.as_str()).await.map(Some)
     }
 }
 
@@ -96,7 +96,7 @@ async fn create(target: Target, values: Inheritable, globals: &Globals) -> Resul
     let change = PolicyChange::LocationCreate(patched(usual, values));
     let mut client = globals.client()?;
     let Some(mutation) = target.mutation(&mut client, &change).await? else {
-        return foresee(&mut client, globals, Change::Policy(change)).await;
+        return print_dry_run(&mut client, globals, Change::Policy(change)).await;
     };
     let at = policy::send(&mut client, mutation, change).await?;
     print_change(globals.output, at, format!("location {} created", target.location))
@@ -111,7 +111,7 @@ async fn set(target: Target, patch: Inheritable, globals: &Globals) -> Result<()
     let mut client = globals.client()?;
     let mutation = target.mutation(&mut client, &change).await?;
     let known = find(&mut client, id).await?;
-    let Some(mutation) = mutation else { return foresee(&mut client, globals, Change::Policy(change)).await };
+    let Some(mutation) = mutation else { return print_dry_run(&mut client, globals, Change::Policy(change)).await };
     policy::confirm(globals, "location", id.as_str(), patch)?;
     let (segments, fields) = (segment::listed(&mut client, false).await?, segment::fields(patch));
     let at = policy::send(&mut client, mutation, change).await?;
@@ -134,18 +134,18 @@ async fn delete(target: Target, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let mutation = target.mutation(&mut client, &change).await?;
     find(&mut client, id).await?;
-    let Some(mutation) = mutation else { return foresee(&mut client, globals, Change::Policy(change)).await };
-    typed_name(globals, id.as_str(), &format!("Location {id} and its policy are forgotten."))?;
+    let Some(mutation) = mutation else { return print_dry_run(&mut client, globals, Change::Policy(change)).await };
+    confirm_by_name(globals, id.as_str(), &format!("Location {id} and its policy are forgotten."))?;
     let at = policy::send(&mut client, mutation, change).await?;
     print_change(globals.output, at, format!("location {id} deleted"))
 }
 
 async fn list(args: ListArgs, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let (locations, segments) = (listed(client, args.local).await?, segment::listed(client, args.local).await?);
         Ok(locations.into_iter().map(|location| LocationView::of(location, &segments)).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }
 
 fn patched(location: LocationPolicy, patch: Inheritable) -> LocationPolicy {

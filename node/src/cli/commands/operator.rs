@@ -43,7 +43,7 @@ impl Printed for Person {
 }
 
 fn welcome(people: &[Person]) -> String {
-    let words = |person: &Person| {
+    let message = |person: &Person| {
         format!(
             "You are {} of cluster {}. {} holds a secret key; keep it to yourself.\n",
             person.member,
@@ -51,7 +51,7 @@ fn welcome(people: &[Person]) -> String {
             person.context.display()
         )
     };
-    people.iter().map(words).collect()
+    people.iter().map(message).collect()
 }
 
 /// Refuses to overwrite a context, before a join token is spent.

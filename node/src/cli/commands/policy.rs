@@ -6,7 +6,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
 use crate::cli::Globals;
-use crate::cli::confirm::typed_name;
+use crate::cli::confirm::confirm_by_name;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Switch {
@@ -58,7 +58,7 @@ pub(super) fn confirm(globals: &Globals, kind: &str, name: &str, values: Inherit
         return Ok(());
     };
     let exception = if kind == "location" { " Segments with their own value are not affected." } else { "" };
-    typed_name(globals, name, &format!("When a host of {kind} {name} dies, {effect}.{exception}"))
+    confirm_by_name(globals, name, &format!("When a host of {kind} {name} dies, {effect}.{exception}"))
 }
 
 /// Commits a change, and returns its log index.

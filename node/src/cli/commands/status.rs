@@ -16,7 +16,7 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::Globals;
-use super::super::listing::Look;
+use super::super::listing::WatchArgs;
 use super::member::listed;
 
 /// Guests and fences that the table names; `-o wide` names all.
@@ -33,7 +33,7 @@ pub struct Args {
     #[arg(long, conflicts_with = "watch")]
     check: bool,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -100,17 +100,19 @@ impl Printed for StatusView {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let causes = Cell::new(Vec::new());
-    let ask = async |client: &mut Client| {
-        let mut reply = asked(client, args.local).await?;
+    let fetch = async |client: &mut Client| {
+        let mut reply = read_with_members(client, args.local).await?;
         if !args.local && reply.leader.as_ref().is_none_or(|leader| leader.id != reply.controller) {
             // A follower's cluster clock stands still between entries. By now the client has found the leader.
-            reply.host_problems = glance(client, false).await?.host_problems;
+            reply.host_problems = read_any(client, false).await?.host_problems;
         }
         let status = view(reply)?;
         causes.set(status.needs_person.clone());
         Ok(vec![status])
     };
-    args.look.print(globals, ask, |status| status.iter().map(|status| text(status, globals.output)).collect()).await?;
+    args.display
+        .print(globals, fetch, |status| status.iter().map(|status| text(status, globals.output)).collect())
+        .await?;
     let causes = causes.take();
     if args.check && !causes.is_empty() {
         return Err(Failure { causes, ..Failure::new(Exit::Held, "the cluster needs a person") });
@@ -119,14 +121,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 /// Returns the status from any controller that answers.
-pub(super) async fn glance(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
+pub(super) async fn read_any(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
     let request = pb::ReadRequest { local };
     client.read(request, |mut client, request| async move { client.status(request).await }).await
 }
 
 /// Returns the cluster's own record.
 pub(super) async fn cluster(client: &mut Client) -> Result<Cluster, Failure> {
-    record(glance(client, false).await?.cluster)
+    record(read_any(client, false).await?.cluster)
 }
 
 fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
@@ -134,9 +136,9 @@ fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
     understood(cluster.ok_or_else(|| Failure::new(Exit::Failed, none))?)
 }
 
-/// As [`glance`], with what the leader knows of the other controllers. Remembers where they are.
-pub(super) async fn asked(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
-    let mut reply = glance(client, local).await?;
+/// As [`read_any`], with what the leader knows of the other controllers. Remembers where they are.
+pub(super) async fn read_with_members(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
+    let mut reply = read_any(client, local).await?;
     if !local {
         // Only the leader knows the replication progress of the others.
         reply.members = listed(client, false).await?;

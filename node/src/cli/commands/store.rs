@@ -40,7 +40,7 @@ impl Verb {
 
 /// The option that selects a controller's store.
 #[derive(Debug, clap::Args)]
-pub(super) struct Whose {
+pub(super) struct StoreArgs {
     /// The directory with the controller's keys and database.
     #[arg(long, value_name = "DIR", default_value = paths::CONTROLLER_DIRECTORY)]
     pub(super) data_dir: PathBuf,
@@ -54,7 +54,7 @@ pub(super) struct Files {
     has_run: bool,
 }
 
-impl Whose {
+impl StoreArgs {
     pub(super) fn files(&self) -> Result<Files, Failure> {
         let unusable = |error| Failure::of(Exit::Failed, &error);
         let directory = ControllerDirectory::open(&self.data_dir).map_err(unusable)?;

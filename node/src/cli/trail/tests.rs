@@ -16,7 +16,7 @@ fn record(sequence: u64, reason: &str) -> EventRecord {
 }
 
 /// Chains these events as a controller does.
-fn told(events: impl IntoIterator<Item = EventRecord>) -> Vec<Audited> {
+fn linked(events: impl IntoIterator<Item = EventRecord>) -> Vec<Audited> {
     let mut previous = Link::default();
     let chained = events.into_iter().map(|record| {
         let audited = Audited { previous, record };
@@ -32,7 +32,7 @@ fn history() -> Vec<EventRecord> {
 
 fn chain(events: impl IntoIterator<Item = EventRecord>) -> Chain {
     let mut chain = Chain::default();
-    for event in told(events) {
+    for event in linked(events) {
         chain.push(event).expect("it follows");
     }
     chain
@@ -42,8 +42,8 @@ fn lines(events: Vec<Audited>) -> Vec<String> {
     events.into_iter().map(line).collect()
 }
 
-fn flaw(lines: &[String]) -> Option<Flaw> {
-    read(lines.concat().as_bytes()).expect("memory can be read").flaw.map(|(_, flaw)| flaw)
+fn chain_error(lines: &[String]) -> Option<ChainError> {
+    read(lines.concat().as_bytes()).expect("memory can be read").chain_error.map(|(_, chain_error)| chain_error)
 }
 
 /// Exported files are kept for years, and later releases must find them whole: a line that was released never changes.
@@ -71,10 +71,10 @@ fn the_line_of_every_event_is_the_frozen_one() {
 
 #[test]
 fn a_whole_file_is_whole_wherever_a_crash_cut_it() {
-    let text = lines(told(history())).concat();
+    let text = lines(linked(history())).concat();
     for length in 0..=text.len() {
         let read = read(&text.as_bytes()[..length]).expect("memory can be read");
-        assert_eq!(read.flaw, None, "{length}");
+        assert_eq!(read.chain_error, None, "{length}");
         let whole = text[..length].rfind('\n').map_or(0, |end| end + 1);
         assert_eq!(read.rest, &text.as_bytes()[whole..length]);
     }
@@ -83,22 +83,22 @@ fn a_whole_file_is_whole_wherever_a_crash_cut_it() {
 
 #[test]
 fn every_changed_letter_of_a_file_is_found() {
-    let text = lines(told(history()[..3].to_vec())).concat();
+    let text = lines(linked(history()[..3].to_vec())).concat();
     for place in 0..text.len() {
         let mut changed = text.clone().into_bytes();
         changed[place] ^= 1;
         let read = read(changed.as_slice()).expect("memory can be read");
-        assert!(read.flaw.is_some() || !read.rest.is_empty(), "{}", String::from_utf8_lossy(&changed));
+        assert!(read.chain_error.is_some() || !read.rest.is_empty(), "{}", String::from_utf8_lossy(&changed));
     }
 }
 
 #[test]
 fn the_first_entry_that_was_changed_removed_or_inserted_is_told() {
-    let whole = lines(told(history()));
+    let whole = lines(linked(history()));
     let check = |change: fn(&mut Vec<String>), expected: Option<&str>| {
         let mut lines = whole.clone();
         change(&mut lines);
-        assert_eq!(flaw(&lines).map(|flaw| flaw.to_string()).as_deref(), expected);
+        assert_eq!(chain_error(&lines).map(|chain_error| chain_error.to_string()).as_deref(), expected);
     };
     check(|_| {}, None);
     check(
@@ -113,7 +113,7 @@ fn the_first_entry_that_was_changed_removed_or_inserted_is_told() {
     check(|lines| drop(lines.drain(2..6)), Some("events 3 to 6 were removed"));
     check(|lines| lines.insert(6, lines[1].clone()), Some("event 2 was inserted: it comes after event 6"));
     check(
-        |lines| lines[4] = self::lines(told([record(5, "another")])).remove(0),
+        |lines| lines[4] = self::lines(linked([record(5, "another")])).remove(0),
         Some("event 5 is not chained to the one before it: one of the two was replaced"),
     );
     check(|lines| lines.insert(2, "approved\n".into()), Some("'quorumfence audit export' writes no such line"));
@@ -131,7 +131,7 @@ fn a_history_that_was_written_anew_is_found_by_comparison() {
         for (event, number) in events.iter_mut().zip(1..) {
             event.sequence = number;
         }
-        assert_eq!(flaw(&lines(told(events.clone()))), None);
+        assert_eq!(chain_error(&lines(linked(events.clone()))), None);
         assert_eq!(trusted.compare(&chain(events)), expected);
     };
     check(|_| {}, Comparison::Equal { until: 9 });
@@ -146,7 +146,7 @@ fn a_history_that_was_written_anew_is_found_by_comparison() {
 fn what_is_older_than_all_that_is_kept_is_told_as_such() {
     let from = |first: usize, history: Vec<EventRecord>| {
         let mut chain = Chain::default();
-        for event in told(history).split_off(first) {
+        for event in linked(history).split_off(first) {
             chain.push(event).expect("it follows");
         }
         chain
@@ -165,15 +165,15 @@ fn most_controllers_are_believed_and_one_alone_is_not() {
     events[1] = record(2, "other");
     let forged = chain(events);
     let behind = chain(history()[..4].to_vec());
-    assert_eq!(told_by_most(&[&forged, &honest, &behind]), Some((&honest, 2)));
-    assert_eq!(told_by_most(&[&honest]), Some((&honest, 1)));
-    assert_eq!(told_by_most(&[&forged, &honest]).map(|(_, tellers)| tellers), Some(1));
+    assert_eq!(majority_trail(&[&forged, &honest, &behind]), Some((&honest, 2)));
+    assert_eq!(majority_trail(&[&honest]), Some((&honest, 1)));
+    assert_eq!(majority_trail(&[&forged, &honest]).map(|(_, agreeing)| agreeing), Some(1));
     // A trail that has no event in common with the others is no evidence about them.
     let mut late = Chain::default();
-    for event in told(history()).split_off(5) {
+    for event in linked(history()).split_off(5) {
         late.push(event).expect("it follows");
     }
-    assert_eq!(told_by_most(&[&behind, &late, &late]), Some((&late, 2)));
-    assert_eq!(told_by_most(&[]), None);
-    assert_eq!(told_by_most(&[&Chain::default()]), None);
+    assert_eq!(majority_trail(&[&behind, &late, &late]), Some((&late, 2)));
+    assert_eq!(majority_trail(&[]), None);
+    assert_eq!(majority_trail(&[&Chain::default()]), None);
 }

@@ -62,13 +62,13 @@ fn effect_lines(effects: &[EffectView], format: Format) -> Vec<String> {
     let mut groups: BTreeMap<(usize, &str, &str), Vec<String>> = BTreeMap::new();
     for effect in effects {
         let rank = ACTIONS.iter().position(|(action, _)| *action == effect.action).unwrap_or(ACTIONS.len());
-        let words = ACTIONS.get(rank).map_or(effect.action.as_str(), |(_, words)| words);
-        groups.entry((rank, words, &effect.why)).or_default().push(effect.host.clone());
+        let label = ACTIONS.get(rank).map_or(effect.action.as_str(), |(_, label)| label);
+        groups.entry((rank, label, &effect.why)).or_default().push(effect.host.clone());
     }
     let mut lines = vec!["Once armed, the cluster will:".to_string()];
-    for ((_, words, why), hosts) in groups {
+    for ((_, label, why), hosts) in groups {
         let why = if why.is_empty() { String::new() } else { format!(" ({why})") };
-        lines.push(format!("  {words} {} host(s): {}{why}", hosts.len(), names(&hosts)));
+        lines.push(format!("  {label} {} host(s): {}{why}", hosts.len(), names(&hosts)));
     }
     let guests: Vec<String> = effects.iter().flat_map(|effect| &effect.guests).cloned().collect();
     if !guests.is_empty() {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use tonic::Streaming;
 
 use super::super::super::Globals;
-use super::super::super::trail::{self, Chain, Exported, Flaw};
+use super::super::super::trail::{self, Chain, ChainError, Exported};
 use super::next;
 
 /// Arguments of `audit export`.
@@ -42,7 +42,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let Some(path) = args.file else { return print(&mut client).await };
     let (mut file, mut exported) = open(&path)?;
-    let written = go_on(&mut client, &path, &mut file, &mut exported).await?;
+    let written = append_new_events(&mut client, &path, &mut file, &mut exported).await?;
     let (last, link) = exported.chain.head().map(|(event, link)| (event, link.to_string())).unzip();
     output::print(globals.output, &[ExportView { file: path, written, last, link }], |views| {
         views.iter().map(ExportView::line).collect()
@@ -51,13 +51,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 async fn print(client: &mut Client) -> Result<(), Failure> {
     let mut chain = Chain::default();
-    let mut rows = told(client, 0).await?;
+    let mut rows = stream_events(client, 0).await?;
     while let Some(event) = next(&mut rows).await? {
         output::write(&trail::line(event.clone()))?;
-        chain.push(event).map_err(|flaw| {
+        chain.push(event).map_err(|chain_error| {
             let message =
                 "the controller's audit trail is inconsistent; 'quorumfence audit verify' shows which controllers agree";
-            Failure::new(Exit::Failed, message).because(Some(&flaw))
+            Failure::new(Exit::Failed, message).because(Some(&chain_error))
         })?;
     }
     Ok(())
@@ -79,24 +79,29 @@ fn open(path: &Path) -> Result<(File, Exported), Failure> {
         Err(TryLockError::Error(error)) => return Err(failed("lock", &error)),
     }
     let exported = trail::read(BufReader::new(&file)).map_err(|error| failed("read", &error))?;
-    if let Some((line, flaw)) = &exported.flaw {
+    if let Some((line, chain_error)) = &exported.chain_error {
         let path = path.display();
         let message = format!(
             "{path} is not what was exported, from line {line} on, so nothing was written; keep it as evidence, and \
              export to a new file"
         );
-        return Err(Failure::new(Exit::Conflict, message).because(Some(flaw)));
+        return Err(Failure::new(Exit::Conflict, message).because(Some(chain_error)));
     }
     Ok((file, exported))
 }
 
 /// Appends and syncs the new events, once the controllers have confirmed the file's last event.
-async fn go_on(client: &mut Client, path: &Path, file: &mut File, exported: &mut Exported) -> Result<u64, Failure> {
+async fn append_new_events(
+    client: &mut Client,
+    path: &Path,
+    file: &mut File,
+    exported: &mut Exported,
+) -> Result<u64, Failure> {
     let failed =
         |error: io::Error| Failure::new(Exit::Failed, format!("cannot write {}", path.display())).because(Some(&error));
     let Exported { chain, rest, .. } = exported;
     let head = chain.head();
-    let mut rows = told(client, head.map_or(0, |(event, _)| event)).await?;
+    let mut rows = stream_events(client, head.map_or(0, |(event, _)| event)).await?;
     let (mut is_known, mut written) = (head.is_none(), 0);
     while let Some(event) = next(&mut rows).await? {
         if head == Some((event.record.sequence, event.link())) {
@@ -104,28 +109,30 @@ async fn go_on(client: &mut Client, path: &Path, file: &mut File, exported: &mut
             continue;
         }
         let line = trail::line(event.clone());
-        chain.push(event).map_err(|flaw| refused(path, head.map_or(0, |(last, _)| last), &flaw))?;
+        chain.push(event).map_err(|chain_error| refused(path, head.map_or(0, |(last, _)| last), &chain_error))?;
         is_known = true;
-        let Some(line) = line.as_bytes().strip_prefix(rest.as_slice()) else { return Err(strange(path)) };
+        let Some(line) = line.as_bytes().strip_prefix(rest.as_slice()) else { return Err(unknown_tail(path)) };
         file.write_all(line).map_err(failed)?;
         rest.clear();
         written += 1;
     }
     if !is_known || !rest.is_empty() {
-        return Err(strange(path));
+        return Err(unknown_tail(path));
     }
     file.sync_all().map_err(failed)?;
     Ok(written)
 }
 
-async fn told(client: &mut Client, from: u64) -> Result<Streaming<pb::AuditedEvent>, Failure> {
+async fn stream_events(client: &mut Client, from: u64) -> Result<Streaming<pb::AuditedEvent>, Failure> {
     let request = pb::AuditListRequest { from, local: false };
     client.read(request, |mut client, request| async move { client.audit_list(request).await }).await
 }
 
 /// Explains why the controllers' events cannot be appended to the file.
-fn refused(path: &Path, last: u64, flaw: &Flaw) -> Failure {
-    let Flaw::Removed { last: gone, .. } = flaw else { return strange(path).because(Some(flaw)) };
+fn refused(path: &Path, last: u64, chain_error: &ChainError) -> Failure {
+    let ChainError::Removed { last: gone, .. } = chain_error else {
+        return unknown_tail(path).because(Some(chain_error));
+    };
     let message = format!(
         "{} ends with event {last}, and the controllers keep events from {} on, so nothing was written; keep the \
          file, start a new one, and export more often",
@@ -135,7 +142,7 @@ fn refused(path: &Path, last: u64, flaw: &Flaw) -> Failure {
     Failure::new(Exit::Conflict, message)
 }
 
-fn strange(path: &Path) -> Failure {
+fn unknown_tail(path: &Path) -> Failure {
     let path = path.display();
     let message = format!(
         "the controllers do not know the end of {path}, so nothing was written: it was changed, or it is another \

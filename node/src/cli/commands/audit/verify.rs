@@ -13,7 +13,7 @@ use super::super::super::Globals;
 use super::super::super::trail::{self, Chain, Exported};
 use super::super::member::listed;
 use super::next;
-use super::view::{Finding, TrailView, Weight, found, trail_table};
+use super::view::{Agreement, Finding, TrailView, found, trail_table};
 
 /// Arguments of `audit verify`.
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,7 @@ pub struct Args {
 }
 
 /// The name of a file or controller, with its trail or the failure to get it.
-type Told = (String, Result<Chain, Failure>);
+type NamedTrail = (String, Result<Chain, Failure>);
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let file = match &args.file {
@@ -38,10 +38,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if !args.offline {
         let mut client = globals.client()?;
         for id in voters(&mut client).await? {
-            controllers.push((id.to_string(), ask(&mut client, id).await));
+            controllers.push((id.to_string(), fetch_trail(&mut client, id).await));
         }
     }
-    let views = judge(file.as_ref(), &controllers);
+    let views = compare_all(file.as_ref(), &controllers);
     output::print(globals.output, &views, trail_table)?;
     verdict(&views)
 }
@@ -50,15 +50,15 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn read(path: &Path) -> Result<Chain, Failure> {
     let place = path.display();
     let read = File::open(path).and_then(|file| trail::read(BufReader::new(file)));
-    let Exported { chain, flaw, rest } =
+    let Exported { chain, chain_error, rest } =
         read.map_err(|error| Failure::new(Exit::Failed, format!("cannot read {place}")).because(Some(&error)))?;
     if !rest.trim_ascii().is_empty() {
         tracing::warn!(file = %place, "the last line has no line ending, so it was not verified");
     }
-    match flaw {
-        Some((line, flaw)) => {
+    match chain_error {
+        Some((line, chain_error)) => {
             let message = format!("{place} is not what was exported, from line {line} on");
-            Err(Failure::new(Exit::Failed, message).because(Some(&flaw)))
+            Err(Failure::new(Exit::Failed, message).because(Some(&chain_error)))
         }
         None if chain.head().is_none() => Err(Failure::new(Exit::Failed, format!("{place} holds no event"))),
         None => Ok(chain),
@@ -74,29 +74,29 @@ async fn voters(client: &mut Client) -> Result<Vec<ControllerId>, Failure> {
     Ok(voters.filter_map(|member| member.peer.as_ref()).map(|peer| ControllerId(peer.id)).collect())
 }
 
-async fn ask(client: &mut Client, id: ControllerId) -> Result<Chain, Failure> {
+async fn fetch_trail(client: &mut Client, id: ControllerId) -> Result<Chain, Failure> {
     let request = pb::AuditListRequest { from: 0, local: true };
     let mut rows = client.ask(id, |mut client| async move { client.audit_list(request).await }).await?;
     let mut chain = Chain::default();
     while let Some(event) = next(&mut rows).await? {
-        chain.push(event).map_err(|flaw| Failure::of(Exit::Failed, &flaw))?;
+        chain.push(event).map_err(|chain_error| Failure::of(Exit::Failed, &chain_error))?;
     }
     Ok(chain)
 }
 
 /// Compares each trail with the majority's. Without controllers, a file is only checked for consistency.
-fn judge(file: Option<&Told>, controllers: &[Told]) -> Vec<TrailView> {
-    let chains: Vec<&Chain> = controllers.iter().filter_map(|(_, told)| told.as_ref().ok()).collect();
-    let trusted = trail::told_by_most(&chains);
-    let view = |(name, told): &Told| {
-        let found = match (told, trusted) {
+fn compare_all(file: Option<&NamedTrail>, controllers: &[NamedTrail]) -> Vec<TrailView> {
+    let chains: Vec<&Chain> = controllers.iter().filter_map(|(_, fetched)| fetched.as_ref().ok()).collect();
+    let trusted = trail::majority_trail(&chains);
+    let view = |(name, fetched): &NamedTrail| {
+        let found = match (fetched, trusted) {
             (Err(failure), _) => (Finding::Silent, failure.message.clone()),
             (Ok(_), None) => (Finding::Whole, "its hash chain is intact; it was not compared with a controller".into()),
-            (Ok(chain), Some((trusted, tellers))) => {
-                found(&trusted.compare(chain), Weight { tellers, voters: controllers.len() })
+            (Ok(chain), Some((trusted, agreeing))) => {
+                found(&trusted.compare(chain), Agreement { agreeing, voters: controllers.len() })
             }
         };
-        TrailView::new(name, told.as_ref().ok(), found)
+        TrailView::new(name, fetched.as_ref().ok(), found)
     };
     file.into_iter().chain(controllers).map(view).collect()
 }

@@ -42,8 +42,8 @@ pub(in crate::cli) enum Finding {
 
 /// How many controllers have the trusted trail.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::cli) struct Weight {
-    pub(in crate::cli) tellers: usize,
+pub(in crate::cli) struct Agreement {
+    pub(in crate::cli) agreeing: usize,
     pub(in crate::cli) voters: usize,
 }
 
@@ -68,13 +68,13 @@ impl TrailView {
 }
 
 /// Describes the result of a comparison with the trusted trail.
-pub(in crate::cli) fn found(comparison: &Comparison, Weight { tellers, voters }: Weight) -> (Finding, String) {
-    let is_majority = tellers * 2 > voters;
+pub(in crate::cli) fn found(comparison: &Comparison, Agreement { agreeing, voters }: Agreement) -> (Finding, String) {
+    let is_majority = agreeing * 2 > voters;
     let than = if is_majority { "" } else { ", or the others are wrong: no majority agrees on one trail" };
     match comparison {
         Comparison::Equal { until } if is_majority => (Finding::Equal, format!("equal up to event {until}")),
         Comparison::Equal { until } => {
-            (Finding::Unconfirmed, format!("up to event {until} confirmed by {tellers} of {voters} controllers"))
+            (Finding::Unconfirmed, format!("up to event {until} confirmed by {agreeing} of {voters} controllers"))
         }
         Comparison::Differs { event, how } => (Finding::Differs, format!("event {event} was {how}{than}")),
         Comparison::DiffersBefore { event } => {

@@ -5,16 +5,16 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::print_change;
 
 use super::super::super::Globals;
-use super::super::super::confirm::typed_name;
+use super::super::super::confirm::confirm_by_name;
 use super::show;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `authority retire`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -23,14 +23,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let change = Change::Authority(AuthorityStep::Retire);
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let meaning =
         "Join tokens from before the rotation stop working, as does every operator context not used since then.";
-    typed_name(globals, client.cluster_name(), meaning)?;
+    confirm_by_name(globals, client.cluster_name(), meaning)?;
     // Any answer renews this operator's own certificate, whether or not the log knows the name.
-    show::ask(&mut client).await?;
-    let mutation = args.once.mutation(&mut client, &change, "").await?;
+    show::fetch(&mut client).await?;
+    let mutation = args.request_id.mutation(&mut client, &change, "").await?;
     let reply =
         client.change(mutation, |mut client, request| async move { client.authority_retire(request).await }).await?;
     print_change(globals.output, reply.at, "the old authority is no longer trusted; take a backup")

@@ -10,8 +10,8 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `authority rotate`.
 #[derive(Debug, clap::Args)]
@@ -23,7 +23,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "ca_cert")]
     ca_key: Option<PathBuf>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -40,12 +40,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut request = pb::AuthorityRotateRequest { mutation: None, brought };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return foreseen(&mut client, Wish::AuthorityRotate(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::AuthorityRotate(request)).await?.print(globals);
     }
     let certificate = request.brought.as_ref().map_or("", |own| &own.ca_pem);
-    request.mutation = Some(args.once.mutation_of(&mut client, "authority rotate", &certificate).await?);
+    request.mutation = Some(args.request_id.mutation_of(&mut client, "authority rotate", &certificate).await?);
     let reply =
         client.change(request, |mut client, request| async move { client.authority_rotate(request).await }).await?;
-    let words = "the new authority is in use; take a backup. 'quorumfence authority show' lists who has yet to renew";
-    print_change(globals.output, reply.at, words)
+    let message = "the new authority is in use; take a backup. 'quorumfence authority show' lists who has yet to renew";
+    print_change(globals.output, reply.at, message)
 }

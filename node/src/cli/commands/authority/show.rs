@@ -9,13 +9,13 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::listing::Look;
+use super::super::super::listing::WatchArgs;
 
 /// Arguments of `authority show`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 #[derive(Serialize)]
@@ -32,15 +32,15 @@ impl Printed for AuthorityView {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let view = async |client: &mut Client| {
-        let reply = ask(client).await?;
+        let reply = fetch(client).await?;
         let name = |member| understood::<_, Actor>(member).map(|member| Peer::from(member).to_string());
         let not_renewed = reply.unrenewed.into_iter().map(name).collect::<Result<_, Failure>>()?;
         Ok(vec![AuthorityView { signs: reply.fingerprint, also_trusted: reply.old_fingerprint, not_renewed }])
     };
-    args.look.print(globals, view, |shown| shown.iter().map(facts).collect()).await
+    args.display.print(globals, view, |shown| shown.iter().map(facts).collect()).await
 }
 
-pub(super) async fn ask(client: &mut Client) -> Result<pb::AuthorityShowReply, Failure> {
+pub(super) async fn fetch(client: &mut Client) -> Result<pb::AuthorityShowReply, Failure> {
     let request = pb::ReadRequest { local: false };
     client.read(request, |mut client, request| async move { client.authority_show(request).await }).await
 }

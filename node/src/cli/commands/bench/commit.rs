@@ -14,7 +14,7 @@ use super::super::super::{Globals, confirm};
 use super::{millis, progress};
 
 /// A client that waits for longer than an election takes asks another controller.
-const PATIENCE: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Arguments of `bench commit`.
 #[derive(Debug, clap::Args)]
@@ -30,7 +30,7 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Measured {
+struct CommitResult {
     asked: Asked,
     clients: u16,
     per_second: u64,
@@ -40,7 +40,7 @@ struct Measured {
     failed: u64,
 }
 
-impl Printed for Measured {
+impl Printed for CommitResult {
     const KIND: &'static str = "CommitBench";
 }
 
@@ -59,7 +59,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             client.cluster_name(),
             lasts.as_secs().max(1)
         );
-        confirm::typed_name(globals, client.cluster_name(), &meaning)?;
+        confirm::confirm_by_name(globals, client.cluster_name(), &meaning)?;
     }
     let context = Context::load(&globals.context_path()?).map_err(|error| Failure::of(Exit::Failed, &error))?;
     let subject = Commits::of(context, &status, Traces::Few).ok_or_else(|| {
@@ -69,7 +69,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut rows = Vec::new();
     for (asked, clients) in loads {
         bar.set_message(format!("{clients} clients"));
-        let load = Load { asked, clients: clients.into(), lasts: args.lasts, patience: PATIENCE };
+        let load = Load { asked, clients: clients.into(), lasts: args.lasts, patience: REQUEST_TIMEOUT };
         rows.push(row(asked, clients, &load.run(&subject).await?));
         bar.inc(1);
     }
@@ -77,8 +77,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &rows, table)
 }
 
-fn row(asked: Asked, clients: u16, figures: &Figures) -> Measured {
-    Measured {
+fn row(asked: Asked, clients: u16, figures: &Figures) -> CommitResult {
+    CommitResult {
         asked,
         clients,
         per_second: figures.per_second,
@@ -89,8 +89,8 @@ fn row(asked: Asked, clients: u16, figures: &Figures) -> Measured {
     }
 }
 
-fn table(rows: &[Measured]) -> String {
-    let cells = |row: &Measured| {
+fn table(rows: &[CommitResult]) -> String {
+    let cells = |row: &CommitResult| {
         let asked = match row.asked {
             Asked::Commit => "commit",
             Asked::Read => "linearizable read",

@@ -69,7 +69,7 @@ impl Share {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Measured {
+struct HostsResult {
     hosts: u32,
     instances: u32,
     controllers: Vec<Controller>,
@@ -114,7 +114,7 @@ struct Armed {
     controllers: Vec<Controller>,
 }
 
-impl Printed for Measured {
+impl Printed for HostsResult {
     const KIND: &'static str = "HostBench";
 }
 
@@ -144,7 +144,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let armed = if args.armed { Some(Armed::of(&mut fleet, silent, args.lasts).await?) } else { None };
     let wrongly_lost = fleet.wrongly_lost().await?;
-    let measured = Measured {
+    let measured = HostsResult {
         hosts: size.hosts,
         instances: size.instances,
         controllers: borne.iter().map(Into::into).collect(),
@@ -215,7 +215,7 @@ fn controllers(rows: &[Controller]) -> String {
     output::table(&columns, controllers.collect(), "no controller was measured")
 }
 
-fn text(measured: &Measured) -> String {
+fn text(measured: &HostsResult) -> String {
     let controllers = controllers(&measured.controllers);
     let armed = measured.armed.as_ref().map(Armed::text).unwrap_or_default();
     let late = |micros: Option<u128>| micros.map_or_else(|| "too soon".into(), millis);
@@ -225,7 +225,7 @@ fn text(measured: &Measured) -> String {
         .map(|row| vec![row.hosts.to_string(), late(row.late_p50_us), late(row.late_p99_us), late(row.late_max_us)]);
     let silenced =
         output::table(&["SILENT HOSTS", "LOST LATE BY P50", "P99", "MOST"], silenced.collect(), "no host was silenced");
-    let Measured { hosts, instances, wrongly_lost, held_up, .. } = measured;
+    let HostsResult { hosts, instances, wrongly_lost, held_up, .. } = measured;
     let back = |micros| format!("all agents were answered again {} after the pause\n\n", millis(micros));
     let back = measured.back_after_us.map(back).unwrap_or_default();
     let why = match held_up {

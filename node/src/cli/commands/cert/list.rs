@@ -12,8 +12,8 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
-use super::{bearer, listed};
+use super::super::super::listing::TableArgs;
+use super::{holder, listed};
 
 /// Arguments of `cert list`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +22,7 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 /// A member and the certificate that it last presented to the answering controller.
@@ -50,14 +50,14 @@ impl Listed for CertificateView {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    args.look.print(globals, async |client: &mut Client| views(&listed(client, args.local).await?)).await
+    args.display.print(globals, async |client: &mut Client| views(&listed(client, args.local).await?)).await
 }
 
 fn views(reports: &[pb::CertificateReport]) -> Result<Vec<CertificateView>, Failure> {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let rows = reports.iter().map(|report| {
         Ok(CertificateView {
-            member: bearer(report)?.to_string(),
+            member: holder(report)?.to_string(),
             state: state(report, now),
             ends: report.ends_ms.map(|millis| instant(WallMillis(millis))),
             connected: report.shown_ms.map(|millis| instant(WallMillis(millis))),

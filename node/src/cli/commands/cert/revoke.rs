@@ -7,10 +7,10 @@ use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::confirm::{Why, typed_name};
-use super::{bearer, end, listed, member};
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use super::super::super::confirm::{ReasonArgs, confirm_by_name};
+use super::{end, holder, listed, member};
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `cert revoke`.
 #[derive(Debug, clap::Args)]
@@ -19,18 +19,18 @@ pub struct Args {
     #[arg(value_parser = member)]
     member: Peer,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { member, why, once, dry_run } = args;
+    let Args { member, why, request_id, dry_run } = args;
     let change = Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Refused };
     if dry_run.is_wanted {
-        return foresee(&mut globals.client()?, globals, change).await;
+        return print_dry_run(&mut globals.client()?, globals, change).await;
     }
     let meaning = match &member {
         // The log refuses this, and says what to do instead.
@@ -41,13 +41,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         Peer::Operator(name) | Peer::Reader(name) => Some(format!("{name} will have no access until they join again.")),
     };
     if let Some(meaning) = meaning {
-        typed_name(globals, &member.to_string(), &meaning)?;
+        confirm_by_name(globals, &member.to_string(), &meaning)?;
     }
     let mut client = globals.client()?;
     // Only for a hint: a thief who exhausts this name's rate limit for lists must not block the revocation.
     let known =
-        listed(&mut client, false).await.and_then(|rows| rows.iter().map(bearer).collect::<Result<Vec<_>, _>>());
-    let mutation = once.mutation(&mut client, &change, why.words()).await?;
+        listed(&mut client, false).await.and_then(|rows| rows.iter().map(holder).collect::<Result<Vec<_>, _>>());
+    let mutation = request_id.mutation(&mut client, &change, why.as_str()).await?;
     let at = end(&mut client, &member, pb::CertificatesEnd::Refused, mutation).await?;
     // Not every operator is in the log, so an unknown name may still be right.
     let doubt = if known.ok().is_none_or(|known| known.contains(&member)) {

@@ -8,8 +8,8 @@ use quorumfence_proto::pb;
 
 use super::super::super::Globals;
 use super::{end, member};
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `cert rotate`.
 #[derive(Debug, clap::Args)]
@@ -18,7 +18,7 @@ pub struct Args {
     #[arg(value_parser = member)]
     member: Option<Peer>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -31,7 +31,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
                 "your own certificate is renewed without the log, so --dry-run has nothing to show; name a member";
             return Err(Failure::new(Exit::Usage, message));
         }
-        if args.once.is_wanted() {
+        if args.request_id.is_wanted() {
             let message =
                 "your own certificate is renewed without the log, so no request is remembered; leave --request-id out";
             return Err(Failure::new(Exit::Usage, message));
@@ -41,9 +41,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let change = Change::CertificatesEnd { of: member.clone().into(), end: CertificatesEnd::Renewed };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
-    let mutation = args.once.mutation(&mut client, &change, "").await?;
+    let mutation = args.request_id.mutation(&mut client, &change, "").await?;
     let at = end(&mut client, &member, pb::CertificatesEnd::Renewed, mutation).await?;
     print_change(globals.output, at, format!("{member} renews its certificate as soon as it receives the request"))
 }

@@ -18,7 +18,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::super::Globals;
-use crate::cli::commands::store::view::{rows, rows_in_words};
+use crate::cli::commands::store::view::{describe_rows, rows};
 
 /// Largest backup: the largest snapshot, and its members.
 const BACKUP_BYTES_MAX: u64 = SNAPSHOT_BYTES_MAX + (1 << 20);
@@ -67,10 +67,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let bytes = read(&args.file)?;
         return show(globals, &args.file, &bytes);
     }
-    refuse_place(&args)?;
+    check_destination(&args)?;
     let bytes = fetch(&mut globals.client()?).await?;
     // Decode it first, so that an unreadable backup is never saved.
-    understood(&args.file, &bytes)?;
+    decode(&args.file, &bytes)?;
     let written = if args.force {
         file::replace(&args.file, &bytes, Readers::Owner)
     } else {
@@ -82,10 +82,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 /// Reads a backup from its file.
 pub(super) fn open(path: &Path) -> Result<Backup, Failure> {
-    understood(path, &read(path)?)
+    decode(path, &read(path)?)
 }
 
-fn refuse_place(args: &Args) -> Result<(), Failure> {
+fn check_destination(args: &Args) -> Result<(), Failure> {
     let place = args.file.display();
     if args.file.file_name().is_none() || args.file.is_dir() {
         return Err(Failure::new(Exit::Usage, format!("{place} is a directory; name a file in it")));
@@ -140,7 +140,7 @@ fn too_large(what: &str) -> Failure {
     )
 }
 
-fn understood(path: &Path, bytes: &[u8]) -> Result<Backup, Failure> {
+fn decode(path: &Path, bytes: &[u8]) -> Result<Backup, Failure> {
     Backup::read(bytes).map_err(|error| invalid(path, &error))
 }
 
@@ -150,7 +150,7 @@ fn invalid(path: &Path, error: &BackupError) -> Failure {
 }
 
 fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    let backup = understood(path, bytes)?;
+    let backup = decode(path, bytes)?;
     let cluster = backup.state.cluster();
     let view = BackupView {
         file: path.into(),
@@ -167,7 +167,7 @@ fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         flaws: backup.state.check().iter().map(ToString::to_string).collect(),
     };
     let flaws = view.flaws.clone();
-    output::print(globals.output, &[view], |backups| backups.iter().map(told).collect())?;
+    output::print(globals.output, &[view], |backups| backups.iter().map(text).collect())?;
     if flaws.is_empty() {
         return Ok(());
     }
@@ -175,14 +175,14 @@ fn show(globals: &Globals, path: &Path, bytes: &[u8]) -> Result<(), Failure> {
     Err(Failure { causes: flaws, ..Failure::new(Exit::Failed, message) })
 }
 
-fn told(backup: &BackupView) -> String {
+fn text(backup: &BackupView) -> String {
     facts(&[
         ("backup", format!("{}, {} bytes, intact", backup.file.display(), backup.bytes)),
         ("cluster", format!("{} ({})", dash(backup.cluster.as_ref()), dash(backup.cluster_id.as_ref()))),
         ("taken", format!("{} by {}", backup.taken, backup.by)),
         ("holds", format!("everything up to #{}, term {}", backup.log_index, backup.term)),
         ("members", backup.members.join(", ")),
-        ("state", rows_in_words(&backup.rows)),
+        ("state", describe_rows(&backup.rows)),
         ("digest", backup.digest.clone()),
     ])
 }

@@ -9,11 +9,11 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 /// A running controller accepts a connection in this time, even on a busy network.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Which of the old controllers are gone.
 #[derive(Debug, clap::Args)]
-pub(super) struct Dead {
+pub(super) struct DeadArgs {
     /// An old controller that is permanently gone, such as controller-2 or 2. Repeat it for each.
     ///
     /// A controller that does not answer may only be cut off. Check the machine of every other member, and name each
@@ -22,7 +22,7 @@ pub(super) struct Dead {
     named: Vec<ControllerId>,
 }
 
-impl Dead {
+impl DeadArgs {
     /// Fails if an old controller may still be running, which would split the cluster.
     ///
     /// An accepted connection proves that it runs. A timeout or a refusal proves nothing, since a firewall causes both.
@@ -37,7 +37,7 @@ impl Dead {
         }
         let mut unclear = Vec::new();
         for peer in members {
-            if let Ok(Ok(_)) = timeout(ANSWER_LIMIT, TcpStream::connect(&peer.address)).await {
+            if let Ok(Ok(_)) = timeout(CONNECT_TIMEOUT, TcpStream::connect(&peer.address)).await {
                 let message = format!(
                     "something answers where {peer} was, so nothing was written; a running cluster must not be \
                      restored. Stop every old controller permanently first"
@@ -62,6 +62,6 @@ impl Dead {
     }
 }
 
-fn listed(words: impl Iterator<Item = String>, between: &str) -> String {
-    words.collect::<Vec<_>>().join(between)
+fn listed(items: impl Iterator<Item = String>, between: &str) -> String {
+    items.collect::<Vec<_>>().join(between)
 }

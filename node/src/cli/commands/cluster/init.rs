@@ -65,7 +65,7 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Founded {
+struct ClusterCreated {
     cluster: ClusterId,
     name: String,
     controller: u64,
@@ -74,7 +74,7 @@ struct Founded {
     authority: String,
 }
 
-impl Printed for Founded {
+impl Printed for ClusterCreated {
     const KIND: &'static str = "Cluster";
 }
 
@@ -115,7 +115,7 @@ pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         controllers: BTreeMap::from([(FIRST, args.advertise.clone())]),
     };
     context.create(&context_path).map_err(|error| failed(&error))?;
-    let founded = Founded {
+    let founded = ClusterCreated {
         cluster,
         name: args.name.to_string(),
         controller: FIRST.0,
@@ -152,7 +152,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
     Err(Failure::new(Exit::Conflict, message))
 }
 
-fn next_steps(founded: &Founded) -> String {
+fn next_steps(founded: &ClusterCreated) -> String {
     format!(
         "Cluster {} founded. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
          1. Start this controller:\n     quorumfence controller run --config {}\n\

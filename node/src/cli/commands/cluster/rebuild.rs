@@ -19,17 +19,17 @@ use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::confirm::typed_name;
-use super::dead::Dead;
-use super::trust::{self, Heritage};
-use crate::cli::dry_run::Foreseen;
+use super::super::super::confirm::confirm_by_name;
+use super::dead::DeadArgs;
+use super::trust::{self, TrustMode};
+use crate::cli::dry_run::DryRunReport;
 
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";
 
 /// Options that `cluster restore` and `cluster recover` share.
 #[derive(Debug, clap::Args)]
-pub(super) struct Vouched {
+pub(super) struct RebuildArgs {
     /// The reason, recorded with your name in the audit trail.
     #[arg(long)]
     pub(super) reason: String,
@@ -37,11 +37,11 @@ pub(super) struct Vouched {
     #[arg(long, value_name = "NAME", default_value = "admin")]
     operator: HostId,
     #[command(flatten)]
-    dead: Dead,
+    dead: DeadArgs,
 }
 
 /// The controller from which the cluster is rebuilt.
-pub(super) struct Successor {
+pub(super) struct Rebuild {
     data_dir: PathBuf,
     /// Where its store is, or will be.
     pub(super) store: PathBuf,
@@ -49,7 +49,7 @@ pub(super) struct Successor {
     cluster_key: ClusterKey,
     directory: ControllerDirectory,
     signer: Signer,
-    heritage: Heritage,
+    trust_mode: TrustMode,
     own: Peer,
     /// The state that it starts from.
     backup: Backup,
@@ -58,7 +58,7 @@ pub(super) struct Successor {
 /// The result of a restore or recovery.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Begun {
+pub(super) struct Rebuilt {
     cluster: String,
     controller: String,
     log_index: u64,
@@ -69,13 +69,13 @@ pub(super) struct Begun {
     old_identity: Option<PathBuf>,
 }
 
-impl Printed for Begun {
+impl Printed for Rebuilt {
     const KIND: &'static str = "Restoration";
 }
 
-impl Successor {
+impl Rebuild {
     /// Opens a controller's directory. Fails if the controller could not start from it, or decrypt passwords.
-    pub(super) fn new(data_dir: &Path, backup: Backup, heritage: Heritage) -> Result<Self, Failure> {
+    pub(super) fn new(data_dir: &Path, backup: Backup, trust_mode: TrustMode) -> Result<Self, Failure> {
         let unusable = |error| Failure::of(Exit::Failed, &error);
         let directory = ControllerDirectory::open(data_dir).map_err(unusable)?;
         let description = directory.description().map_err(unusable)?;
@@ -91,29 +91,29 @@ impl Successor {
             cluster_key,
             directory,
             signer,
-            heritage,
+            trust_mode,
             own,
             backup,
         })
     }
 
     /// Checks that the old controllers are gone, and asks for confirmation. `from` names the source of the state.
-    pub(super) async fn confirm(&self, vouched: &Vouched, from: &str, globals: &Globals) -> Result<(), Failure> {
-        vouched.dead.require(self.own.id, &self.backup.members.peers).await?;
+    pub(super) async fn confirm(&self, options: &RebuildArgs, from: &str, globals: &Globals) -> Result<(), Failure> {
+        options.dead.require(self.own.id, &self.backup.members.peers).await?;
         let meaning = format!(
             "Cluster {} will be rebuilt from {from}, with {} alone. Old controllers that still run would act as a \
              second cluster, and both could start the same instances: all must be permanently gone. Do this on one \
              machine only; every other controller must join again.",
             self.description.cluster_name, self.description.controller
         );
-        typed_name(globals, &self.description.cluster_name, &meaning)
+        confirm_by_name(globals, &self.description.cluster_name, &meaning)
     }
 
     /// Returns what the restore would do, or why it would be refused. Writes nothing.
-    pub(super) async fn foresee(&self, vouched: &Vouched) -> Result<Foreseen, Failure> {
+    pub(super) async fn print_dry_run(&self, options: &RebuildArgs) -> Result<DryRunReport, Failure> {
         let Backup { at, members, state, .. } = &self.backup;
         let (cluster, own) = (&self.description.cluster_name, self.own.id);
-        vouched.dead.require(own, &members.peers).await?;
+        options.dead.require(own, &members.peers).await?;
         Beginning::after(&self.backup, SystemClock.wall()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (segments, hosts, instances) = (state.segments().count(), state.hosts().count(), state.instances().count());
         let mut events = vec![
@@ -122,29 +122,34 @@ impl Successor {
             format!("{instances} instance(s) are forgotten until their hosts list them"),
             "old tokens, permits and join tokens are void".into(),
         ];
-        if self.heritage == Heritage::NewCluster {
+        if self.trust_mode == TrustMode::NewCluster {
             events.push("it has another id and another authority: every agent and person has to join again".into());
         }
         let others = members.peers.iter().filter(|peer| peer.id != own);
         events.extend(others.map(|peer| format!("{} leaves for good", peer.id)));
-        Ok(Foreseen { events, next: Vec::new() })
+        Ok(DryRunReport { events, next: Vec::new() })
     }
 
     /// Writes the new store, and records `reason` in the history.
     #[expect(clippy::disallowed_methods, reason = "a cluster is restored once, by hand")]
-    pub(super) async fn begin(mut self, place: &Place, vouched: &Vouched, words: String) -> Result<Begun, Failure> {
+    pub(super) async fn begin(
+        mut self,
+        place: &Place,
+        options: &RebuildArgs,
+        reason: String,
+    ) -> Result<Rebuilt, Failure> {
         let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
         let instances =
             save_instances(&self.data_dir, &self.backup, &self.cluster_key).map_err(|error| failed(&error))?;
-        let (by, now) = (vouched.operator.to_string(), SystemClock.wall());
+        let (by, now) = (options.operator.to_string(), SystemClock.wall());
         let at = Beginning::after(&self.backup, now).map_err(|error| failed(&error))?.at;
-        let new_id = (self.heritage == Heritage::NewCluster).then(|| ClusterId(rand::random()));
+        let new_id = (self.trust_mode == TrustMode::NewCluster).then(|| ClusterId(rand::random()));
         self.backup.state = match new_id {
             Some(id) => trust::new_cluster(&self.backup.state, id),
             None => trust::same_cluster(&self.backup.state, &self.signer, &self.cluster_key, at)
                 .map_err(|error| failed(&error))?,
         };
-        let restoration = Restoration { controller: self.own, by, reason: words, now };
+        let restoration = Restoration { controller: self.own, by, reason, now };
         let restored = offline::restore(place, &self.backup, &restoration).await;
         let beginning = restored.map_err(|error| failed(&error))?;
         controller::has_opened(&self.data_dir).map_err(|error| failed(&error))?;
@@ -157,7 +162,7 @@ impl Successor {
             let authority = Authority::create(&id, SystemTime::now()).map_err(|error| unfinished(&error))?;
             self.directory.refound(id, &authority, SystemTime::now()).map_err(|error| unfinished(&error))
         });
-        Ok(Begun {
+        Ok(Rebuilt {
             cluster: self.description.cluster_name,
             controller: self.description.controller.to_string(),
             log_index: beginning.at.0,
@@ -167,10 +172,10 @@ impl Successor {
     }
 }
 
-impl Begun {
+impl Rebuilt {
     /// Says what to do next.
     pub(super) fn print(self, globals: &Globals) -> Result<(), Failure> {
-        output::print(globals.output, &[self], |begun| begun.iter().map(next_steps).collect())
+        output::print(globals.output, &[self], |rebuilt| rebuilt.iter().map(next_steps).collect())
     }
 }
 
@@ -214,8 +219,8 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
     Ok(place)
 }
 
-fn next_steps(begun: &Begun) -> String {
-    let members = begun.old_identity.as_ref().map_or_else(|| "Agents find it where it was.".into(), |kept| {
+fn next_steps(rebuilt: &Rebuilt) -> String {
+    let members = rebuilt.old_identity.as_ref().map_or_else(|| "Agents find it where it was.".into(), |kept| {
         format!(
             "It is a new cluster, and rejects all old certificates.\n   \
              Move your context away, and get another with 'quorumfence operator issue'. On each host stop the agent, run\n   \
@@ -232,9 +237,9 @@ fn next_steps(begun: &Begun) -> String {
          until its\n   own copies are removed; only then start them elsewhere. Their definitions are in\n   {}/HOST.\n\
          4. Let other controllers join, each in an empty directory.\n\
          5. Test fencing with 'quorumfence fence test', then 'quorumfence arm'. Until then nothing is fenced.\n",
-        begun.cluster,
-        begun.controller,
-        begun.log_index,
-        begun.instances.display()
+        rebuilt.cluster,
+        rebuilt.controller,
+        rebuilt.log_index,
+        rebuilt.instances.display()
     )
 }

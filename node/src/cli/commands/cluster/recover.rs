@@ -8,16 +8,16 @@ use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::offline;
 
 use super::super::super::Globals;
-use super::super::store::Whose;
-use super::rebuild::{Successor, Vouched};
-use super::trust::Heritage;
+use super::super::store::StoreArgs;
+use super::rebuild::{Rebuild, RebuildArgs};
+use super::trust::TrustMode;
 use crate::cli::dry_run::DryRun;
 
 /// Where the old store is kept, below the data directory.
-const KEPT: &str = "store-before-recovery";
+const OLD_STORE: &str = "store-before-recovery";
 
 /// Where the next store is written, before it takes the old one's place.
-const NEXT: &str = "store-of-recovery";
+const NEW_STORE: &str = "store-of-recovery";
 
 /// Arguments of `cluster recover`.
 #[derive(Debug, clap::Args)]
@@ -25,16 +25,16 @@ const NEXT: &str = "store-of-recovery";
     quorumfence cluster recover --dead 2 --dead 3 --reason \"rack fire\"")]
 pub struct Args {
     #[command(flatten)]
-    whose: Whose,
+    store: StoreArgs,
     #[command(flatten)]
-    vouched: Vouched,
+    options: RebuildArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let data_dir = &args.whose.data_dir;
-    let (kept, next) = (data_dir.join(KEPT), data_dir.join(NEXT));
+    let data_dir = &args.store.data_dir;
+    let (kept, next) = (data_dir.join(OLD_STORE), data_dir.join(NEW_STORE));
     if kept.exists() {
         let message = format!(
             "{} is left from an earlier recovery, so nothing was done. Move it elsewhere; if that recovery was \
@@ -43,23 +43,23 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let files = args.whose.files()?;
+    let files = args.store.files()?;
     let known = offline::survivor(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
-    let successor = Successor::new(data_dir, known, Heritage::SameCluster)?;
+    let rebuild = Rebuild::new(data_dir, known, TrustMode::SameCluster)?;
     if args.dry_run.is_wanted {
-        return successor.foresee(&args.vouched).await?.print(globals);
+        return rebuild.print_dry_run(&args.options).await?.print(globals);
     }
-    successor.confirm(&args.vouched, "what is on this controller's disk", globals).await?;
+    rebuild.confirm(&args.options, "what is on this controller's disk", globals).await?;
 
     // The old store stays in place until the new one is complete.
-    let store = successor.store.clone();
+    let store = rebuild.store.clone();
     let unchanged = |error: io::Error| {
         let message = format!("cannot write {}, so nothing was changed", next.display());
         Failure::new(Exit::Failed, message).because(Some(&error))
     };
-    remove_rest(&next).map_err(unchanged)?;
-    let words = format!("went on with one controller, its quorum was lost: {}", args.vouched.reason);
-    let begun = successor.begin(&controller::place_in(&next), &args.vouched, words).await?;
+    remove_leftovers(&next).map_err(unchanged)?;
+    let reason = format!("went on with one controller, its quorum was lost: {}", args.options.reason);
+    let rebuilt = rebuild.begin(&controller::place_in(&next), &args.options, reason).await?;
     exchange(&store, &kept, &next).map_err(|error| {
         let message = format!(
             "cannot move {} to {} and {} to its place; do it by hand",
@@ -69,11 +69,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         Failure::new(Exit::Failed, message).because(Some(&error))
     })?;
-    begun.print(globals)
+    rebuilt.print(globals)
 }
 
 /// Removes what an interrupted recovery wrote.
-fn remove_rest(next: &Path) -> io::Result<()> {
+fn remove_leftovers(next: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(next) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
         Ok(()) | Err(_) => Ok(()),

@@ -7,8 +7,8 @@ use quorumfence_node_server::daemon::controller;
 
 use super::super::super::Globals;
 use super::backup;
-use super::rebuild::{Successor, Vouched};
-use super::trust::Heritage;
+use super::rebuild::{Rebuild, RebuildArgs};
+use super::trust::TrustMode;
 use crate::cli::dry_run::DryRun;
 use crate::cli::paths;
 
@@ -27,22 +27,22 @@ pub struct Args {
     #[arg(long)]
     new_cluster: bool,
     #[command(flatten)]
-    vouched: Vouched,
+    options: RebuildArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let heritage = if args.new_cluster { Heritage::NewCluster } else { Heritage::SameCluster };
-    let successor = Successor::new(&args.data_dir, backup::open(&args.file)?, heritage)?;
-    let place = controller::place_in(&successor.store);
+    let trust_mode = if args.new_cluster { TrustMode::NewCluster } else { TrustMode::SameCluster };
+    let rebuild = Rebuild::new(&args.data_dir, backup::open(&args.file)?, trust_mode)?;
+    let place = controller::place_in(&rebuild.store);
     if args.dry_run.is_wanted {
-        let foreseen = successor.foresee(&args.vouched).await?;
+        let dry_run_report = rebuild.print_dry_run(&args.options).await?;
         place.require_empty().map_err(|error| Failure::of(Exit::Failed, &error))?;
-        return foreseen.print(globals);
+        return dry_run_report.print(globals);
     }
-    successor.confirm(&args.vouched, "this backup", globals).await?;
+    rebuild.confirm(&args.options, "this backup", globals).await?;
     let how = if args.new_cluster { " as a new cluster" } else { "" };
-    let words = format!("restored from a backup{how}: {}", args.vouched.reason);
-    successor.begin(&place, &args.vouched, words).await?.print(globals)
+    let reason = format!("restored from a backup{how}: {}", args.options.reason);
+    rebuild.begin(&place, &args.options, reason).await?.print(globals)
 }

@@ -13,13 +13,13 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `cluster status`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 /// One controller's status, from its own report and the leader's.
@@ -67,19 +67,19 @@ impl Listed for ControllerView {
 type Answers = BTreeMap<ControllerId, Result<pb::StatusReply, Failure>>;
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
-        let mut answers = asked(client).await;
+    let fetch = async |client: &mut Client| {
+        let mut answers = poll_all(client).await;
         // The context may be older than some members.
         let peers = best(&answers)?.members.iter().filter_map(|member| member.peer.as_ref());
         let others = client.among(peers.filter(|peer| !answers.contains_key(&ControllerId(peer.id))));
-        answers.extend(asked(&others).await);
+        answers.extend(poll_all(&others).await);
         let best = best(&answers)?;
         Ok(best.members.iter().map(|member| view(member, best, &answers)).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }
 
-async fn asked(client: &Client) -> Answers {
+async fn poll_all(client: &Client) -> Answers {
     let request = pb::ReadRequest { local: true };
     client.each(|mut client| async move { Ok(client.status(request).await?.into_inner()) }).await
 }
@@ -103,13 +103,13 @@ fn leads(reply: &pb::StatusReply) -> bool {
 }
 
 fn view(member: &pb::Member, best: &pb::StatusReply, answers: &Answers) -> ControllerView {
-    let told = MemberView::from(member.clone());
-    let (own, error) = match answers.get(&ControllerId(told.id)) {
+    let reported = MemberView::from(member.clone());
+    let (own, error) = match answers.get(&ControllerId(reported.id)) {
         Some(Ok(reply)) => (Some(reply), None),
         Some(Err(failure)) => (None, Some(failure.message.clone())),
         None => (None, Some("it joined a moment ago, and was not asked".into())),
     };
-    let health = match (own, told.answers) {
+    let health = match (own, reported.answers) {
         (None, Some(true)) => "unreachable from here",
         (None, Some(false) | None) => "unreachable",
         (Some(_), Some(true)) => "ok",
@@ -118,14 +118,14 @@ fn view(member: &pb::Member, best: &pb::StatusReply, answers: &Answers) -> Contr
         (Some(_), None) => "no leader seen",
     };
     ControllerView {
-        id: told.id,
-        name: told.name,
-        address: told.address,
-        role: told.role,
+        id: reported.id,
+        name: reported.name,
+        address: reported.address,
+        role: reported.role,
         leader: member.leader && leads(best),
         term: own.map(|own| own.term),
         applied: own.map(|own| own.applied),
-        behind: told.behind,
+        behind: reported.behind,
         lease_left_ms: own.and_then(|own| own.lease_left_ms),
         health,
         version: own.map(|own| own.version.clone()),

@@ -9,7 +9,7 @@ use quorumfence_node_pki::signer::Signer;
 
 /// Whether a restored cluster keeps its identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Heritage {
+pub(super) enum TrustMode {
     /// Members keep their certificates.
     SameCluster,
     /// The id and the CA are new, and all members join again.

@@ -7,9 +7,9 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::confirm::typed_name;
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::Once;
+use super::super::super::confirm::confirm_by_name;
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `cluster upgrade`.
 #[derive(Debug, clap::Args)]
@@ -17,7 +17,7 @@ pub struct Args {
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 #[derive(Debug, Serialize)]
@@ -36,19 +36,19 @@ impl Printed for Upgrade {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return foreseen(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {})).await?.print(globals);
+        return dry_run_report(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {})).await?.print(globals);
     }
     let meaning = "This enables the features of the installed release. From then on no controller can go back to an \
                    older release.";
     let name = client.cluster_name().to_string();
-    typed_name(globals, &name, meaning)?;
-    let mutation = args.once.mutation_to(&mut client, "cluster upgrade", "").await?;
+    confirm_by_name(globals, &name, meaning)?;
+    let mutation = args.request_id.mutation_to(&mut client, "cluster upgrade", "").await?;
     let reply = client.change(mutation, |mut client, request| async move { client.upgrade(request).await }).await?;
     let upgrade = Upgrade { cluster_version: reply.version, log_index: reply.at };
-    output::print(globals.output, &[upgrade], |upgrades| upgrades.iter().map(told).collect())
+    output::print(globals.output, &[upgrade], |upgrades| upgrades.iter().map(text).collect())
 }
 
-fn told(upgrade: &Upgrade) -> String {
+fn text(upgrade: &Upgrade) -> String {
     let version = upgrade.cluster_version;
     match upgrade.log_index {
         Some(index) => format!("cluster version {version} is in force (log {})\n", LogIndex(index)),

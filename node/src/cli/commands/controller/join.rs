@@ -75,12 +75,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(args.advertise.clone())) };
     let expected = |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(carried(reply.controller.as_ref())?.id)));
     let admitted = join(&args.target, joiner, expected, globals.timeout).await?;
-    let joined = keep(admitted, &args, &config_path)?;
+    let joined = save_identity(admitted, &args, &config_path)?;
     write_config(&config_path, &config)?;
     output::print(globals.output, &[joined], |joined| joined.iter().map(next_steps).collect())
 }
 
-fn keep(admitted: Admitted, args: &Args, config: &std::path::Path) -> Result<Joined, Failure> {
+fn save_identity(admitted: Admitted, args: &Args, config: &std::path::Path) -> Result<Joined, Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let reply = admitted.reply;
     let secrets = carried(reply.controller)?;

@@ -2,24 +2,24 @@
 
 use quorumfence_machine::{ControllerId, Millis};
 
-use super::{Check, Clock, Finding, Patient};
+use super::{Check, Clock, ClusterView, Finding};
 
 /// A larger skew makes the logs of two controllers hard to compare.
-const APART_MAX: Millis = Millis(1000);
+const SKEW_MAX: Millis = Millis(1000);
 
-pub(super) fn check(patient: &Patient) -> Check {
-    let clocks: Vec<(ControllerId, Clock)> = patient.seen().map(|(id, sight)| (id, sight.clock)).collect();
+pub(super) fn check(cluster: &ClusterView) -> Check {
+    let clocks: Vec<(ControllerId, Clock)> = cluster.seen().map(|(id, observation)| (id, observation.clock)).collect();
     let pairs = clocks.iter().enumerate().flat_map(|(at, one)| clocks[at + 1..].iter().map(move |other| (one, other)));
     let widest = pairs.max_by_key(|((_, one), (_, other))| apart(*one, *other));
     let seen = match (clocks.len(), widest) {
         (0, _) => "no controller can be asked".into(),
         (_, None) => "one clock".into(),
         (count, Some(((_, one), (_, other)))) => {
-            let most = one.ahead.abs_diff(other.ahead) + one.doubt + other.doubt;
+            let most = one.ahead.abs_diff(other.ahead) + one.uncertainty + other.uncertainty;
             format!("{count} clocks, at most {} apart", Millis(most))
         }
     };
-    let findings = widest.filter(|((_, one), (_, other))| apart(*one, *other) > APART_MAX).map(|((a, one), (b, other))| {
+    let findings = widest.filter(|((_, one), (_, other))| apart(*one, *other) > SKEW_MAX).map(|((a, one), (b, other))| {
         Finding::warning(
             format!("the clocks of {a} and {b} are at least {} apart", apart(*one, *other)),
             "Logs and the history show times in the wrong order, and a new certificate may not be valid yet. Fencing \
@@ -32,20 +32,20 @@ pub(super) fn check(patient: &Patient) -> Check {
 
 /// Returns the lower bound of the skew between two clocks.
 fn apart(one: Clock, other: Clock) -> Millis {
-    Millis(one.ahead.abs_diff(other.ahead)) - Millis(one.doubt + other.doubt)
+    Millis(one.ahead.abs_diff(other.ahead)) - Millis(one.uncertainty + other.uncertainty)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{patient, seen_by};
+    use super::super::sample::{cluster, seen_by};
     use super::*;
 
     fn found(ahead: [i64; 3]) -> (String, Vec<String>) {
-        let mut patient = patient();
+        let mut cluster = cluster();
         for (id, ahead) in (1..).zip(ahead) {
-            seen_by(&mut patient, id).clock = Clock { ahead, doubt: 5 };
+            seen_by(&mut cluster, id).clock = Clock { ahead, uncertainty: 5 };
         }
-        let Check { seen, findings, .. } = check(&patient);
+        let Check { seen, findings, .. } = check(&cluster);
         (seen, findings.into_iter().map(|finding| finding.what).collect())
     }
 

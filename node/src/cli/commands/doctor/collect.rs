@@ -19,21 +19,21 @@ use tonic::Status;
 use tonic::transport::Channel;
 
 use super::super::{instance, segment, status};
-use super::{Clock, Devices, Glance, Member, Patient, Readings, Sight};
+use super::{Clock, ClusterView, ControllerObservation, Devices, HostObservation, Member, Readings};
 
 /// Hosts whose devices are tested concurrently. A device that does not answer takes its whole deadline.
 const TESTS_MAX: usize = 8;
 
 /// One controller's reply, with this machine's wall clock before and after the call.
-struct Asked {
+struct TimedReply {
     before: WallMillis,
     reply: pb::ExamineReply,
     after: WallMillis,
 }
 
-pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Patient, Failure> {
+pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<ClusterView, Failure> {
     let _waiting = waiting("asking every controller what it sees");
-    let status = status::asked(client, false).await?;
+    let status = status::read_with_members(client, false).await?;
     let cluster: Cluster = understood(carried(status.cluster)?)?;
     let members: Vec<Member> = status.members.into_iter().filter_map(member).collect();
     let request = pb::ReadRequest { local: false };
@@ -44,20 +44,20 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Pat
         host_problems.insert(host.id.clone(), report.problems.into_iter().map(Into::into).collect());
         hosts.push(host);
     }
-    let mut sights = BTreeMap::new();
+    let mut observations = BTreeMap::new();
     for (id, asked) in client.each(examine).await {
         if members.iter().any(|member| member.id == id) {
-            let sight = match asked {
-                Ok(asked) => Ok(sight(asked)?),
+            let observation = match asked {
+                Ok(asked) => Ok(observation(asked)?),
                 Err(failure) => Err(failure.message),
             };
-            sights.insert(id, sight);
+            observations.insert(id, observation);
         }
     }
-    let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &sights));
+    let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
     let tests = doubtful.map(|host| test(client.clone(), &host.id));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
-    Ok(Patient {
+    Ok(ClusterView {
         settings: cluster.settings,
         version: cluster.version,
         is_armed: cluster.armed,
@@ -70,7 +70,7 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Pat
         targets: TargetsView::read(client, None, false).await?,
         host_problems,
         hosts,
-        sights,
+        observations,
         tests,
     })
 }
@@ -86,13 +86,13 @@ fn member(member: pb::Member) -> Option<Member> {
     Some(Member { id: ControllerId(peer.id), address: peer.address, votes, answers: member.answers != Some(false) })
 }
 
-async fn examine(mut client: ClusterClient<Channel>) -> Result<Asked, Status> {
+async fn examine(mut client: ClusterClient<Channel>) -> Result<TimedReply, Status> {
     let before = SystemClock.wall();
     let reply = client.examine(pb::ExamineRequest {}).await?.into_inner();
-    Ok(Asked { before, reply, after: SystemClock.wall() })
+    Ok(TimedReply { before, reply, after: SystemClock.wall() })
 }
 
-fn sight(asked: Asked) -> Result<Sight, Failure> {
+fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
     let clock = clock(&asked);
     let members = asked.reply.members.into_iter().map(|contact| {
         let answered = match contact.kind {
@@ -110,7 +110,7 @@ fn sight(asked: Asked) -> Result<Sight, Failure> {
         let name: HostId = convert::name(name, "id").map_err(|error| Failure::of(Exit::Failed, &error))?;
         hosts.insert(
             name,
-            Glance {
+            HostObservation {
                 heartbeat_age: report.heartbeat_age_ms.map(Millis),
                 readings,
                 probes: report.probes,
@@ -118,17 +118,20 @@ fn sight(asked: Asked) -> Result<Sight, Failure> {
             },
         );
     }
-    Ok(Sight { clock, knows_boot: asked.reply.knows_boot, members, hosts })
+    Ok(ControllerObservation { clock, knows_boot: asked.reply.knows_boot, members, hosts })
 }
 
 /// Estimates the offset as NTP does: the controller's processing time is not part of the round trip.
-fn clock(asked: &Asked) -> Clock {
+fn clock(asked: &TimedReply) -> Clock {
     let millis = |time: u64| i64::try_from(time).unwrap_or(i64::MAX);
     let (before, after) = (millis(asked.before.0), millis(asked.after.0));
     let (received, answered) = (millis(asked.reply.received_ms), millis(asked.reply.answered_ms));
-    let way = (after - before).saturating_sub(answered - received);
+    let round_trip = (after - before).saturating_sub(answered - received);
     // Both clocks are read in whole milliseconds.
-    Clock { ahead: ((received - before) + (answered - after)) / 2, doubt: way.max(0).unsigned_abs() / 2 + 1 }
+    Clock {
+        ahead: ((received - before) + (answered - after)) / 2,
+        uncertainty: round_trip.max(0).unsigned_abs() / 2 + 1,
+    }
 }
 
 fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
@@ -141,15 +144,16 @@ fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
 /// Returns whether a host's devices need a fresh test: there is no reading yet, or a bad one that may be stale.
 ///
 /// A refused password is not retried: BMCs lock accounts. The devices of a lost or fenced host are left to the fence.
-fn is_doubtful(host: &Host, sights: &BTreeMap<ControllerId, Result<Sight, String>>) -> bool {
+fn is_doubtful(host: &Host, observations: &BTreeMap<ControllerId, Result<ControllerObservation, String>>) -> bool {
     let is_free = match host.state {
         HostState::New | HostState::Up { .. } => host.maintenance.is_none(),
         HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
     };
     let has_devices = host.enrolment.as_ref().is_some_and(|enrolment| !enrolment.levels.is_empty());
-    let glances = sights.values().flatten().filter_map(|sight| sight.hosts.get(&host.id));
-    let readings: Vec<&Readings> = glances.filter_map(|glance| glance.readings.as_ref()).collect();
-    let says = |wanted: &Outcome<Power>| readings.iter().flat_map(|seen| &seen.devices).any(|(_, said)| said == wanted);
+    let observed_hosts = observations.values().flatten().filter_map(|observation| observation.hosts.get(&host.id));
+    let readings: Vec<&Readings> = observed_hosts.filter_map(|observed_host| observed_host.readings.as_ref()).collect();
+    let says =
+        |wanted: &Outcome<Power>| readings.iter().flat_map(|seen| &seen.devices).any(|(_, reading)| reading == wanted);
     let is_fenceable = readings.iter().any(|seen| seen.fenceable);
     let is_good_news = is_fenceable && !says(&Outcome::Observed(Power::Off));
     is_free && has_devices && !is_good_news && !says(&Outcome::Refused(Refusal::Credentials))
@@ -161,10 +165,10 @@ async fn test(mut client: Client, host: &HostId) -> Result<(HostId, Readings), F
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
     let (mut fenceable, mut devices) = (false, Vec::new());
     for level in reply.levels {
-        let said = level.devices.into_iter().map(|device| Ok((device.address, understood(carried(device.power)?)?)));
-        let said: Vec<(String, Outcome<Power>)> = said.collect::<Result<_, Failure>>()?;
-        fenceable |= !said.is_empty() && said.iter().all(|(_, said)| matches!(said, Outcome::Observed(_)));
-        devices.extend(said);
+        let reading = level.devices.into_iter().map(|device| Ok((device.address, understood(carried(device.power)?)?)));
+        let reading: Vec<(String, Outcome<Power>)> = reading.collect::<Result<_, Failure>>()?;
+        fenceable |= !reading.is_empty() && reading.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
+        devices.extend(reading);
     }
     Ok((host.clone(), Readings { fenceable, devices }))
 }
@@ -177,8 +181,9 @@ mod tests {
     fn a_clock_is_known_up_to_half_the_way() {
         let check = |before, received, answered, after| {
             let reply = pb::ExamineReply { received_ms: received, answered_ms: answered, ..Default::default() };
-            let Clock { ahead, doubt } = clock(&Asked { before: WallMillis(before), reply, after: WallMillis(after) });
-            (ahead, doubt)
+            let Clock { ahead, uncertainty } =
+                clock(&TimedReply { before: WallMillis(before), reply, after: WallMillis(after) });
+            (ahead, uncertainty)
         };
         assert_eq!(check(1000, 1005, 3005, 3010), (0, 6), "it thought for two seconds");
         assert_eq!(check(1000, 61_005, 61_005, 1010), (60_000, 6));

@@ -2,47 +2,49 @@
 
 use quorumfence_machine::{ControllerId, Version};
 
-use super::{Check, Finding, Member, Patient};
+use super::{Check, ClusterView, Finding, Member};
 
-pub(super) fn check(patient: &Patient) -> Check {
-    let voters = patient.members.iter().filter(|member| member.votes).count();
+pub(super) fn check(cluster: &ClusterView) -> Check {
+    let voters = cluster.members.iter().filter(|member| member.votes).count();
     let silent: Vec<ControllerId> =
-        patient.members.iter().filter(|member| !member.answers).map(|member| member.id).collect();
+        cluster.members.iter().filter(|member| !member.answers).map(|member| member.id).collect();
     let mut findings = Vec::new();
-    findings.extend(patient.members.iter().filter(|member| !member.answers).map(does_not_answer));
-    findings.extend(holes(patient, &silent));
-    findings.extend(patient.sights.iter().filter(|(id, _)| !silent.contains(id)).filter_map(|(id, sight)| {
-        let why = sight.as_ref().err()?;
-        Some(Finding::warning(
-            format!("this machine cannot ask {id}: {why}"),
-            "Its view of the hosts and their fencing devices was not checked.",
-            "Run 'quorumfence doctor' where every controller can be reached.",
-        ))
-    }));
+    findings.extend(cluster.members.iter().filter(|member| !member.answers).map(does_not_answer));
+    findings.extend(broken_links(cluster, &silent));
+    findings.extend(cluster.observations.iter().filter(|(id, _)| !silent.contains(id)).filter_map(
+        |(id, observation)| {
+            let why = observation.as_ref().err()?;
+            Some(Finding::warning(
+                format!("this machine cannot ask {id}: {why}"),
+                "Its view of the hosts and their fencing devices was not checked.",
+                "Run 'quorumfence doctor' where every controller can be reached.",
+            ))
+        },
+    ));
     findings.extend(number(voters));
-    for (id, _) in patient.seen().filter(|(_, sight)| sight.knows_boot == Some(false)) {
+    for (id, _) in cluster.seen().filter(|(_, observation)| observation.knows_boot == Some(false)) {
         let finding = Finding::warning(
             format!("{id} cannot read the boot id of its machine"),
             "If it runs on an enrolled host, it may vote to power that host off, and the quorum may go with it.",
             "Let it read /proc/sys/kernel/random/boot_id (remove ProcSubset=pid from its unit), then restart it.",
         );
-        findings.push(finding.among("controllers cannot read their boot id", id));
+        findings.push(finding.grouped_as("controllers cannot read their boot id", id));
     }
-    if patient.version < Version::PROTECTS_HOSTS {
+    if cluster.version < Version::PROTECTS_HOSTS {
         findings.push(Finding::warning(
-            format!("the cluster version is {}, below {}", patient.version.0, Version::PROTECTS_HOSTS.0),
+            format!("the cluster version is {}, below {}", cluster.version.0, Version::PROTECTS_HOSTS.0),
             "A planned reboot counts as a failure, and a fence that is decided cannot be paused or cancelled.",
             "Once every controller runs this release, run 'quorumfence cluster upgrade'.",
         ));
     }
-    if patient.is_changing_members {
+    if cluster.is_changing_members {
         findings.push(Finding::warning(
             "the voters are changing",
             "Until that ends, decisions need a majority of both the old and the new voters.",
             "Wait until 'quorumfence status' no longer shows the change.",
         ));
     }
-    if patient.is_laboratory {
+    if cluster.is_laboratory {
         findings.push(Finding::warning(
             "laboratory mode is on",
             "Controllers can be paused by tests, and simulated hosts are accepted.",
@@ -68,20 +70,21 @@ fn does_not_answer(member: &Member) -> Finding {
 }
 
 /// Returns where one controller does not reach another that the leader reaches.
-fn holes(patient: &Patient, silent: &[ControllerId]) -> Vec<Finding> {
-    let votes = |id: ControllerId| patient.members.iter().any(|member| member.id == id && member.votes);
-    let contacts =
-        patient.seen().flat_map(|(from, sight)| sight.members.iter().map(move |(to, time)| (from, *to, time)));
+fn broken_links(cluster: &ClusterView, silent: &[ControllerId]) -> Vec<Finding> {
+    let votes = |id: ControllerId| cluster.members.iter().any(|member| member.id == id && member.votes);
+    let contacts = cluster
+        .seen()
+        .flat_map(|(from, observation)| observation.members.iter().map(move |(to, time)| (from, *to, time)));
     let contacts = contacts.filter(|(from, to, _)| !silent.contains(from) && !silent.contains(to));
-    let hole = |(from, to, answered): (ControllerId, ControllerId, &Result<_, String>)| {
+    let broken_link = |(from, to, answered): (ControllerId, ControllerId, &Result<_, String>)| {
         let why = answered.as_ref().err()?;
         let what = format!("{from} does not reach {to}: {why}");
         let meaning = format!("While {from} leads, {to} counts as dead.");
-        let advice = format!("Let {from} connect to {}.", patient.address(to));
+        let advice = format!("Let {from} connect to {}.", cluster.address(to));
         let both_vote = votes(from) && votes(to);
         Some(if both_vote { Finding::stop(what, meaning, advice) } else { Finding::warning(what, meaning, advice) })
     };
-    contacts.filter_map(hole).collect()
+    contacts.filter_map(broken_link).collect()
 }
 
 fn number(voters: usize) -> Option<Finding> {
@@ -102,14 +105,14 @@ fn number(voters: usize) -> Option<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Grade;
-    use super::super::sample::{patient, seen_by};
+    use super::super::Severity;
+    use super::super::sample::{cluster, seen_by};
     use super::*;
 
-    fn found(change: impl FnOnce(&mut Patient)) -> Vec<(Grade, String)> {
-        let mut patient = patient();
-        change(&mut patient);
-        check(&patient).findings.into_iter().map(|finding| (finding.grade, finding.what)).collect()
+    fn found(change: impl FnOnce(&mut ClusterView)) -> Vec<(Severity, String)> {
+        let mut cluster = cluster();
+        change(&mut cluster);
+        check(&cluster).findings.into_iter().map(|finding| (finding.grade, finding.what)).collect()
     }
 
     #[test]
@@ -119,42 +122,45 @@ mod tests {
 
     #[test]
     fn a_hidden_boot_id_and_an_old_cluster_version_are_reported() {
-        let found = found(|patient| {
-            seen_by(patient, 2).knows_boot = Some(false);
-            seen_by(patient, 3).knows_boot = None;
-            patient.version = Version(3);
+        let found = found(|cluster| {
+            seen_by(cluster, 2).knows_boot = Some(false);
+            seen_by(cluster, 3).knows_boot = None;
+            cluster.version = Version(3);
         });
         let expected = ["controller-2 cannot read the boot id of its machine", "the cluster version is 3, below 4"];
-        assert_eq!(found, expected.map(|what| (Grade::Warning, what.into())));
+        assert_eq!(found, expected.map(|what| (Severity::Warning, what.into())));
     }
 
     #[test]
     fn a_voter_that_does_not_answer_is_one_finding() {
-        let silent = found(|patient| {
-            patient.members[1].answers = false;
-            patient.sights.insert(ControllerId(2), Err("it cannot be reached".into()));
-            seen_by(patient, 3).members.insert(ControllerId(2), Err("no answer in time".into()));
+        let silent = found(|cluster| {
+            cluster.members[1].answers = false;
+            cluster.observations.insert(ControllerId(2), Err("it cannot be reached".into()));
+            seen_by(cluster, 3).members.insert(ControllerId(2), Err("no answer in time".into()));
         });
-        assert_eq!(silent, [(Grade::Stop, "controller-2 at c2:7420 does not answer the leader".into())]);
+        assert_eq!(silent, [(Severity::Stop, "controller-2 at c2:7420 does not answer the leader".into())]);
     }
 
     #[test]
-    fn a_line_that_only_another_leader_would_miss_is_found() {
-        let hole = found(|patient| {
-            seen_by(patient, 2).members.insert(ControllerId(3), Err("no answer in time".into()));
+    fn a_broken_link_between_followers_is_found() {
+        let broken_link = found(|cluster| {
+            seen_by(cluster, 2).members.insert(ControllerId(3), Err("no answer in time".into()));
         });
-        assert_eq!(hole, [(Grade::Stop, "controller-2 does not reach controller-3: no answer in time".into())]);
-        let unseen = found(|patient| {
-            patient.sights.insert(ControllerId(2), Err("it cannot be reached".into()));
+        assert_eq!(
+            broken_link,
+            [(Severity::Stop, "controller-2 does not reach controller-3: no answer in time".into())]
+        );
+        let unseen = found(|cluster| {
+            cluster.observations.insert(ControllerId(2), Err("it cannot be reached".into()));
         });
-        assert_eq!(unseen, [(Grade::Warning, "this machine cannot ask controller-2: it cannot be reached".into())]);
+        assert_eq!(unseen, [(Severity::Warning, "this machine cannot ask controller-2: it cannot be reached".into())]);
     }
 
     #[test]
     fn a_number_of_voters_that_bears_less_than_one_thinks_is_found() {
-        let told = |voters| number(voters).map(|finding| finding.what);
-        assert_eq!(told(1).as_deref(), Some("one controller decides alone"));
-        assert_eq!(told(4).as_deref(), Some("4 controllers vote, an even number"));
-        assert_eq!((told(3), told(5)), (None, None));
+        let reported = |voters| number(voters).map(|finding| finding.what);
+        assert_eq!(reported(1).as_deref(), Some("one controller decides alone"));
+        assert_eq!(reported(4).as_deref(), Some("4 controllers vote, an even number"));
+        assert_eq!((reported(3), reported(5)), (None, None));
     }
 }

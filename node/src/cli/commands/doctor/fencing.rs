@@ -4,18 +4,18 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{Driver, Host, HostState, Outcome, Power};
 
-use super::{Check, Finding, Patient, Readings};
+use super::{Check, ClusterView, Finding, Readings};
 
-pub(super) fn check(patient: &Patient) -> Check {
-    let watched = patient.hosts.iter().filter(|host| host.enrolment.is_some() && host.maintenance.is_none());
+pub(super) fn check(cluster: &ClusterView) -> Check {
+    let watched = cluster.hosts.iter().filter(|host| host.enrolment.is_some() && host.maintenance.is_none());
     let watched: Vec<&Host> = watched
         .filter(|host| match host.state {
             HostState::New | HostState::Up { .. } => true,
             HostState::Lost { .. } | HostState::Fencing { .. } | HostState::Fenced { .. } => false,
         })
         .collect();
-    let can = watched.iter().filter(|host| readings(patient, host).is_some_and(|seen| seen.fenceable)).count();
-    let findings = watched.iter().flat_map(|host| findings(patient, host)).collect();
+    let can = watched.iter().filter(|host| readings(cluster, host).is_some_and(|seen| seen.fenceable)).count();
+    let findings = watched.iter().flat_map(|host| findings(cluster, host)).collect();
     Check {
         name: "fencing",
         seen: format!("{can} of {} hosts could be fenced at this moment", watched.len()),
@@ -24,12 +24,12 @@ pub(super) fn check(patient: &Patient) -> Check {
 }
 
 /// Returns a host's fresh readings, or else the best that any controller has.
-fn readings<'a>(patient: &'a Patient, host: &Host) -> Option<&'a Readings> {
-    let seen = patient.seen().filter_map(|(_, sight)| sight.hosts.get(&host.id)?.readings.as_ref());
-    patient.tests.get(&host.id).or_else(|| seen.max_by_key(|seen| seen.fenceable))
+fn readings<'a>(cluster: &'a ClusterView, host: &Host) -> Option<&'a Readings> {
+    let seen = cluster.seen().filter_map(|(_, observation)| observation.hosts.get(&host.id)?.readings.as_ref());
+    cluster.tests.get(&host.id).or_else(|| seen.max_by_key(|seen| seen.fenceable))
 }
 
-fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
+fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     let id = &host.id;
     let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
     let devices: Vec<_> = levels.flat_map(|level| &level.devices).collect();
@@ -41,50 +41,50 @@ fn findings(patient: &Patient, host: &Host) -> Vec<Finding> {
                 "When it dies its guests stay down until it boots again, or an operator confirms that it is dead.",
                 format!("Give it one with {enrol}."),
             )
-            .among("hosts have no fencing device", id),
+            .grouped_as("hosts have no fencing device", id),
         ];
     }
     let test = format!("'quorumfence fence test {id}' tests it now.");
-    let Some(Readings { fenceable, devices: said }) = readings(patient, host) else {
+    let Some(Readings { fenceable, devices: reading }) = readings(cluster, host) else {
         let meaning = "Whether it could be fenced is not known.";
         let what = format!("the fencing devices of host {id} were not tested yet");
         return vec![
-            Finding::stop(what, meaning, test).among("hosts have fencing devices that were not tested yet", id),
+            Finding::stop(what, meaning, test).grouped_as("hosts have fencing devices that were not tested yet", id),
         ];
     };
     if !fenceable {
         return vec![
             Finding::stop(
-                format!("host {id} cannot be fenced: {}", told(said)),
+                format!("host {id} cannot be fenced: {}", descriptions(reading)),
                 "If it dies it cannot be proven off, and its guests stay down until an operator confirms that it is dead.",
                 format!("Repair the device, or correct its login with {enrol}. {test}"),
             )
-            .among(format!("hosts cannot be fenced ({})", causes(said)), id),
+            .grouped_as(format!("hosts cannot be fenced ({})", causes(reading)), id),
         ];
     }
     let mut findings = Vec::new();
-    let is_off = said.iter().any(|(_, said)| *said == Outcome::Observed(Power::Off));
+    let is_off = reading.iter().any(|(_, reading)| *reading == Outcome::Observed(Power::Off));
     if is_off && host.up_boot().is_some() {
         findings.push(
             Finding::stop(
-                format!("host {id} is up, and its fencing device says that it is off: {}", told(said)),
+                format!("host {id} is up, and its fencing device says that it is off: {}", descriptions(reading)),
                 format!(
                     "The device is another machine's: a fence would cut the power of that one, and {id} would run on."
                 ),
                 format!("Find the BMC of {id}, and run {enrol}."),
             )
-            .among("hosts are up while their fencing device reads off", id),
+            .grouped_as("hosts are up while their fencing device reads off", id),
         );
     }
-    findings.extend(patient.seen().filter_map(|(by, sight)| {
-        let seen = sight.hosts.get(id)?.readings.as_ref().filter(|seen| !seen.fenceable)?;
+    findings.extend(cluster.seen().filter_map(|(by, observation)| {
+        let seen = observation.hosts.get(id)?.readings.as_ref().filter(|seen| !seen.fenceable)?;
         Some(
             Finding::warning(
-                format!("{by} cannot fence host {id}: {}", told(&seen.devices)),
+                format!("{by} cannot fence host {id}: {}", descriptions(&seen.devices)),
                 "Others can, but attempts rotate among the controllers, so a fence takes longer.",
                 format!("Let {by} reach the device."),
             )
-            .among(format!("hosts cannot be fenced by {by}"), id),
+            .grouped_as(format!("hosts cannot be fenced by {by}"), id),
         )
     }));
     let is_anonymous = devices.iter().all(|device| device.identity.is_none() && device.driver != Driver::Laboratory);
@@ -98,12 +98,12 @@ fn anonymous(host: &Host) -> Finding {
         "If its address was mistyped, a fence powers off the wrong machine.",
         "Switch on the identify light through the BMC, and check which machine shows it.",
     );
-    finding.among("hosts have a fencing device that does not identify its machine", &host.id)
+    finding.grouped_as("hosts have a fencing device that does not identify its machine", &host.id)
 }
 
 /// Returns why devices failed, without their addresses.
 fn causes(devices: &[(String, Outcome<Power>)]) -> String {
-    let causes = devices.iter().filter_map(|(_, said)| match said {
+    let causes = devices.iter().filter_map(|(_, reading)| match reading {
         Outcome::Observed(_) => None,
         Outcome::Refused(refusal) => Some(refusal.to_string()),
         Outcome::Unknown(doubt) => Some(doubt.to_string()),
@@ -112,9 +112,10 @@ fn causes(devices: &[(String, Outcome<Power>)]) -> String {
 }
 
 /// Describes each device's reading, without duplicates.
-fn told(devices: &[(String, Outcome<Power>)]) -> String {
-    let devices: BTreeMap<&String, &Outcome<Power>> = devices.iter().map(|(address, said)| (address, said)).collect();
-    let devices = devices.into_iter().map(|(address, said)| match said {
+fn descriptions(devices: &[(String, Outcome<Power>)]) -> String {
+    let devices: BTreeMap<&String, &Outcome<Power>> =
+        devices.iter().map(|(address, reading)| (address, reading)).collect();
+    let devices = devices.into_iter().map(|(address, reading)| match reading {
         Outcome::Observed(power) => format!("{address} says {power}"),
         Outcome::Refused(refusal) => format!("{address} refuses, {refusal}"),
         Outcome::Unknown(doubt) => format!("{address} is unclear, {doubt}"),
@@ -126,17 +127,17 @@ fn told(devices: &[(String, Outcome<Power>)]) -> String {
 mod tests {
     use quorumfence_machine::{Doubt, Refusal};
 
-    use super::super::Grade;
-    use super::super::sample::{glance, patient};
+    use super::super::Severity;
+    use super::super::sample::{cluster, observed_host};
     use super::*;
 
-    fn found(change: impl FnOnce(&mut Patient)) -> Vec<(Grade, String)> {
-        let mut patient = patient();
-        change(&mut patient);
-        check(&patient).findings.into_iter().map(|finding| (finding.grade, finding.what)).collect()
+    fn found(change: impl FnOnce(&mut ClusterView)) -> Vec<(Severity, String)> {
+        let mut cluster = cluster();
+        change(&mut cluster);
+        check(&cluster).findings.into_iter().map(|finding| (finding.grade, finding.what)).collect()
     }
 
-    fn said(outcome: Outcome<Power>) -> Readings {
+    fn reading(outcome: Outcome<Power>) -> Readings {
         let fenceable = matches!(outcome, Outcome::Observed(_));
         Readings { fenceable, devices: vec![("bmc-a:623".into(), outcome)] }
     }
@@ -148,47 +149,48 @@ mod tests {
 
     #[test]
     fn a_host_that_no_controller_can_fence_is_found_with_the_reason() {
-        let nobody = found(|patient| {
+        let nobody = found(|cluster| {
             for by in 1..=3 {
-                glance(patient, by, "a").readings = Some(said(Outcome::Refused(Refusal::Credentials)));
+                observed_host(cluster, by, "a").readings = Some(reading(Outcome::Refused(Refusal::Credentials)));
             }
         });
         let what = "host a cannot be fenced: bmc-a:623 refuses, wrong user name, password or Kg";
-        assert_eq!(nobody, [(Grade::Stop, what.into())]);
-        let one = found(|patient| glance(patient, 2, "a").readings = Some(said(Outcome::Unknown(Doubt::Timeout))));
+        assert_eq!(nobody, [(Severity::Stop, what.into())]);
+        let one =
+            found(|cluster| observed_host(cluster, 2, "a").readings = Some(reading(Outcome::Unknown(Doubt::Timeout))));
         let what = "controller-2 cannot fence host a: bmc-a:623 is unclear, no answer before the deadline";
-        assert_eq!(one, [(Grade::Warning, what.into())]);
+        assert_eq!(one, [(Severity::Warning, what.into())]);
     }
 
     #[test]
     fn what_was_asked_for_this_counts_more_than_what_was_seen_before() {
-        let mended = found(|patient| {
+        let mended = found(|cluster| {
             for by in 1..=3 {
-                glance(patient, by, "a").readings = None;
+                observed_host(cluster, by, "a").readings = None;
             }
-            patient.tests.insert(patient.hosts[0].id.clone(), said(Outcome::Observed(Power::On)));
+            cluster.tests.insert(cluster.hosts[0].id.clone(), reading(Outcome::Observed(Power::On)));
         });
         assert_eq!(mended, []);
     }
 
     #[test]
     fn a_device_that_says_off_of_a_host_that_runs_is_another_machines() {
-        let other = found(|patient| {
-            patient.tests.insert(patient.hosts[0].id.clone(), said(Outcome::Observed(Power::Off)));
+        let other = found(|cluster| {
+            cluster.tests.insert(cluster.hosts[0].id.clone(), reading(Outcome::Observed(Power::Off)));
         });
         let what = "host a is up, and its fencing device says that it is off: bmc-a:623 says off";
-        assert_eq!(other, [(Grade::Stop, what.into())]);
+        assert_eq!(other, [(Severity::Stop, what.into())]);
     }
 
     #[test]
     fn a_host_without_a_device_and_one_without_a_name_are_told() {
-        let warnings = found(|patient| {
-            patient.hosts[0].enrolment.as_mut().expect("it is enrolled").levels.clear();
-            let levels = &mut patient.hosts[1].enrolment.as_mut().expect("it is enrolled").levels;
+        let warnings = found(|cluster| {
+            cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").levels.clear();
+            let levels = &mut cluster.hosts[1].enrolment.as_mut().expect("it is enrolled").levels;
             levels[0].devices[0].driver = Driver::Ipmi;
         });
-        let told =
+        let descriptions =
             ["host a has no fencing device", "the fencing device of host b does not say which machine it belongs to"];
-        assert_eq!(warnings, told.map(|what| (Grade::Warning, what.into())));
+        assert_eq!(warnings, descriptions.map(|what| (Severity::Warning, what.into())));
     }
 }

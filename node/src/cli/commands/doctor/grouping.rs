@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use super::{Finding, Grade, named};
+use super::{Finding, Severity, named};
 
 /// What a finding has in common with others.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Likeness {
+pub(super) struct GroupKey {
     /// The host, segment or guest that it is about.
     subject: String,
     /// What follows the count, such as "hosts have no probe".
@@ -15,26 +15,26 @@ pub(super) struct Likeness {
 
 impl Finding {
     /// Lets the finding be grouped with those that have the same grade and `plural`.
-    pub(super) fn among(self, plural: impl Into<String>, subject: impl ToString) -> Self {
-        Self { likeness: Some(Likeness { subject: subject.to_string(), plural: plural.into() }), ..self }
+    pub(super) fn grouped_as(self, plural: impl Into<String>, subject: impl ToString) -> Self {
+        Self { group_key: Some(GroupKey { subject: subject.to_string(), plural: plural.into() }), ..self }
     }
 }
 
 /// Replaces like findings with one, in the place of the first. That one's advice is kept, so its commands still work as
 /// typed.
 pub(super) fn grouped<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Finding> {
-    let mut places: BTreeMap<(Grade, &str), usize> = BTreeMap::new();
+    let mut places: BTreeMap<(Severity, &str), usize> = BTreeMap::new();
     let mut groups: Vec<(&Finding, Vec<String>)> = Vec::new();
     for finding in findings {
-        let likeness = finding.likeness.as_ref();
+        let group_key = finding.group_key.as_ref();
         let next = groups.len();
-        let place = likeness.map_or(next, |like| *places.entry((finding.grade, &like.plural)).or_insert(next));
+        let place = group_key.map_or(next, |like| *places.entry((finding.grade, &like.plural)).or_insert(next));
         if place == next {
             groups.push((finding, Vec::new()));
         }
-        groups[place].1.extend(likeness.map(|like| like.subject.clone()));
+        groups[place].1.extend(group_key.map(|like| like.subject.clone()));
     }
-    let merged = groups.into_iter().map(|(first, subjects)| match &first.likeness {
+    let merged = groups.into_iter().map(|(first, subjects)| match &first.group_key {
         Some(like) if subjects.len() > 1 => Finding {
             what: format!("{} {}: {}", subjects.len(), like.plural, named(&subjects)),
             meaning: format!("For example, {}. {}", first.what, first.meaning),
@@ -52,14 +52,14 @@ mod tests {
     use quorumfence_node_core::sample::host;
 
     use super::super::Diagnosis;
-    use super::super::sample::patient;
+    use super::super::sample::cluster;
 
     fn unheard_and_without_devices(hosts: usize) -> Diagnosis {
-        let mut patient = patient();
-        let mut first = patient.hosts[0].clone();
+        let mut cluster = cluster();
+        let mut first = cluster.hosts[0].clone();
         first.enrolment.as_mut().expect("it is enrolled").levels.clear();
-        patient.hosts = (0..hosts).map(|at| Host { id: host(&format!("h{at}")), ..first.clone() }).collect();
-        Diagnosis::of(&patient)
+        cluster.hosts = (0..hosts).map(|at| Host { id: host(&format!("h{at}")), ..first.clone() }).collect();
+        Diagnosis::of(&cluster)
     }
 
     #[test]

@@ -7,7 +7,7 @@ use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::view::targets::TargetsView;
 
-use super::{Check, Finding, Patient, named, short_table};
+use super::{Check, ClusterView, Finding, named, short_table};
 
 /// With more protected guests the table shows only those without a target, unless it is wide.
 const GUESTS_SHOWN: usize = 20;
@@ -18,45 +18,45 @@ const PROBLEMS_SHOWN: usize = 5;
 /// Where libvirt keeps images unless told otherwise: on the host's own disk.
 const OWN_DISK: &str = "/var/lib/libvirt/";
 
-pub(super) fn check(patient: &Patient) -> Check {
-    let protected: Vec<&Instance> = patient.instances.iter().filter(|row| row.ha_enabled).collect();
-    let mut findings = self_starting(patient);
-    findings.extend(ProblemKind::ALL.into_iter().flat_map(|kind| problems(patient, kind, &protected)));
-    findings.extend(unguarded(patient));
-    findings.extend(without_target(patient));
+pub(super) fn check(cluster: &ClusterView) -> Check {
+    let protected: Vec<&Instance> = cluster.instances.iter().filter(|row| row.ha_enabled).collect();
+    let mut findings = self_starting(cluster);
+    findings.extend(ProblemKind::ALL.into_iter().flat_map(|kind| problems(cluster, kind, &protected)));
+    findings.extend(unguarded(cluster));
+    findings.extend(without_target(cluster));
     findings.extend(transient(&protected));
-    findings.extend(tied(&protected));
-    findings.extend(kept(patient, &protected));
-    if protected.is_empty() && !patient.instances.is_empty() {
+    findings.extend(dependency_findings(&protected));
+    findings.extend(evacuation_off(cluster, &protected));
+    if protected.is_empty() && !cluster.instances.is_empty() {
         findings.push(Finding::warning(
             "no guest is protected",
             "Nothing starts elsewhere when a host dies.",
             "Opt each guest in with 'quorumfence instance set GUEST --protection on'.",
         ));
     }
-    let seen = format!("{} of {} guests are protected", protected.len(), patient.instances.len());
+    let seen = format!("{} of {} guests are protected", protected.len(), cluster.instances.len());
     Check { name: "guests", seen, findings }
 }
 
 /// Returns the hosts that start guests by themselves.
-fn self_starting(patient: &Patient) -> Vec<Finding> {
+fn self_starting(cluster: &ClusterView) -> Vec<Finding> {
     let finding = |host: &Host| {
-        let told = patient.seen().filter_map(|(_, sight)| sight.hosts.get(&host.id));
-        let guests = told.map(|glance| glance.autostarts).max().filter(|guests| *guests > 0)?;
+        let reported = cluster.seen().filter_map(|(_, observation)| observation.hosts.get(&host.id));
+        let guests = reported.map(|observed_host| observed_host.autostarts).max().filter(|guests| *guests > 0)?;
         Some(
             Finding::stop(
                 format!("host {} starts {guests} guest(s) by itself when it boots, and they are protected", host.id),
                 "When it comes back after a fence they run there and on the host that they were moved to.",
                 "Its agent cannot switch their autostart off: 'virsh autostart --disable GUEST' says why.",
             )
-            .among("hosts start protected guests by themselves when they boot", &host.id),
+            .grouped_as("hosts start protected guests by themselves when they boot", &host.id),
         )
     };
-    patient.hosts.iter().filter_map(finding).collect()
+    cluster.hosts.iter().filter_map(finding).collect()
 }
 
 /// Returns one finding for each kind of host dependency that guests have.
-fn tied(protected: &[&Instance]) -> Vec<Finding> {
+fn dependency_findings(protected: &[&Instance]) -> Vec<Finding> {
     const ELSEWHERE: &str = "Switch their protection off, or use only resources that every host has.";
     let (mut tpm, mut devices, mut folders, mut files) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
     // Guests with details are checked by the controllers.
@@ -100,9 +100,9 @@ fn tied(protected: &[&Instance]) -> Vec<Finding> {
 }
 
 /// Finds segments that have protected guests but evacuation off.
-fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
-    let hosts: BTreeMap<&HostId, &Host> = patient.hosts.iter().map(|host| (&host.id, host)).collect();
-    let off = patient.segments.iter().filter(|segment| !segment.evacuation_enabled);
+fn evacuation_off(cluster: &ClusterView, protected: &[&Instance]) -> Vec<Finding> {
+    let hosts: BTreeMap<&HostId, &Host> = cluster.hosts.iter().map(|host| (&host.id, host)).collect();
+    let off = cluster.segments.iter().filter(|segment| !segment.evacuation_enabled);
     let finding = off.filter_map(|segment| {
         let there = |row: &&&Instance| hosts.get(&row.owner).is_some_and(|host| host.segment() == Some(&segment.id));
         let count = protected.iter().filter(there).count();
@@ -112,23 +112,23 @@ fn kept(patient: &Patient, protected: &[&Instance]) -> Vec<Finding> {
                 "They stay down until their host boots again.",
                 format!("Run 'quorumfence segment set {} --evacuation on'.", segment.id),
             )
-            .among("segments have protected guests and move none", &segment.id)
+            .grouped_as("segments have protected guests and move none", &segment.id)
         })
     });
     finding.collect()
 }
 
-fn problems(patient: &Patient, kind: ProblemKind, protected: &[&Instance]) -> Vec<Finding> {
+fn problems(cluster: &ClusterView, kind: ProblemKind, protected: &[&Instance]) -> Vec<Finding> {
     let plural = match kind {
         ProblemKind::RunsTwice => "guests are running twice",
         ProblemKind::Down => "guests are down",
         ProblemKind::Misconfigured => "guests are misconfigured",
         ProblemKind::Pinned => "guests cannot leave their host",
     };
-    let found: Vec<&GuestProblem> = patient.guest_problems.iter().filter(|found| found.kind == kind).collect();
+    let found: Vec<&GuestProblem> = cluster.guest_problems.iter().filter(|found| found.kind == kind).collect();
     let findings = found.iter().map(|guest| {
         let finding = problem(guest, protected);
-        if found.len() > PROBLEMS_SHOWN { finding.among(plural, &guest.name) } else { finding }
+        if found.len() > PROBLEMS_SHOWN { finding.grouped_as(plural, &guest.name) } else { finding }
     });
     findings.collect()
 }
@@ -167,24 +167,25 @@ fn problem(problem: &GuestProblem, protected: &[&Instance]) -> Finding {
 
 /// Finds hosts without the start guard. One that still has the definition of another host's guest is one command from a
 /// second copy.
-fn unguarded(patient: &Patient) -> Vec<Finding> {
+fn unguarded(cluster: &ClusterView) -> Vec<Finding> {
     const ADVICE: &str = "Run 'quorumfence agent guard install' there, unless the package is installed, and then 'systemctl reload libvirtd'.";
     let is_libvirt = |host: &&Host| {
-        patient.segments.iter().any(|segment| host.segment() == Some(&segment.id) && !segment.platform.is_nova())
+        cluster.segments.iter().any(|segment| host.segment() == Some(&segment.id) && !segment.platform.is_nova())
     };
     let (mut findings, mut hosts) = (Vec::new(), Vec::new());
-    for host in patient.hosts.iter().filter(is_libvirt) {
+    for host in cluster.hosts.iter().filter(is_libvirt) {
         let details = host.agent.as_ref().and_then(|agent| agent.details.as_ref());
         let Some(details) = details.filter(|details| details.guard_missing) else { continue };
         if details.unguarded.is_empty() {
             hosts.push(host.id.to_string());
             continue;
         }
-        let guests = patient.instances.iter().filter(|row| details.unguarded.contains(&row.id));
+        let guests = cluster.instances.iter().filter(|row| details.unguarded.contains(&row.id));
         let guests = named(&Vec::from_iter(guests.map(|row| row.name.clone())));
         let what = format!("{} has no start guard, and has definitions of other hosts' guests: {guests}", host.id);
         let finding = Finding::stop(what, "'virsh start' or libvirt-guests there would run them twice.", ADVICE);
-        findings.push(finding.among("hosts have no start guard, and definitions of other hosts' guests", &host.id));
+        findings
+            .push(finding.grouped_as("hosts have no start guard, and definitions of other hosts' guests", &host.id));
     }
     if !hosts.is_empty() {
         let what = format!("libvirt has not loaded the start guard on {}", named(&hosts));
@@ -197,8 +198,8 @@ fn unguarded(patient: &Patient) -> Vec<Finding> {
     findings
 }
 
-fn without_target(patient: &Patient) -> Option<Finding> {
-    let stuck = patient.targets.iter().filter(|guest| guest.pinned.is_none() && guest.hosts.is_empty());
+fn without_target(cluster: &ClusterView) -> Option<Finding> {
+    let stuck = cluster.targets.iter().filter(|guest| guest.pinned.is_none() && guest.hosts.is_empty());
     let names: Vec<String> = stuck.map(|guest| guest.name.clone()).collect();
     (!names.is_empty()).then(|| {
         Finding::warning(
@@ -238,13 +239,13 @@ pub(super) fn table(guests: &[TargetsView], format: Format) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{glance, patient};
+    use super::super::sample::{cluster, observed_host};
     use super::*;
 
-    fn found(change: impl FnOnce(&mut Patient)) -> Vec<String> {
-        let mut patient = patient();
-        change(&mut patient);
-        check(&patient).findings.into_iter().map(|finding| finding.what).collect()
+    fn found(change: impl FnOnce(&mut ClusterView)) -> Vec<String> {
+        let mut cluster = cluster();
+        change(&mut cluster);
+        check(&cluster).findings.into_iter().map(|finding| finding.what).collect()
     }
 
     fn with(devices: &str) -> String {
@@ -255,41 +256,41 @@ mod tests {
     fn guests_that_could_start_anywhere_are_well() {
         assert_eq!(found(|_| {}), Vec::<String>::new());
         let shared = with("<disk type='file'><source file='/srv/shared/a.img'/></disk>");
-        assert_eq!(found(|patient| patient.instances[0].definition = shared.into()), Vec::<String>::new());
+        assert_eq!(found(|cluster| cluster.instances[0].definition = shared.into()), Vec::<String>::new());
     }
 
     #[test]
     fn what_ties_a_guest_to_its_host_is_told_unless_it_stays_there_anyhow() {
         let tpm = with("<tpm><backend type='emulator'/></tpm>");
-        let told = ["1 guest(s) have a TPM whose state is stored on their host: vm1"];
-        assert_eq!(found(|patient| patient.instances[0].definition = tpm.as_str().into()), told);
-        let own = found(|patient| {
-            (patient.instances[0].ha_enabled, patient.instances[0].definition) = (false, tpm.into());
-            patient.instances[1].definition =
+        let reported = ["1 guest(s) have a TPM whose state is stored on their host: vm1"];
+        assert_eq!(found(|cluster| cluster.instances[0].definition = tpm.as_str().into()), reported);
+        let own = found(|cluster| {
+            (cluster.instances[0].ha_enabled, cluster.instances[0].definition) = (false, tpm.into());
+            cluster.instances[1].definition =
                 with("<disk type='file'><source file='/var/lib/libvirt/images/b.qcow2'/></disk><hostdev/>").into();
         });
-        let told =
+        let reported =
             ["1 guest(s) use a device of their host: vm2", "1 guest(s) have disks or images in /var/lib/libvirt/: vm2"];
-        assert_eq!(own, told);
+        assert_eq!(own, reported);
     }
 
     #[test]
     fn guests_that_start_by_themselves_are_found() {
-        let found = found(|patient| glance(patient, 2, "b").autostarts = 2);
+        let found = found(|cluster| observed_host(cluster, 2, "b").autostarts = 2);
         assert_eq!(found, ["host b starts 2 guest(s) by itself when it boots, and they are protected"]);
     }
 
     #[test]
     fn guests_that_nobody_moves_are_told() {
-        let kept = found(|patient| patient.segments[0].evacuation_enabled = false);
-        assert_eq!(kept, ["segment default moves no guest, and 2 of its guests are protected"]);
-        let nobody = found(|patient| patient.instances.iter_mut().for_each(|row| row.ha_enabled = false));
+        let evacuation_off = found(|cluster| cluster.segments[0].evacuation_enabled = false);
+        assert_eq!(evacuation_off, ["segment default moves no guest, and 2 of its guests are protected"]);
+        let nobody = found(|cluster| cluster.instances.iter_mut().for_each(|row| row.ha_enabled = false));
         assert_eq!(nobody, ["no guest is protected"]);
     }
 
     #[test]
     fn a_guest_that_runs_twice_stands_against_arming_only_if_it_is_protected() {
-        let guest = patient().instances.remove(0);
+        let guest = cluster().instances.remove(0);
         let twice = GuestProblem {
             instance: guest.id,
             name: guest.name.clone(),
@@ -298,7 +299,7 @@ mod tests {
         };
         assert_eq!(
             [problem(&twice, &[&guest]).grade, problem(&twice, &[]).grade],
-            [super::super::Grade::Stop, super::super::Grade::Warning]
+            [super::super::Severity::Stop, super::super::Severity::Warning]
         );
     }
 }

@@ -35,14 +35,14 @@ struct Diagnosis {
     /// Null if the login failed.
     user: Option<String>,
     is_admin: bool,
-    questions: Vec<Question>,
+    questions: Vec<ApiCheck>,
     hosts: Vec<HostRow>,
 }
 
 /// An OpenStack call that a recovery makes.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Question {
+struct ApiCheck {
     question: &'static str,
     /// Null if it is permitted.
     why_not: Option<String>,
@@ -63,13 +63,13 @@ struct HostRow {
     moves: usize,
     /// Those of them whose owners accept the loss of their local disks.
     giving_up_disks: Vec<String>,
-    stays: Vec<Staying>,
+    stays: Vec<UnmovedServer>,
 }
 
 /// A server that would not be moved.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Staying {
+struct UnmovedServer {
     server: InstanceId,
     name: String,
     why: String,
@@ -94,7 +94,7 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
 
 impl Diagnosis {
     fn of(found: Examination, platform: Platform) -> Self {
-        let question = |Trial { what, why_not, only_for }| Question { question: what, why_not, only_for };
+        let question = |Trial { what, why_not, only_for }| ApiCheck { question: what, why_not, only_for };
         Self {
             hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found)).collect(),
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
@@ -125,7 +125,7 @@ impl Diagnosis {
             Some(user) => format!("{user} is not an administrator of the cloud.\n\n"),
             None => String::new(),
         };
-        let row = |question: &Question| {
+        let row = |question: &ApiCheck| {
             let answer = match (&question.why_not, question.only_for) {
                 (None, _) => "ok".into(),
                 (Some(why), None) => why.clone(),
@@ -137,11 +137,11 @@ impl Diagnosis {
         if self.hosts.is_empty() {
             return who + &asked;
         }
-        who + &asked + "\n" + &self.fate(format) + &self.staying(format) + &self.giving_up(format)
+        who + &asked + "\n" + &self.outcome(format) + &self.staying(format) + &self.giving_up(format)
     }
 
     /// Returns what would become of the servers of each host.
-    fn fate(&self, format: Format) -> String {
+    fn outcome(&self, format: Format) -> String {
         let row = |host: &HostRow| {
             let service = if host.enabled { "enabled" } else { "disabled" };
             let name =
@@ -187,13 +187,13 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 
 impl HostRow {
     fn of(host: &ComputeHost, platform: Platform, found: &Examination) -> Self {
-        let fate = |instance: &NovaInstance| {
+        let outcome = |instance: &NovaInstance| {
             let refused = found.with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
             let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
-            Some(Staying { server: instance.id, name: instance.name.clone(), why })
+            Some(UnmovedServer { server: instance.id, name: instance.name.clone(), why })
         };
-        let stays: Vec<Staying> = host.instances.iter().filter_map(fate).collect();
-        let gives_up = |row: &&NovaInstance| found.giving_up_disks.contains(&row.id) && fate(row).is_none();
+        let stays: Vec<UnmovedServer> = host.instances.iter().filter_map(outcome).collect();
+        let gives_up = |row: &&NovaInstance| found.giving_up_disks.contains(&row.id) && outcome(row).is_none();
         Self {
             host: host.name.clone(),
             enabled: host.is_enabled,

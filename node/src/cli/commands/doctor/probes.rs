@@ -5,37 +5,37 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_machine::{Enrolment, Host};
 use quorumfence_proto::pb;
 
-use super::{Check, Finding, Patient, Sight, hosts};
+use super::{Check, ClusterView, ControllerObservation, Finding, hosts};
 
-pub(super) fn check(patient: &Patient) -> Check {
+pub(super) fn check(cluster: &ClusterView) -> Check {
     let (mut findings, mut watched, mut probed) = (Vec::new(), 0, 0);
-    for host in patient.hosts.iter().filter(|host| host.maintenance.is_none()) {
+    for host in cluster.hosts.iter().filter(|host| host.maintenance.is_none()) {
         let (id, Some(enrolment)) = (&host.id, &host.enrolment) else { continue };
         watched += 1;
         if enrolment.pings().chain(enrolment.health_checks()).next().is_none() {
             let what = format!("host {id} has no probe");
             let meaning = "If only its agent fails, it is taken for dead although its guests are running.";
             let advice = format!("Add an address on each of its networks: 'quorumfence host set {id} --ping ADDRESS'.");
-            findings.push(Finding::warning(what, meaning, advice).among("hosts have no probe", id));
+            findings.push(Finding::warning(what, meaning, advice).grouped_as("hosts have no probe", id));
             continue;
         }
         probed += 1;
-        findings.extend(not_sent(patient, host));
-        findings.extend(unanswered(patient, host, enrolment));
+        findings.extend(not_sent(cluster, host));
+        findings.extend(unanswered(cluster, host, enrolment));
     }
     Check { name: "probes", seen: format!("{probed} of {watched} hosts have a probe"), findings }
 }
 
-fn readings<'a>(sight: &'a Sight, host: &Host) -> &'a [pb::ProbeReading] {
-    sight.hosts.get(&host.id).map_or(&[], |glance| &glance.probes)
+fn readings<'a>(observation: &'a ControllerObservation, host: &Host) -> &'a [pb::ProbeReading] {
+    observation.hosts.get(&host.id).map_or(&[], |observed_host| &observed_host.probes)
 }
 
 /// Returns one finding for each cause.
-fn not_sent(patient: &Patient, host: &Host) -> Vec<Finding> {
+fn not_sent(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     let id = &host.id;
     let mut causes: BTreeMap<&String, [BTreeSet<String>; 2]> = BTreeMap::new();
-    for (controller, sight) in patient.seen() {
-        for reading in readings(sight, host) {
+    for (controller, observation) in cluster.seen() {
+        for reading in readings(observation, host) {
             let Some(why) = &reading.not_sent else { continue };
             let [controllers, addresses] = causes.entry(why).or_default();
             controllers.insert(controller.to_string());
@@ -50,17 +50,21 @@ fn not_sent(patient: &Patient, host: &Host) -> Vec<Finding> {
             "The controller's log has the cause. Pings need CAP_NET_RAW or net.ipv4.ping_group_range; 'quorumfence host \
              show {id}' lists the addresses."
         );
-        Finding::warning(what, meaning, advice).among(format!("hosts have a probe that {by} cannot send ({why})"), id)
+        Finding::warning(what, meaning, advice).grouped_as(format!("hosts have a probe that {by} cannot send ({why})"), id)
     });
     findings.collect()
 }
 
 /// A probe is at fault only where the host's heartbeats show that it is running.
-fn unanswered(patient: &Patient, host: &Host, enrolment: &Enrolment) -> Option<Finding> {
+fn unanswered(cluster: &ClusterView, host: &Host, enrolment: &Enrolment) -> Option<Finding> {
     let id = &host.id;
     let (mut controllers, mut addresses) = (BTreeSet::new(), BTreeSet::new());
-    for (controller, sight) in patient.seen().filter(|(_, sight)| hosts::is_heard(patient, sight, host)) {
-        for reading in readings(sight, host).iter().filter(|reading| !reading.answers && reading.not_sent.is_none()) {
+    for (controller, observation) in
+        cluster.seen().filter(|(_, observation)| hosts::is_heard(cluster, observation, host))
+    {
+        for reading in
+            readings(observation, host).iter().filter(|reading| !reading.answers && reading.not_sent.is_none())
+        {
             controllers.insert(controller.to_string());
             addresses.insert(reading.address.clone());
         }
@@ -77,24 +81,24 @@ fn unanswered(patient: &Patient, host: &Host, enrolment: &Enrolment) -> Option<F
         "That probe would not prevent a power-off if the agent failed.",
         format!("Check the address and the firewalls on the way, or drop it with {remove}."),
     );
-    Some(finding.among(format!("hosts are running, but do not answer a probe of {by}"), id))
+    Some(finding.grouped_as(format!("hosts are running, but do not answer a probe of {by}"), id))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{glance, patient};
+    use super::super::sample::{cluster, observed_host};
     use super::*;
 
     /// Returns the findings when host `a` has a probe, and controller 2 has this result of it.
     fn found(answers: bool, not_sent: Option<&str>, is_heard: bool) -> Vec<String> {
-        let mut patient = patient();
-        patient.hosts.truncate(1);
-        patient.hosts[0].enrolment.as_mut().expect("it is enrolled").ping = Some("a.example".into());
-        let glance = glance(&mut patient, 2, "a");
-        glance.probes =
+        let mut cluster = cluster();
+        cluster.hosts.truncate(1);
+        cluster.hosts[0].enrolment.as_mut().expect("it is enrolled").ping = Some("a.example".into());
+        let observed_host = observed_host(&mut cluster, 2, "a");
+        observed_host.probes =
             vec![pb::ProbeReading { address: "a.example".into(), answers, not_sent: not_sent.map(Into::into) }];
-        glance.heartbeat_age.take_if(|_| !is_heard);
-        check(&patient).findings.into_iter().map(|finding| finding.what).collect()
+        observed_host.heartbeat_age.take_if(|_| !is_heard);
+        check(&cluster).findings.into_iter().map(|finding| finding.what).collect()
     }
 
     #[test]
@@ -110,7 +114,7 @@ mod tests {
 
     #[test]
     fn hosts_without_a_probe_are_reported() {
-        let found: Vec<String> = check(&patient()).findings.into_iter().map(|finding| finding.what).collect();
+        let found: Vec<String> = check(&cluster()).findings.into_iter().map(|finding| finding.what).collect();
         assert_eq!(found, ["host a has no probe", "host b has no probe"]);
     }
 }

@@ -7,9 +7,9 @@ use quorumfence_machine::{
 };
 use quorumfence_node_core::sample::{Log, ME, boot, host, instance, report};
 
-use super::{Clock, Glance, Member, Patient, Readings, Sight};
+use super::{Clock, ClusterView, ControllerObservation, HostObservation, Member, Readings};
 
-pub(super) fn patient() -> Patient {
+pub(super) fn cluster() -> ClusterView {
     let mut log = Log::of(&["a", "b"]);
     for (number, name) in [(1, "a"), (2, "b")] {
         log.report(name, report(number, vec![instance(number, InstanceState::Running)]));
@@ -20,7 +20,7 @@ pub(super) fn patient() -> Patient {
     }
     let ids = [1, 2, 3].map(ControllerId);
     let member = |id: ControllerId| Member { id, address: format!("c{}:7420", id.0), votes: true, answers: true };
-    Patient {
+    ClusterView {
         settings: log.state.settings(),
         version: log.state.version(),
         is_armed: false,
@@ -30,7 +30,7 @@ pub(super) fn patient() -> Patient {
         segments: log.state.segments().cloned().collect(),
         hosts: log.state.hosts().cloned().collect(),
         instances: log.state.instances().cloned().collect(),
-        sights: ids.map(|id| (id, Ok(sight(id, &ids)))).into(),
+        observations: ids.map(|id| (id, Ok(observation(id, &ids)))).into(),
         tests: BTreeMap::new(),
         guest_problems: Default::default(),
         host_problems: Default::default(),
@@ -38,12 +38,12 @@ pub(super) fn patient() -> Patient {
     }
 }
 
-fn sight(id: ControllerId, ids: &[ControllerId]) -> Sight {
-    let glance = |name: &str| {
+fn observation(id: ControllerId, ids: &[ControllerId]) -> ControllerObservation {
+    let observed_host = |name: &str| {
         let devices = vec![(format!("bmc-{name}:623"), Outcome::Observed(Power::On))];
         (
             host(name),
-            Glance {
+            HostObservation {
                 heartbeat_age: Some(Millis(200)),
                 readings: Some(Readings { fenceable: true, devices }),
                 probes: Vec::new(),
@@ -51,21 +51,21 @@ fn sight(id: ControllerId, ids: &[ControllerId]) -> Sight {
             },
         )
     };
-    Sight {
+    ControllerObservation {
         knows_boot: Some(true),
-        clock: Clock { ahead: 0, doubt: 1 },
+        clock: Clock { ahead: 0, uncertainty: 1 },
         members: ids.iter().filter(|other| **other != id).map(|other| (*other, Ok(Millis(1)))).collect(),
-        hosts: ["a", "b"].map(glance).into(),
+        hosts: ["a", "b"].map(observed_host).into(),
     }
 }
 
 /// What a controller sees, to be changed.
-pub(super) fn seen_by(patient: &mut Patient, id: u64) -> &mut Sight {
-    let sight = patient.sights.get_mut(&ControllerId(id)).expect("it is a member");
-    sight.as_mut().expect("it can be asked")
+pub(super) fn seen_by(cluster: &mut ClusterView, id: u64) -> &mut ControllerObservation {
+    let observation = cluster.observations.get_mut(&ControllerId(id)).expect("it is a member");
+    observation.as_mut().expect("it can be asked")
 }
 
 /// What a controller sees of a host, to be changed.
-pub(super) fn glance<'a>(patient: &'a mut Patient, by: u64, name: &str) -> &'a mut Glance {
-    seen_by(patient, by).hosts.get_mut(&host(name)).expect("it is enrolled")
+pub(super) fn observed_host<'a>(cluster: &'a mut ClusterView, by: u64, name: &str) -> &'a mut HostObservation {
+    seen_by(cluster, by).hosts.get_mut(&host(name)).expect("it is enrolled")
 }

@@ -3,18 +3,18 @@
 use quorumfence_machine::{Millis, Segment, Settings};
 use quorumfence_node_core::agent::LEASE;
 
-use super::{Check, Finding, Patient};
+use super::{Check, ClusterView, Finding};
 
 /// A switch that reboots, or spanning tree converging, silences healthy hosts for at least this long.
 const SILENCE_MIN: Millis = Millis(30_000);
 
-const HOW: &str =
+const ADVICE: &str =
     "'quorumfence settings export' prints a file to edit, and 'quorumfence settings apply FILE' applies it.";
 
-pub(super) fn check(patient: &Patient) -> Check {
-    let settings = &patient.settings;
-    let used = |segment: &&Segment| patient.hosts.iter().any(|host| host.segment() == Some(&segment.id));
-    let segments: Vec<&Segment> = patient.segments.iter().filter(used).collect();
+pub(super) fn check(cluster: &ClusterView) -> Check {
+    let settings = &cluster.settings;
+    let used = |segment: &&Segment| cluster.hosts.iter().any(|host| host.segment() == Some(&segment.id));
+    let segments: Vec<&Segment> = cluster.segments.iter().filter(used).collect();
     let silence = segments.iter().map(|segment| silence(settings, segment)).max();
     let seen = match silence {
         Some(silence) => format!("a host may be silent for {silence} before it counts as dead"),
@@ -41,21 +41,21 @@ fn of_settings(settings: &Settings) -> Vec<Finding> {
         findings.push(Finding::stop(
             format!("late_delivery ({late_delivery}) is below twice device_deadline ({device_deadline})"),
             "A delayed power-off may hit a host that has rejoined and is running guests.",
-            HOW,
+            ADVICE,
         ));
     }
     if *suspect_after < heartbeat_interval.times(2) {
         findings.push(Finding::warning(
             format!("suspect_after ({suspect_after}) is below two heartbeats ({heartbeat_interval} each)"),
             "A single heartbeat that is late makes every controller ask that host's BMC.",
-            HOW,
+            ADVICE,
         ));
     }
     if heartbeat_interval.times(2) > LEASE {
         findings.push(Finding::warning(
             format!("two heartbeats ({heartbeat_interval} each) take longer than an agent's lease ({LEASE})"),
             "Leases run out between heartbeats, even on healthy hosts.",
-            HOW,
+            ADVICE,
         ));
     }
     findings
@@ -70,7 +70,7 @@ fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
             "A short network outage powers healthy hosts off. A longer wait does not delay a host that reads off.",
             format!("Wait 90 s with 'quorumfence segment set {id} --failure-threshold 3 --check-interval 30s'."),
         );
-        findings.push(finding.among("segments wait less than 30 s for a silent host", id));
+        findings.push(finding.grouped_as("segments wait less than 30 s for a silent host", id));
     }
     if asked_for < silence {
         findings.push(
@@ -79,7 +79,7 @@ fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
                 "The longer time counts: no host is voted dead before three heartbeats and suspect_after have passed.",
                 "'quorumfence settings set --profile fast' shortens that.",
             )
-            .among("segments ask for a shorter wait than the settings allow", id),
+            .grouped_as("segments ask for a shorter wait than the settings allow", id),
         );
     }
     if segment.minimum_healthy_percent == 0 {
@@ -89,7 +89,7 @@ fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
                 "If all its hosts look dead, they are powered off one by one until the storm limit trips.",
                 format!("Set a share with 'quorumfence segment set {id} --minimum-healthy 50'."),
             )
-            .among("segments keep no host healthy", id),
+            .grouped_as("segments keep no host healthy", id),
         );
     }
     findings
@@ -97,12 +97,12 @@ fn of_segment(settings: &Settings, segment: &Segment) -> Vec<Finding> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::patient;
+    use super::super::sample::cluster;
     use super::*;
 
     fn found(settings: Settings, segment: Segment) -> Vec<String> {
-        let patient = Patient { settings, segments: vec![segment], ..patient() };
-        check(&patient).findings.into_iter().map(|finding| finding.what).collect()
+        let cluster = ClusterView { settings, segments: vec![segment], ..cluster() };
+        check(&cluster).findings.into_iter().map(|finding| finding.what).collect()
     }
 
     #[test]
@@ -128,20 +128,20 @@ mod tests {
     }
 
     #[test]
-    fn patience_that_does_not_count_is_told() {
+    fn a_wait_below_the_minimum_is_reported() {
         let eager = Segment { check_interval: Millis(100), minimum_healthy_percent: 0, ..Segment::default() };
-        let told = [
+        let reported = [
             "segment default powers a silent host off after only 3.000 s",
             "segment default gives a silent host 0.300 s, and the settings give it 3.000 s",
             "segment default keeps no host healthy",
         ];
-        assert_eq!(found(Settings::default(), eager), told);
+        assert_eq!(found(Settings::default(), eager), reported);
         let slow = Settings { heartbeat_interval: Millis(6000), suspect_after: Millis(7000), ..Settings::default() };
-        let patient = Segment { check_interval: Millis(60_000), ..Segment::default() };
-        let told = [
+        let cluster = Segment { check_interval: Millis(60_000), ..Segment::default() };
+        let reported = [
             "suspect_after (7.000 s) is below two heartbeats (6.000 s each)",
             "two heartbeats (6.000 s each) take longer than an agent's lease (10.000 s)",
         ];
-        assert_eq!(found(slow, patient), told);
+        assert_eq!(found(slow, cluster), reported);
     }
 }

@@ -5,7 +5,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
 use super::super::super::Globals;
-use super::super::super::listing::Look;
+use super::super::super::listing::WatchArgs;
 use super::explain;
 
 /// Arguments of `explain host`.
@@ -14,9 +14,9 @@ pub struct Args {
     /// The host.
     host: HostId,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    explain(Subject::Host(args.host.into()), &args.look, globals).await
+    explain(Subject::Host(args.host.into()), &args.display, globals).await
 }

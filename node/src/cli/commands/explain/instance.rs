@@ -4,7 +4,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_proto::pb::explain_request::Subject;
 
 use super::super::super::Globals;
-use super::super::super::listing::Look;
+use super::super::super::listing::WatchArgs;
 use super::super::instance::Guest;
 use super::explain;
 
@@ -14,10 +14,10 @@ pub struct Args {
     /// The guest's name or UUID.
     instance: Guest,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let id = args.instance.id(&mut globals.client()?).await?;
-    explain(Subject::Instance(id.0.into()), &args.look, globals).await
+    explain(Subject::Instance(id.0.into()), &args.display, globals).await
 }

@@ -7,7 +7,7 @@ use quorumfence_node_client::view::print_change;
 use super::super::host::order::Order;
 use crate::cli::Globals;
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `fence cancel`.
 #[derive(Debug, clap::Args)]
@@ -24,19 +24,19 @@ pub struct Args {
     #[arg(long, default_value = "no reason given", hide_default_value = true)]
     reason: String,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, reason, once, dry_run } = args;
+    let Args { host, reason, request_id, dry_run } = args;
     let mut client = globals.client()?;
     let order = Order { host: &host, step: HostStep::Cancel { reason } };
     if dry_run.is_wanted {
-        return order.foresee(&mut client, globals).await;
+        return order.print_dry_run(&mut client, globals).await;
     }
-    let at = order.send(&mut client, &once, "").await?.at;
+    let at = order.send(&mut client, &request_id, "").await?.at;
     let message =
         format!("fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off");
     print_change(globals.output, at, message)

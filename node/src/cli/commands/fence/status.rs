@@ -7,7 +7,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `fence status`.
 #[derive(Debug, clap::Args)]
@@ -18,12 +18,12 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let request = pb::FenceStatusRequest { host: args.host.map(String::from), local: args.local };
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let request = request.clone();
         let reply =
             client.read(request, |mut client, request| async move { client.fence_status(request).await }).await?;
@@ -31,5 +31,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
         Ok(fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }

@@ -76,10 +76,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 fn tested(level: usize, device: pb::DeviceTest) -> Result<Tested, Failure> {
-    let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let power: Outcome<Power> = understood(carried(device.power)?)?;
-    let kind: Driver = convert::number::<pb::Driver, _>(device.driver, "driver").map_err(odd)?;
-    let identity = device.identity.map(|identity| convert::uuid(identity, "identity")).transpose().map_err(odd)?;
+    let kind: Driver = convert::number::<pb::Driver, _>(device.driver, "driver").map_err(malformed)?;
+    let identity =
+        device.identity.map(|identity| convert::uuid(identity, "identity")).transpose().map_err(malformed)?;
     Ok(Tested {
         level,
         driver: driver(kind),

@@ -9,10 +9,10 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
 use super::super::super::Globals;
-use super::super::super::confirm::{somebody_is_there, typed_name};
+use super::super::super::confirm::{confirm_by_name, require_terminal_or_yes};
 use super::wait_until;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host confirm-dead`.
 #[derive(Debug, clap::Args)]
@@ -31,18 +31,18 @@ pub struct Args {
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 /// A confirmation is about the host's current boot, so reading that boot must not take long.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the host's last reported boot. The confirmation is refused if the host boots again before it arrives.
-async fn look(client: &mut Client, host: &HostId) -> Result<Option<Vec<u8>>, Failure> {
+async fn current_boot(client: &mut Client, host: &HostId) -> Result<Option<Vec<u8>>, Failure> {
     let limit = client.limit();
-    client.set_limit(limit.min(LOOK_LIMIT));
+    client.set_limit(limit.min(READ_TIMEOUT));
     let request = pb::HostRequest { host: host.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await;
     client.set_limit(limit);
@@ -56,20 +56,20 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         args.host
     );
     if !args.dry_run.is_wanted {
-        somebody_is_there(globals, &meaning)?;
+        require_terminal_or_yes(globals, &meaning)?;
     }
     let mut client = globals.client()?;
-    let boot = look(&mut client, &args.host).await?;
+    let boot = current_boot(&mut client, &args.host).await?;
     if args.dry_run.is_wanted {
-        let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
-        let boot = boot.map(|boot| convert::uuid(boot, "boot")).transpose().map_err(odd)?.map(BootId);
+        let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
+        let boot = boot.map(|boot| convert::uuid(boot, "boot")).transpose().map_err(malformed)?.map(BootId);
         let change = Change::HostConfirmDead { host: args.host, reason: args.reason, boot };
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
-    typed_name(globals, args.host.as_str(), &meaning)?;
+    confirm_by_name(globals, args.host.as_str(), &meaning)?;
     // The request id omits the boot, so that a repeated command cannot confirm a later boot.
-    let wish = Change::HostConfirmDead { host: args.host.clone(), reason: args.reason.clone(), boot: None };
-    let mutation = Some(args.once.mutation(&mut client, &wish, &args.reason).await?);
+    let change = Change::HostConfirmDead { host: args.host.clone(), reason: args.reason.clone(), boot: None };
+    let mutation = Some(args.request_id.mutation(&mut client, &change, &args.reason).await?);
     let request = pb::HostConfirmDeadRequest { mutation, host: args.host.to_string(), boot };
     let reply =
         client.change(request, |mut client, request| async move { client.host_confirm_dead(request).await }).await?;

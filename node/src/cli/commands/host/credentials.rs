@@ -10,8 +10,8 @@ use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::Globals;
 use super::enrol::{address, password};
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::{Once, whatever_password};
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::{RequestIdArgs, note_password_not_compared};
 
 /// Arguments of `host credentials`.
 #[derive(Debug, clap::Args, serde::Serialize)]
@@ -34,7 +34,7 @@ pub struct Args {
     password_file: PathBuf,
     #[command(flatten)]
     #[serde(skip)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     #[serde(skip)]
     dry_run: DryRun,
@@ -50,10 +50,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return foreseen(&mut client, Wish::HostCredentials(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostCredentials(request)).await?.print(globals);
     }
-    request.mutation =
-        Some(args.once.mutation_of(&mut client, "host credentials", &args).await.map_err(whatever_password)?);
+    request.mutation = Some(
+        args.request_id
+            .mutation_of(&mut client, "host credentials", &args)
+            .await
+            .map_err(note_password_not_compared)?,
+    );
     let reply =
         client.change(request, |mut client, request| async move { client.host_credentials(request).await }).await?;
     print_change(

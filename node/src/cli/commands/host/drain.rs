@@ -20,7 +20,7 @@ use self::plan::{Row, Status};
 use crate::cli::Globals;
 use crate::cli::commands::instance::Guest;
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 const POLL: Duration = Duration::from_millis(250);
 
@@ -52,7 +52,7 @@ pub struct Args {
     #[arg(long, value_name = "TEXT", default_value = "drained", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     reason: String,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -80,7 +80,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return blocked
             .map_or(Ok(()), |names| Err(Failure::new(Exit::Failed, format!("{host} cannot be drained of {names}"))));
     }
-    let last = args.once.mutation_to(&mut client, &format!("host drain {host}"), &args.reason).await?;
+    let last = args.request_id.mutation_to(&mut client, &format!("host drain {host}"), &args.reason).await?;
     if let Some(names) = move_all(&mut client, &args, globals).await? {
         let message = format!(
             "{host} still has {names}, so no maintenance was started; remove the cause, or stop what cannot move, and repeat the command"

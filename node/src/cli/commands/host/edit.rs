@@ -9,7 +9,7 @@ use serde::{Serialize, Serializer};
 
 use super::{record, shown};
 use crate::cli::Globals;
-use crate::cli::confirm::typed_name;
+use crate::cli::confirm::confirm_by_name;
 
 /// Changes of a host's enrolment. They are serialized for `--request-id`, where options that were not given must leave
 /// no trace.
@@ -102,7 +102,7 @@ pub(super) async fn send(
     if request.clear_levels && request.levels.is_empty() && known_levels > 0 {
         let meaning =
             format!("Without a BMC host {host} cannot be fenced: when it dies, its instances wait for a person.");
-        typed_name(globals, host.as_str(), &meaning)?;
+        confirm_by_name(globals, host.as_str(), &meaning)?;
     }
     let levels = request.levels.len().max(if request.clear_levels { 0 } else { known_levels });
     let reply = if needs_no_merge(&request, before.as_ref()) {

@@ -14,8 +14,8 @@ use quorumfence_proto::pb::foresee_request::Wish;
 use super::super::super::Globals;
 use super::edit::{self, EditArgs};
 use super::wait_until;
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::{Once, whatever_password};
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::{RequestIdArgs, note_password_not_compared};
 
 /// The port of IPMI over LAN.
 const BMC_PORT: u16 = 623;
@@ -52,7 +52,7 @@ pub struct Args {
     wait: bool,
     #[command(flatten)]
     #[serde(skip)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     #[serde(skip)]
     dry_run: DryRun,
@@ -62,9 +62,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut request = pb::HostEnrolRequest { levels: levels(&args)?, ..args.edit.request(&args.host) };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return foreseen(&mut client, Wish::HostEnrol(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals);
     }
-    request.mutation = Some(args.once.mutation_of(&mut client, "host enrol", &args).await.map_err(whatever_password)?);
+    request.mutation =
+        Some(args.request_id.mutation_of(&mut client, "host enrol", &args).await.map_err(note_password_not_compared)?);
     let edited = edit::send(&mut client, globals, &args.host, request).await?;
     if args.wait {
         wait_until(&mut client, &args.host, "up").await?;

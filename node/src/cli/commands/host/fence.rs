@@ -10,9 +10,9 @@ use super::super::{segment, status};
 use super::order::{self, Order};
 use super::{record, shown};
 use crate::cli::Globals;
-use crate::cli::confirm::{somebody_is_there, typed_name};
+use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host fence`.
 #[derive(Debug, clap::Args)]
@@ -56,7 +56,7 @@ struct Request {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -78,25 +78,25 @@ pub(super) async fn power_off(args: OffArgs, globals: &Globals) -> Result<(), Fa
 }
 
 async fn fence(request: Request, guard: Guard, globals: &Globals) -> Result<(), Failure> {
-    let Request { host, reason, no_wait, once, dry_run } = request;
+    let Request { host, reason, no_wait, request_id, dry_run } = request;
     let meaning = format!("The power of host {host} will be cut without a shutdown. Whatever runs there crashes.");
     if !dry_run.is_wanted {
-        somebody_is_there(globals, &meaning)?;
+        require_terminal_or_yes(globals, &meaning)?;
     }
     let mut client = globals.client()?;
     // The boot is no part of the request id: a repeated command must not fence the boot that has come since.
     let mutation = if dry_run.is_wanted {
         None
     } else {
-        Some(once.mutation_of(&mut client, "host fence", &(&host, &reason, guard)).await?)
+        Some(request_id.mutation_of(&mut client, "host fence", &(&host, &reason, guard)).await?)
     };
-    let boot = look(&mut client, &host, guard).await?.agent.map(|agent| agent.boot);
+    let boot = checked_host(&mut client, &host, guard).await?.agent.map(|agent| agent.boot);
     let order = Order { host: &host, step: HostStep::Fence { reason, boot, force: guard != Guard::Silent } };
-    let Some(mutation) = mutation else { return order.foresee(&mut client, globals).await };
+    let Some(mutation) = mutation else { return order.print_dry_run(&mut client, globals).await };
     if !globals.yes {
-        typed_name(globals, host.as_str(), &meaning)?;
+        confirm_by_name(globals, host.as_str(), &meaning)?;
         // A guest may have arrived while the question was open.
-        look(&mut client, &host, guard).await?;
+        checked_host(&mut client, &host, guard).await?;
     }
     let reply = order.send_as(&mut client, mutation).await?;
     if no_wait {
@@ -111,7 +111,7 @@ async fn fence(request: Request, guard: Guard, globals: &Globals) -> Result<(), 
 }
 
 /// Returns a host's record, unless it must be empty and may not be.
-async fn look(client: &mut Client, name: &HostId, guard: Guard) -> Result<Host, Failure> {
+async fn checked_host(client: &mut Client, name: &HostId, guard: Guard) -> Result<Host, Failure> {
     let shown = shown(client, name).await?;
     let host = record(&shown)?;
     if guard != Guard::Empty {

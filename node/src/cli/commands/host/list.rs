@@ -6,7 +6,7 @@ use quorumfence_node_client::view::host::HostView;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `host list`.
 #[derive(Debug, clap::Args)]
@@ -15,14 +15,14 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let request = pb::ReadRequest { local: args.local };
         let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
         reply.hosts.into_iter().map(HostView::of).collect::<Result<Vec<HostView>, Failure>>()
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }

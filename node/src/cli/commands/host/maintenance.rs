@@ -6,8 +6,8 @@ use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host maintenance`.
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,7 @@ pub struct Args {
     #[arg(long)]
     reason: String,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -45,10 +45,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let reason = (args.switch == Switch::On).then(|| args.reason.clone());
     let change = Change::HostMaintenance { host: args.host.clone(), reason };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let request = pb::HostMaintenanceRequest {
-        mutation: Some(args.once.mutation(&mut client, &change, &args.reason).await?),
+        mutation: Some(args.request_id.mutation(&mut client, &change, &args.reason).await?),
         host: args.host.to_string(),
         start: args.switch == Switch::On,
     };

@@ -13,10 +13,10 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
 
-use super::{LOOK_PAUSE, record, shown};
+use super::{POLL_INTERVAL, record, shown};
 use crate::cli::Globals;
-use crate::cli::dry_run::foresee;
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::print_dry_run;
+use crate::cli::request_id::RequestIdArgs;
 
 /// One step that an operator orders.
 pub(in super::super) struct Order<'a> {
@@ -26,19 +26,19 @@ pub(in super::super) struct Order<'a> {
 
 impl Order<'_> {
     /// Prints what it would do.
-    pub(in super::super) async fn foresee(self, client: &mut Client, globals: &Globals) -> Result<(), Failure> {
-        foresee(client, globals, Change::Host { host: self.host.clone(), step: self.step }).await
+    pub(in super::super) async fn print_dry_run(self, client: &mut Client, globals: &Globals) -> Result<(), Failure> {
+        print_dry_run(client, globals, Change::Host { host: self.host.clone(), step: self.step }).await
     }
 
     /// Commits it.
     pub(in super::super) async fn send(
         self,
         client: &mut Client,
-        once: &Once,
+        request_id: &RequestIdArgs,
         reason: &str,
     ) -> Result<pb::HostActReply, Failure> {
         let change = Change::Host { host: self.host.clone(), step: self.step.clone() };
-        let mutation = once.mutation(client, &change, reason).await?;
+        let mutation = request_id.mutation(client, &change, reason).await?;
         self.send_as(client, mutation).await
     }
 
@@ -90,7 +90,7 @@ pub(super) async fn wait(
             let causes = obstacles(host, carried(shown.host)?, &events)?;
             return Err(Failure { causes, ..unfinished(host, power, needs_person) });
         }
-        sleep(LOOK_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -12,9 +12,9 @@ use serde::Serialize;
 use super::fence;
 use super::order::{self, Order};
 use crate::cli::Globals;
-use crate::cli::confirm::Why;
+use crate::cli::confirm::ReasonArgs;
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Subcommands.
 #[derive(Debug, clap::Subcommand)]
@@ -44,9 +44,9 @@ pub struct OnArgs {
     #[arg(long)]
     no_wait: bool,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -62,13 +62,13 @@ impl Verb {
 }
 
 async fn on(args: OnArgs, globals: &Globals) -> Result<(), Failure> {
-    let OnArgs { host, no_wait, why, once, dry_run } = args;
+    let OnArgs { host, no_wait, why, request_id, dry_run } = args;
     let mut client = globals.client()?;
     let order = Order { host: &host, step: HostStep::PowerOn };
     if dry_run.is_wanted {
-        return order.foresee(&mut client, globals).await;
+        return order.print_dry_run(&mut client, globals).await;
     }
-    let reply = order.send(&mut client, &once, why.words()).await?;
+    let reply = order.send(&mut client, &request_id, why.as_str()).await?;
     if reply.delay_ms > 0 {
         let seconds = reply.delay_ms.div_ceil(1000);
         let text = format!(

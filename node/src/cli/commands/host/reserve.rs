@@ -6,8 +6,8 @@ use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `host reserve`.
 #[derive(Debug, clap::Args)]
@@ -18,24 +18,24 @@ pub struct Args {
     #[arg(long)]
     end: bool,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, end, once, dry_run } = args;
-    let (step, words) = if end { (ServiceStep::Unreserve, "not reserved") } else { (ServiceStep::Reserve, "reserved") };
+    let Args { host, end, request_id, dry_run } = args;
+    let (step, state) = if end { (ServiceStep::Unreserve, "not reserved") } else { (ServiceStep::Reserve, "reserved") };
     let mut client = globals.client()?;
     let change = Change::HostService { host: host.clone(), step };
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let request = pb::HostReserveRequest {
-        mutation: Some(once.mutation(&mut client, &change, "").await?),
+        mutation: Some(request_id.mutation(&mut client, &change, "").await?),
         host: host.to_string(),
         end,
     };
     let reply = client.change(request, |mut client, request| async move { client.host_reserve(request).await }).await?;
-    print_change(globals.output, reply.at, format!("host {host} is {words}"))
+    print_change(globals.output, reply.at, format!("host {host} is {state}"))
 }

@@ -9,8 +9,8 @@ use quorumfence_proto::pb::foresee_request::Wish;
 use super::edit::{self, EditArgs};
 use super::order::Order;
 use crate::cli::Globals;
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::RequestIdArgs;
 
 const CHANGES: [&str; 9] =
     ["segment", "ping", "health", "remove_ping", "remove_health", "no_ping", "no_health", "no_bmc", "end_quarantine"];
@@ -33,27 +33,27 @@ pub struct Args {
     #[arg(long, conflicts_with = "edit")]
     end_quarantine: bool,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { host, edit, end_quarantine, once, dry_run } = args;
+    let Args { host, edit, end_quarantine, request_id, dry_run } = args;
     let mut client = globals.client()?;
     if end_quarantine {
         let order = Order { host: &host, step: HostStep::EndQuarantine };
         if dry_run.is_wanted {
-            return order.foresee(&mut client, globals).await;
+            return order.print_dry_run(&mut client, globals).await;
         }
-        let at = order.send(&mut client, &once, "").await?.at;
+        let at = order.send(&mut client, &request_id, "").await?.at;
         return print_change(globals.output, at, format!("host {host} is not quarantined"));
     }
     let mut request = pb::HostEnrolRequest { add_probes: true, ..edit.request(&host) };
     if dry_run.is_wanted {
-        return foreseen(&mut client, Wish::HostEnrol(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals);
     }
-    request.mutation = Some(once.mutation_of(&mut client, &format!("host set {host}"), &edit).await?);
+    request.mutation = Some(request_id.mutation_of(&mut client, &format!("host set {host}"), &edit).await?);
     let edited = edit::send(&mut client, globals, &host, request).await?;
     let message = if edited.differences.is_empty() {
         format!("host {host} is set as asked")

@@ -13,7 +13,7 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::listing::Look;
+use super::super::super::listing::WatchArgs;
 
 /// Arguments of `host show`.
 #[derive(Debug, clap::Args)]
@@ -24,12 +24,12 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Shown {
+struct HostDetails {
     #[serde(flatten)]
     host: HostView,
     current_fence: Option<FenceView>,
@@ -46,32 +46,32 @@ struct OwnedView {
     recovery: Option<RecoveryView>,
 }
 
-impl Printed for Shown {
+impl Printed for HostDetails {
     const KIND: &'static str = "Host";
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let request = pb::HostRequest { host: args.host.to_string(), local: args.local };
         let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
         let fence: Option<Fence> = reply.fence.map(understood).transpose()?;
         let report = carried(reply.host)?;
-        Ok(vec![Shown {
+        Ok(vec![HostDetails {
             current_fence: fence.map(|fence| FenceView::of(fence, report.paused_fence.as_slice())),
             host: HostView::of(report)?,
             instances: reply.instances.into_iter().map(owned).collect::<Result<_, _>>()?,
         }])
     };
-    args.look.print(globals, ask, |shown| shown.iter().map(|shown| text(shown, globals.output)).collect()).await
+    args.display.print(globals, fetch, |shown| shown.iter().map(|shown| text(shown, globals.output)).collect()).await
 }
 
 fn owned(row: pb::OwnedInstance) -> Result<OwnedView, Failure> {
-    let odd = |error: convert::Error| Failure::of(Exit::Failed, &error);
+    let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let presence = row.presence();
-    let seen: InstanceState = convert::number::<pb::InstanceState, _>(row.state, "state").map_err(odd)?;
+    let seen: InstanceState = convert::number::<pb::InstanceState, _>(row.state, "state").map_err(malformed)?;
     let recovery: Option<Recovery> = row.recovery.map(understood).transpose()?;
     Ok(OwnedView {
-        id: InstanceId(convert::uuid(row.id, "id").map_err(odd)?),
+        id: InstanceId(convert::uuid(row.id, "id").map_err(malformed)?),
         name: row.name,
         state: state(seen, presence),
         ha_enabled: row.ha_enabled,
@@ -94,7 +94,7 @@ impl Listed for OwnedView {
     const NONE: &'static str = "No instance belongs to this host.";
 }
 
-fn text(shown: &Shown, format: Format) -> String {
+fn text(shown: &HostDetails, format: Format) -> String {
     let mut text = host_facts(&shown.host) + "\n" + &listing(format, &shown.host.votes) + "\n";
     if let Some(fence) = &shown.current_fence {
         text += &(listing(format, std::slice::from_ref(fence)) + "\n");

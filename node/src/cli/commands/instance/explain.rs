@@ -33,7 +33,7 @@ pub struct Args {
 /// What would become of a server.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Fate {
+struct RecoveryForecast {
     name: String,
     host: HostId,
     segment: SegmentId,
@@ -48,7 +48,7 @@ struct Fate {
     priority_by: String,
 }
 
-impl Printed for Fate {
+impl Printed for RecoveryForecast {
     const KIND: &'static str = "ServerFate";
 }
 
@@ -58,27 +58,27 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         return output::print(globals.output, &[guest], |shown| shown.iter().map(instance_facts).collect());
     };
     let nova = cloud_of(&args.config)?.nova();
-    let fate = fate(&nova, &mut globals.client()?, server).await?;
-    let then = match &fate.stays {
+    let forecast = forecast(&nova, &mut globals.client()?, server).await?;
+    let then = match &forecast.stays {
         Some(why) => format!("it stays: {why}"),
-        None if fate.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", fate.method),
-        None => format!("it is evacuated by method {}", fate.method),
+        None if forecast.gives_up_disks => format!("it is evacuated by method {}; {DISKS_GIVEN_UP}", forecast.method),
+        None => format!("it is evacuated by method {}", forecast.method),
     };
     let lines = [
-        ("server", fate.name.escape_debug().to_string()),
-        ("host", format!("{}, in segment {}", fate.host, fate.segment)),
+        ("server", forecast.name.escape_debug().to_string()),
+        ("host", format!("{}, in segment {}", forecast.host, forecast.segment)),
         ("if that dies", then),
-        ("in or out by", fate.decided_by.clone()),
-        ("priority", format!("{}, by {}", fate.priority, fate.priority_by)),
+        ("in or out by", forecast.decided_by.clone()),
+        ("priority", format!("{}, by {}", forecast.priority, forecast.priority_by)),
     ];
-    output::print(globals.output, &[fate], |_| facts(&lines))
+    output::print(globals.output, &[forecast], |_| facts(&lines))
 }
 
-async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, Failure> {
+async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<RecoveryForecast, Failure> {
     let late =
         |_| Failure::new(Exit::TimedOut, "Nova does not answer in time; 'quorumfence doctor openstack' shows more");
-    let untold = |error| Failure::of(Exit::Failed, &error);
-    let Some(found) = timeout(client.limit(), nova.find(id)).await.map_err(late)?.map_err(untold)? else {
+    let failed = |error| Failure::of(Exit::Failed, &error);
+    let Some(found) = timeout(client.limit(), nova.find(id)).await.map_err(late)?.map_err(failed)? else {
         let message =
             format!("Nova has no server {id}; 'openstack server list --all-projects' shows those that it has");
         return Err(Failure::new(Exit::NotFound, message));
@@ -89,10 +89,10 @@ async fn fate(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Fate, 
     };
     let segment = segment_of(client, &host).await?;
     let explained = timeout(client.limit(), nova.explain(&found, &segment.rules)).await;
-    let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(untold)?;
+    let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(failed)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
     let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
-    Ok(Fate {
+    Ok(RecoveryForecast {
         stays: switched_off.or(left).or_else(|| found.has_tpm().then(|| TPM_STAYS.into())),
         gives_up_disks: found.gives_up_disks(),
         name: instance.name,

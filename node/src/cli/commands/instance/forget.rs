@@ -7,9 +7,9 @@ use quorumfence_proto::pb;
 
 use super::Guest;
 use crate::cli::Globals;
-use crate::cli::confirm::typed_name;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::confirm::confirm_by_name;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `instance forget`.
 #[derive(Debug, clap::Args)]
@@ -20,7 +20,7 @@ pub struct Args {
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -30,11 +30,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let Instance { id, name, .. } = args.instance.find(&mut client).await?;
     let change = Change::InstanceForget { instance: id };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let meaning = format!("The cluster deletes its copy of the definition of {name}, which 'instance export' prints.");
-    typed_name(globals, &name, &meaning)?;
-    let mutation = args.once.mutation(&mut client, &change, &args.reason.unwrap_or_default()).await?;
+    confirm_by_name(globals, &name, &meaning)?;
+    let mutation = args.request_id.mutation(&mut client, &change, &args.reason.unwrap_or_default()).await?;
     let request = pb::InstanceForgetRequest { mutation: Some(mutation), instance: id.0.into() };
     let reply =
         client.change(request, |mut client, request| async move { client.instance_forget(request).await }).await?;

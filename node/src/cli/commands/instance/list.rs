@@ -7,7 +7,7 @@ use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `instance list`.
 #[derive(Debug, clap::Args)]
@@ -16,12 +16,12 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| each(client, args.local, InstanceView::of).await;
-    args.look.print(globals, ask).await
+    let fetch = async |client: &mut Client| each(client, args.local, InstanceView::of).await;
+    args.display.print(globals, fetch).await
 }
 
 /// Returns every instance, with its definition.

@@ -12,8 +12,8 @@ use tokio::time::{Instant, sleep};
 
 use super::Guest;
 use crate::cli::Globals;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -29,7 +29,7 @@ pub(super) struct Request {
     #[arg(long)]
     reason: Option<String>,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -40,9 +40,9 @@ impl Request {
         let Instance { id, name, owner, .. } = self.instance.find(&mut client).await?;
         let change = Change::InstanceRequest { instance: id, action: action.clone() };
         if self.dry_run.is_wanted {
-            return foresee(&mut client, globals, change).await;
+            return print_dry_run(&mut client, globals, change).await;
         }
-        let mutation = self.once.mutation(&mut client, &change, &self.reason.unwrap_or_default()).await?;
+        let mutation = self.request_id.mutation(&mut client, &change, &self.reason.unwrap_or_default()).await?;
         let request = pb::InstanceActRequest {
             mutation: Some(mutation),
             instance: id.0.into(),

@@ -7,7 +7,7 @@ use quorumfence_node_client::view::targets::TargetsView;
 
 use super::Guest;
 use crate::cli::Globals;
-use crate::cli::listing::Look;
+use crate::cli::listing::WatchArgs;
 
 /// Arguments of `instance show`.
 #[derive(Debug, clap::Args)]
@@ -18,12 +18,12 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| Ok(vec![view(client, &args.instance, args.local).await?]);
-    args.look.print(globals, ask, |shown| shown.iter().map(instance_facts).collect()).await
+    let fetch = async |client: &mut Client| Ok(vec![view(client, &args.instance, args.local).await?]);
+    args.display.print(globals, fetch, |shown| shown.iter().map(instance_facts).collect()).await
 }
 
 pub(super) async fn view(client: &mut Client, guest: &Guest, local: bool) -> Result<InstanceView, Failure> {

@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::super::super::Globals;
 use super::super::member::listed;
-use crate::cli::dry_run::{DryRun, foreseen};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, dry_run_report};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `leader transfer`.
 #[derive(Debug, clap::Args)]
@@ -22,7 +22,7 @@ pub struct Args {
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 #[derive(Serialize)]
@@ -38,7 +38,7 @@ impl Printed for Leader {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    if args.once.is_wanted() && args.controller.is_none() {
+    if args.request_id.is_wanted() && args.controller.is_none() {
         let message = "with --request-id, name the new leader: otherwise a retry could move the leadership twice";
         return Err(Failure::new(Exit::Usage, message));
     }
@@ -49,10 +49,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let mut request = pb::LeaderTransferRequest { mutation: None, wish: Some(wish) };
     if args.dry_run.is_wanted {
-        return foreseen(&mut client, pb::foresee_request::Wish::LeaderTransfer(request)).await?.print(globals);
+        return dry_run_report(&mut client, pb::foresee_request::Wish::LeaderTransfer(request)).await?.print(globals);
     }
     let to = args.controller.map_or_else(String::new, |controller| controller.to_string());
-    request.mutation = Some(args.once.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);
+    request.mutation = Some(args.request_id.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);
     let reply =
         client.change(request, |mut client, request| async move { client.leader_transfer(request).await }).await?;
     let id = carried(reply.leader)?.id;

@@ -6,7 +6,7 @@ use quorumfence_node_client::view::member::MemberView;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `member list`.
 #[derive(Debug, clap::Args)]
@@ -15,17 +15,17 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let members = listed(client, args.local).await?;
         let peers: Vec<pb::Peer> = members.iter().filter_map(|member| member.peer.clone()).collect();
         client.learn(&peers);
         Ok(members.into_iter().map(MemberView::from).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }
 
 /// Returns every controller that joined, as the leader sees it or, with `local`, as the answering controller does.

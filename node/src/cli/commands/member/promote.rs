@@ -6,9 +6,9 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::Globals;
-use super::vote::{self, Patience, Vote};
-use crate::cli::dry_run::{DryRun, Foreseen, foreseen_member};
-use crate::cli::request_id::Once;
+use super::vote::{self, CatchUp, Vote};
+use crate::cli::dry_run::{DryRun, DryRunReport, member_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `member promote`.
 #[derive(Debug, clap::Args)]
@@ -21,27 +21,27 @@ pub struct Args {
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
-        return foresee(args.controller, args.wait, globals).await;
+        return print_dry_run(args.controller, args.wait, globals).await;
     }
-    let patience = if args.wait { Patience::Wait } else { Patience::None };
+    let catch_up = if args.wait { CatchUp::Wait } else { CatchUp::None };
     let mut client = globals.client()?;
-    let mutation = args.once.mutation_to(&mut client, &format!("member promote {}", args.controller), "").await?;
-    let reply = vote::give(&mut client, args.controller, Vote::Another, mutation, patience).await?;
+    let mutation = args.request_id.mutation_to(&mut client, &format!("member promote {}", args.controller), "").await?;
+    let reply = vote::give(&mut client, args.controller, Vote::Another, mutation, catch_up).await?;
     print_change(globals.output, reply.at, format!("{} votes", args.controller))
 }
 
 /// Shows what a promotion would do. One that waits is not refused for a learner that is behind.
-pub(super) async fn foresee(controller: ControllerId, waits: bool, globals: &Globals) -> Result<(), Failure> {
-    match foreseen_member(globals, Wish::Promote(controller.0)).await {
+pub(super) async fn print_dry_run(controller: ControllerId, waits: bool, globals: &Globals) -> Result<(), Failure> {
+    match member_dry_run(globals, Wish::Promote(controller.0)).await {
         Err(failure) if waits && failure.exit == Exit::Conflict => {
             let events = vec![format!("{controller} votes, once this has changed: {}", failure.message)];
-            Foreseen { events, ..Foreseen::default() }.print(globals)
+            DryRunReport { events, ..DryRunReport::default() }.print(globals)
         }
-        foreseen => foreseen?.print(globals),
+        dry_run_report => dry_run_report?.print(globals),
     }
 }

@@ -7,9 +7,9 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::Globals;
-use super::super::super::confirm::{Why, typed_name};
-use crate::cli::dry_run::{DryRun, foresee_member, foreseen_member};
-use crate::cli::request_id::Once;
+use super::super::super::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::dry_run::{DryRun, member_dry_run, print_member_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `member remove`.
 #[derive(Debug, clap::Args)]
@@ -20,24 +20,24 @@ pub struct Args {
     #[arg(long)]
     demote: bool,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
-        return foresee(&args, globals).await;
+        return print_dry_run(&args, globals).await;
     }
     let meaning =
         format!("{} will be removed permanently; its machine can only join again, under a new id.", args.controller);
-    typed_name(globals, &args.controller.to_string(), &meaning)?;
+    confirm_by_name(globals, &args.controller.to_string(), &meaning)?;
     let request = |mutation| pb::MemberRequest { mutation: Some(mutation), controller: args.controller.0 };
     let mut client = globals.client()?;
-    let wish = format!("member remove {}", args.controller);
-    let last = args.once.mutation_to(&mut client, &wish, args.why.words()).await?;
+    let operation = format!("member remove {}", args.controller);
+    let last = args.request_id.mutation_to(&mut client, &operation, args.why.as_str()).await?;
     if args.demote {
         // With its own request id, or the removal would be taken for a retry.
         let first = request(args.why.mutation());
@@ -49,15 +49,15 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     print_change(globals.output, reply.at, format!("{} is out of the cluster", args.controller))
 }
 
-async fn foresee(args: &Args, globals: &Globals) -> Result<(), Failure> {
+async fn print_dry_run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     if args.demote
-        && let Some(mut demoted) = unless_gone(foreseen_member(globals, Wish::Demote(args.controller.0)).await)?
+        && let Some(mut demoted) = unless_gone(member_dry_run(globals, Wish::Demote(args.controller.0)).await)?
         && !demoted.events.is_empty()
     {
         demoted.events.push(format!("{} leaves the cluster for good", args.controller));
         return demoted.print(globals);
     }
-    foresee_member(globals, Wish::Remove(args.controller.0)).await
+    print_member_dry_run(globals, Wish::Remove(args.controller.0)).await
 }
 
 /// Ignores that a removed member cannot be demoted, so that an interrupted removal can be repeated.

@@ -8,11 +8,11 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::Globals;
-use super::super::super::confirm::{Why, typed_name};
+use super::super::super::confirm::{ReasonArgs, confirm_by_name};
 use super::list::listed;
-use super::vote::{self, Patience, Vote};
-use crate::cli::dry_run::{DryRun, foresee_member};
-use crate::cli::request_id::Once;
+use super::vote::{self, CatchUp, Vote};
+use crate::cli::dry_run::{DryRun, print_member_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `member replace`.
 #[derive(Debug, clap::Args)]
@@ -22,30 +22,30 @@ pub struct Args {
     /// The controller that replaces it, once its log has caught up. It must have joined and be running.
     new: ControllerId,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 /// Every step may be repeated, so that the same command goes on where an earlier one was interrupted.
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { old, new, why, dry_run, once } = args;
+    let Args { old, new, why, dry_run, request_id } = args;
     if old == new {
         return Err(Failure::new(Exit::Usage, format!("{old} cannot replace itself; name a different controller")));
     }
     if dry_run.is_wanted {
         let wish = pb::MemberReplaceRequest { mutation: None, old: old.0, new: new.0 };
-        return foresee_member(globals, Wish::Replace(wish)).await;
+        return print_member_dry_run(globals, Wish::Replace(wish)).await;
     }
     let meaning = format!(
         "{new} votes in place of {old}, which will be removed permanently; its machine can only join again, under a \
          new id."
     );
-    typed_name(globals, &old.to_string(), &meaning)?;
+    confirm_by_name(globals, &old.to_string(), &meaning)?;
     let mut client = globals.client()?;
-    let last = once.mutation_to(&mut client, &format!("member replace {old} {new}"), "").await?;
+    let last = request_id.mutation_to(&mut client, &format!("member replace {old} {new}"), "").await?;
     let members = listed(&mut client, false).await?;
     let role = |id: ControllerId| {
         let row = members.iter().find(|member| member.peer.as_ref().is_some_and(|peer| peer.id == id.0));
@@ -62,7 +62,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         let added = client.change(first, |mut client, request| async move { client.member_add(request).await }).await?;
         print_step(globals.output, added.at, format!("{new} follows the log as a learner"))?;
     }
-    let voting = vote::give(&mut client, new, Vote::Of(old), why.mutation(), Patience::Wait).await?;
+    let voting = vote::give(&mut client, new, Vote::Of(old), why.mutation(), CatchUp::Wait).await?;
     print_step(globals.output, voting.at, format!("{new} votes in place of {old}"))?;
     let last = request(old, last);
     let removed = client.change(last, |mut client, request| async move { client.member_remove(request).await }).await?;

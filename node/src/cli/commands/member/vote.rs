@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use super::list::listed;
 
 /// Interval between attempts while the learner catches up.
-const PAUSE: Duration = Duration::from_millis(300);
+const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Which vote a learner gets.
 #[derive(Debug, Clone, Copy)]
@@ -25,7 +25,7 @@ pub(super) enum Vote {
 
 /// Whether to wait for a learner that is behind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Patience {
+pub(super) enum CatchUp {
     None,
     Wait,
 }
@@ -38,13 +38,13 @@ pub(super) async fn give(
     learner: ControllerId,
     vote: Vote,
     mutation: pb::Mutation,
-    patience: Patience,
+    catch_up: CatchUp,
 ) -> Result<pb::MutationReply, Failure> {
     let until = Instant::now() + client.limit();
     let mut progress = Progress::of(learner);
     loop {
-        let refused = match ask(client, learner, vote, mutation.clone()).await {
-            Err(failure) if failure.exit == Exit::Conflict && patience == Patience::Wait => failure,
+        let refused = match try_promote(client, learner, vote, mutation.clone()).await {
+            Err(failure) if failure.exit == Exit::Conflict && catch_up == CatchUp::Wait => failure,
             answer => return answer,
         };
         if Instant::now() >= until {
@@ -53,11 +53,11 @@ pub(super) async fn give(
         if progress.is_seen() {
             progress.show(&listed(client, false).await?);
         }
-        sleep(PAUSE).await;
+        sleep(RETRY_INTERVAL).await;
     }
 }
 
-async fn ask(
+async fn try_promote(
     client: &mut Client,
     learner: ControllerId,
     vote: Vote,

@@ -34,14 +34,14 @@ pub struct Args {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Made {
+struct CreatedCredential {
     name: String,
     id: String,
     cloud: String,
     clouds: PathBuf,
 }
 
-impl Printed for Made {
+impl Printed for CreatedCredential {
     const KIND: &'static str = "OpenStackCredential";
 }
 
@@ -71,12 +71,12 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Failed, message).because(Some(&error)));
     }
-    let made = Made { name, id: made.id, cloud, clouds: out };
+    let made = CreatedCredential { name, id: made.id, cloud, clouds: out };
     output::print(globals.output, &[made], |made| made.iter().map(text).collect())
 }
 
-fn text(made: &Made) -> String {
-    let Made { name, cloud, clouds, .. } = made;
+fn text(made: &CreatedCredential) -> String {
+    let CreatedCredential { name, cloud, clouds, .. } = made;
     let clouds = clouds.display();
     format!(
         "{clouds} holds the secret of credential '{name}'. Guard it like an administrator's password: Nova accepts it only on the \

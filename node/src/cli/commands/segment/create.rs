@@ -9,8 +9,8 @@ use super::super::super::Globals;
 use super::super::{location, status};
 use super::placement::PlacementArgs;
 use super::values::{ValueArgs, fields, in_force};
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment create`.
 #[derive(Debug, clap::Args)]
@@ -27,7 +27,7 @@ pub struct Args {
     #[command(flatten)]
     placement: PlacementArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -68,10 +68,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         location::find(&mut client, id).await?;
     }
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let request = pb::SegmentCreateRequest {
-        mutation: Some(args.once.mutation(&mut client, &change, "").await?),
+        mutation: Some(args.request_id.mutation(&mut client, &change, "").await?),
         segment: Some(segment.into()),
     };
     let reply =

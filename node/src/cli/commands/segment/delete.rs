@@ -6,9 +6,9 @@ use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::confirm::{Why, typed_name};
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use super::super::super::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment delete`.
 #[derive(Debug, clap::Args)]
@@ -16,23 +16,23 @@ pub struct Args {
     /// The segment. Take its hosts out first, with 'quorumfence host release'.
     segment: SegmentId,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let Args { segment, why, once, dry_run } = args;
+    let Args { segment, why, request_id, dry_run } = args;
     let mut client = globals.client()?;
     let change = Change::SegmentDelete { segment: segment.clone() };
     if dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
-    typed_name(globals, segment.as_str(), &format!("Segment {segment} and its policy are forgotten."))?;
+    confirm_by_name(globals, segment.as_str(), &format!("Segment {segment} and its policy are forgotten."))?;
     let request = pb::SegmentDeleteRequest {
-        mutation: Some(once.mutation(&mut client, &change, why.words()).await?),
+        mutation: Some(request_id.mutation(&mut client, &change, why.as_str()).await?),
         segment: segment.to_string(),
     };
     let reply =

@@ -7,7 +7,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `segment list`.
 #[derive(Debug, clap::Args)]
@@ -16,15 +16,15 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let segments = listed(client, args.local).await?;
         Ok(segments.into_iter().map(SegmentView::from).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }
 
 /// Returns every segment.

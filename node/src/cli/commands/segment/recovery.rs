@@ -11,8 +11,8 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment recovery`.
 #[derive(Debug, clap::Args, Serialize)]
@@ -48,7 +48,7 @@ pub struct Args {
     max_restart_attempts: Option<u32>,
     #[command(flatten)]
     #[serde(skip)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     #[serde(skip)]
     dry_run: DryRun,
@@ -88,14 +88,14 @@ impl Selection {
 
 /// A segment's current recovery method and rules.
 #[derive(Debug, Serialize)]
-struct InForce {
+struct RecoveryRulesView {
     segment: SegmentId,
     method: &'static str,
     /// Empty where the instances are not Nova's.
     rules: BTreeMap<&'static str, String>,
 }
 
-impl Printed for InForce {
+impl Printed for RecoveryRulesView {
     const KIND: &'static str = "SegmentRecovery";
 }
 
@@ -121,13 +121,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let (method, rules) =
         (args.method.filter(|method| *method != known.method), (rules != known.rules).then_some(rules));
     // With a request id, even a no-op is committed. Otherwise its retry could undo a later change.
-    if method.is_none() && rules.is_none() && !args.once.is_wanted() {
+    if method.is_none() && rules.is_none() && !args.request_id.is_wanted() {
         return show(known, globals);
     }
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, Change::SegmentRecovery { segment, method, rules }).await;
+        return print_dry_run(&mut client, globals, Change::SegmentRecovery { segment, method, rules }).await;
     }
-    let mutation = args.once.mutation_of(&mut client, "segment recovery", &args).await?;
+    let mutation = args.request_id.mutation_of(&mut client, "segment recovery", &args).await?;
     let method = method.map(|method| pb::RecoveryMethod::from(method).into());
     let recovery = pb::SegmentRecovery { segment: segment.into(), method, rules: rules.map(Into::into) };
     let request = pb::SegmentRecoverRequest { mutation: Some(mutation), recovery: Some(recovery) };
@@ -140,7 +140,7 @@ fn show(segment: Segment, globals: &Globals) -> Result<(), Failure> {
     let rules: BTreeMap<_, _> = segment.rules.named().into_iter().filter(|_| segment.platform.is_nova()).collect();
     let mut lines = vec![("segment", segment.id.to_string()), ("method", segment.method.to_string())];
     lines.extend(rules.clone());
-    let shown = InForce { segment: segment.id, method: segment.method.name(), rules };
+    let shown = RecoveryRulesView { segment: segment.id, method: segment.method.name(), rules };
     output::print(globals.output, &[shown], |_| facts(&lines))
 }
 

@@ -15,9 +15,9 @@ use super::super::{location, policy};
 use super::placement::PlacementArgs;
 use super::values::{ValueArgs, in_force};
 use crate::cli::Globals;
-use crate::cli::confirm::Why;
-use crate::cli::dry_run::{DryRun, Foreseen, foreseen};
-use crate::cli::request_id::Once;
+use crate::cli::confirm::ReasonArgs;
+use crate::cli::dry_run::{DryRun, DryRunReport, dry_run_report};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment set`.
 #[derive(Debug, clap::Args)]
@@ -44,9 +44,9 @@ pub struct Args {
     #[command(flatten)]
     placement: PlacementArgs,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -74,15 +74,15 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         location::find(&mut client, id).await?;
     }
     if args.dry_run.is_wanted {
-        return args.foreseen(&mut client, &steps).await?.print(globals);
+        return args.dry_run_report(&mut client, &steps).await?.print(globals);
     }
     policy::confirm(globals, "segment", args.segment.as_str(), patch.own)?;
     let mutation = if earlier.is_empty() {
-        args.once.mutation(&mut client, &args.change(last), args.why.words()).await?
+        args.request_id.mutation(&mut client, &args.change(last), args.why.as_str()).await?
     } else {
         let changes: Vec<Change> = steps.iter().map(|step| args.change(step)).collect();
-        let mutation = args.once.mutation_of(&mut client, "segment set", &changes).await?;
-        args.foreseen(&mut client, &steps).await?;
+        let mutation = args.request_id.mutation_of(&mut client, "segment set", &changes).await?;
+        args.dry_run_report(&mut client, &steps).await?;
         mutation
     };
     let mut messages = Vec::new();
@@ -119,10 +119,10 @@ impl Args {
         }
     }
 
-    async fn foreseen(&self, client: &mut Client, steps: &[Step]) -> Result<Foreseen, Failure> {
-        let mut all = Foreseen::default();
+    async fn dry_run_report(&self, client: &mut Client, steps: &[Step]) -> Result<DryRunReport, Failure> {
+        let mut all = DryRunReport::default();
         for step in steps {
-            let one = foreseen(client, Wish::Change(self.change(step).into())).await?;
+            let one = dry_run_report(client, Wish::Change(self.change(step).into())).await?;
             all.events.extend(one.events);
             all.next.extend(one.next);
         }

@@ -7,10 +7,10 @@ use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::{Exit, Failure};
 
 use super::super::super::Globals;
-use super::policy::{Wanted, put_in_force, rehearse};
+use super::policy::{SettingsFile, commit_settings, print_settings_dry_run};
 use super::show::in_force;
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 /// A file of settings has about two kilobytes.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -21,7 +21,7 @@ pub struct Args {
     /// The file, as 'quorumfence settings export' writes it, or - for standard input. At most 64 KiB.
     file: PathBuf,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -34,7 +34,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let bytes = read(&args.file).map_err(|error| unusable(&error))?;
     let text = input::text(bytes.as_slice(), FILE_BYTES_MAX).map_err(|error| unusable(&error))?;
-    let wanted: Wanted = text.parse().map_err(|error: toml::de::Error| unusable(&error))?;
+    let wanted: SettingsFile = text.parse().map_err(|error: toml::de::Error| unusable(&error))?;
     if wanted.is_empty() {
         let message =
             format!("{name} has no settings, so nothing was changed; start from 'quorumfence settings export'");
@@ -46,7 +46,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         None
     } else {
         // The request id covers the file as it was saved, line endings included.
-        Some(args.once.mutation_of(&mut client, "settings apply", &String::from_utf8_lossy(&bytes)).await?)
+        Some(args.request_id.mutation_of(&mut client, "settings apply", &String::from_utf8_lossy(&bytes)).await?)
     };
     let from = in_force(&mut client).await?;
     let to = wanted.applied_to(&from).map_err(|error| unusable(&error))?;
@@ -57,8 +57,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         );
         return Err(Failure::new(Exit::Conflict, message));
     }
-    let Some(mutation) = mutation else { return rehearse(&mut client, globals, from, to).await };
-    put_in_force(&mut client, globals, mutation, from, to).await
+    let Some(mutation) = mutation else { return print_settings_dry_run(&mut client, globals, from, to).await };
+    commit_settings(&mut client, globals, mutation, from, to).await
 }
 
 fn read(file: &Path) -> std::io::Result<Vec<u8>> {

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use toml::Table;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{Foreseen, foreseen};
+use crate::cli::dry_run::{DryRunReport, dry_run_report};
 
 /// The key under which a file says from which settings it was exported.
 const REVISION: &str = "revision";
@@ -42,7 +42,7 @@ const DESCRIPTIONS: [(&str, &str); 14] = [
 /// All settings, with times as people write them.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Policy {
+pub(super) struct SettingsToml {
     heartbeat_interval: Time,
     suspect_after: Time,
     permit_life: Time,
@@ -82,7 +82,7 @@ impl TryFrom<String> for Time {
     }
 }
 
-impl From<&Settings> for Policy {
+impl From<&Settings> for SettingsToml {
     fn from(settings: &Settings) -> Self {
         Self {
             heartbeat_interval: Time(settings.heartbeat_interval),
@@ -103,8 +103,8 @@ impl From<&Settings> for Policy {
     }
 }
 
-impl From<Policy> for Settings {
-    fn from(policy: Policy) -> Self {
+impl From<SettingsToml> for Settings {
+    fn from(policy: SettingsToml) -> Self {
         Self {
             heartbeat_interval: policy.heartbeat_interval.0,
             suspect_after: policy.suspect_after.0,
@@ -124,7 +124,7 @@ impl From<Policy> for Settings {
     }
 }
 
-impl fmt::Display for Policy {
+impl fmt::Display for SettingsToml {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for line in toml::to_string(self).expect("settings are a table of plain values").lines() {
             if let Some((_, description)) = DESCRIPTIONS.iter().find(|(key, _)| line.split(' ').next() == Some(key)) {
@@ -144,12 +144,12 @@ pub(super) fn revision(settings: &Settings) -> String {
 
 /// A parsed file: some of the settings, and the revision that it was exported from.
 #[derive(Debug)]
-pub(super) struct Wanted {
+pub(super) struct SettingsFile {
     settings: Table,
     revision: Option<toml::Value>,
 }
 
-impl FromStr for Wanted {
+impl FromStr for SettingsFile {
     type Err = toml::de::Error;
     fn from_str(text: &str) -> Result<Self, toml::de::Error> {
         let mut settings: Table = toml::from_str(text)?;
@@ -158,7 +158,7 @@ impl FromStr for Wanted {
     }
 }
 
-impl Wanted {
+impl SettingsFile {
     pub(super) fn is_empty(&self) -> bool {
         self.settings.is_empty()
     }
@@ -172,17 +172,17 @@ impl Wanted {
     pub(super) fn applied_to(&self, settings: &Settings) -> Result<Settings, toml::de::Error> {
         let mut table = table(settings);
         table.extend(self.settings.clone());
-        let policy: Policy = table.try_into()?;
+        let policy: SettingsToml = table.try_into()?;
         Ok(policy.into())
     }
 }
 
 fn table(settings: &Settings) -> Table {
-    Table::try_from(Policy::from(settings)).expect("settings are a table of plain values")
+    Table::try_from(SettingsToml::from(settings)).expect("settings are a table of plain values")
 }
 
 /// Commits the new settings, unless the current ones differ from `from` by then.
-pub(super) async fn put_in_force(
+pub(super) async fn commit_settings(
     client: &mut Client,
     globals: &Globals,
     mutation: pb::Mutation,
@@ -202,15 +202,15 @@ pub(super) async fn put_in_force(
 }
 
 /// Shows what replacing the settings in force would do.
-pub(super) async fn rehearse(
+pub(super) async fn print_settings_dry_run(
     client: &mut Client,
     globals: &Globals,
     from: Settings,
     to: Settings,
 ) -> Result<(), Failure> {
     let events = differences(&from, &to);
-    let foreseen = foreseen(client, Wish::Change(Change::SettingsSet { settings: to }.into())).await?;
-    Foreseen { events, ..foreseen }.print(globals)
+    let dry_run_report = dry_run_report(client, Wish::Change(Change::SettingsSet { settings: to }.into())).await?;
+    DryRunReport { events, ..dry_run_report }.print(globals)
 }
 
 /// Returns which settings change, one a line.
@@ -227,7 +227,7 @@ mod tests {
     use super::*;
 
     fn wanted(text: &str) -> Result<Settings, String> {
-        let wanted: Wanted = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
+        let wanted: SettingsFile = text.parse().map_err(|error: toml::de::Error| error.to_string())?;
         wanted.applied_to(&Settings::default()).map_err(|error| error.to_string())
     }
 
@@ -235,13 +235,13 @@ mod tests {
     fn what_was_exported_says_the_same_when_it_is_applied() {
         let odd = Settings { retry_pause: Millis(0), storm_window: Millis(61_001), ..Settings::fast() };
         for settings in [Settings::default(), Settings::fast(), odd] {
-            assert_eq!(wanted(&Policy::from(&settings).to_string()), Ok(settings));
+            assert_eq!(wanted(&SettingsToml::from(&settings).to_string()), Ok(settings));
         }
     }
 
     #[test]
     fn every_exported_setting_is_described() {
-        let text = Policy::from(&Settings::default()).to_string();
+        let text = SettingsToml::from(&Settings::default()).to_string();
         assert_eq!(text.lines().filter(|line| line.starts_with('#')).count(), table(&Settings::default()).len());
     }
 
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn a_file_of_other_settings_is_told_from_one_of_these() {
-        let from = |text: &str| text.parse::<Wanted>().expect("it is TOML").is_from(&Settings::default());
+        let from = |text: &str| text.parse::<SettingsFile>().expect("it is TOML").is_from(&Settings::default());
         assert!(from(""));
         assert!(from(&format!("revision = \"{}\"", revision(&Settings::default()))));
         assert!(!from(&format!("revision = \"{}\"", revision(&Settings::fast()))));

@@ -8,18 +8,18 @@ use quorumfence_node_server::config::Profile;
 
 use super::super::super::Globals;
 use super::super::segment;
-use super::policy::{put_in_force, rehearse};
+use super::policy::{commit_settings, print_settings_dry_run};
 use super::show::in_force;
 use crate::cli::dry_run::DryRun;
-use crate::cli::request_id::Once;
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `settings set`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    wanted: Wanted,
+    wanted: SettingsArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -27,7 +27,7 @@ pub struct Args {
 /// The settings to change; at least one.
 #[derive(Debug, clap::Args, serde::Serialize)]
 #[group(required = true, multiple = true)]
-struct Wanted {
+struct SettingsArgs {
     /// Reset all settings to a profile before applying the other options. "fast" speeds up only hosts whose BMC reads
     /// Off; the wait for a silent host is set with 'quorumfence segment set'.
     #[arg(long, value_enum)]
@@ -73,10 +73,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         String::new()
     };
     if args.dry_run.is_wanted {
-        rehearse(&mut client, globals, from, to).await?;
+        print_settings_dry_run(&mut client, globals, from, to).await?;
     } else {
-        let mutation = args.once.mutation_of(&mut client, "settings set", &args.wanted).await?;
-        put_in_force(&mut client, globals, mutation, from, to).await?;
+        let mutation = args.request_id.mutation_of(&mut client, "settings set", &args.wanted).await?;
+        commit_settings(&mut client, globals, mutation, from, to).await?;
     }
     output::remark(globals.output, &remark)
 }
@@ -93,7 +93,7 @@ fn limits_of_fast(segments: &[Segment], settings: &Settings) -> String {
     )
 }
 
-impl Wanted {
+impl SettingsArgs {
     fn applied_to(&self, in_force: &Settings) -> Settings {
         let base = self.profile.map_or_else(|| in_force.clone(), Profile::settings);
         let millis = |given: Option<Duration>, base: Millis| {

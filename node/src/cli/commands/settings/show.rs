@@ -6,19 +6,19 @@ use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::settings::{SettingsView, settings_facts};
 
 use super::super::super::Globals;
-use super::super::super::listing::Look;
+use super::super::super::listing::WatchArgs;
 use super::super::status;
 
 /// Arguments of `settings show`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    look: Look,
+    display: WatchArgs,
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| Ok(vec![SettingsView::from(in_force(client).await?)]);
-    args.look.print(globals, ask, |shown| shown.iter().map(settings_facts).collect()).await
+    let fetch = async |client: &mut Client| Ok(vec![SettingsView::from(in_force(client).await?)]);
+    args.display.print(globals, fetch, |shown| shown.iter().map(settings_facts).collect()).await
 }
 
 /// Returns the settings that the log holds.

@@ -6,14 +6,14 @@ use quorumfence_raft::offline;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::Whose;
-use crate::cli::dry_run::{DryRun, Foreseen};
+use super::StoreArgs;
+use crate::cli::dry_run::{DryRun, DryRunReport};
 
 /// Arguments of `store compact`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    whose: Whose,
+    store: StoreArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -30,19 +30,19 @@ impl Printed for Compaction {
 }
 
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
-    let files = args.whose.files()?;
+    let files = args.store.files()?;
     if args.dry_run.is_wanted {
         let bytes = offline::may_compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
         let step = format!("compact the database of {}, which has {bytes} bytes", files.description.controller);
-        return Foreseen { events: vec![step], next: Vec::new() }.print(globals);
+        return DryRunReport { events: vec![step], next: Vec::new() }.print(globals);
     }
     let compacted = offline::compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
     let compaction = Compaction { bytes_before: compacted.before, bytes_after: compacted.after };
     output::print(globals.output, &[compaction], |compactions| {
-        let told = |done: &Compaction| {
+        let summary = |done: &Compaction| {
             let (before, after) = (done.bytes_before, done.bytes_after);
             format!("the database of {} had {before} bytes and has {after} bytes\n", files.description.controller)
         };
-        compactions.iter().map(told).collect()
+        compactions.iter().map(summary).collect()
     })
 }

@@ -6,25 +6,25 @@ use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 
 use super::super::super::Globals;
-use super::Whose;
+use super::StoreArgs;
 use super::view::{EntryView, StoreView};
 
 /// Arguments of `store inspect`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    whose: Whose,
+    store: StoreArgs,
     /// Show these log entries instead of the summary, such as 40..52 (inclusive), 40.. or 40.
     #[arg(long, value_name = "FROM..TO", value_parser = range)]
     entries: Option<RangeInclusive<u64>>,
 }
 
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
-    let files = args.whose.files()?;
+    let files = args.store.files()?;
     let mut entries: Vec<EntryView> = Vec::new();
-    let survey = offline::survey(&files.place, &files.identity, |at, term, said| {
+    let survey = offline::survey(&files.place, &files.identity, |at, term, content| {
         if args.entries.as_ref().is_some_and(|wanted| wanted.contains(&at.0)) {
-            entries.push(EntryView::new(at, term, said));
+            entries.push(EntryView::new(at, term, content));
         }
     });
     let survey = survey.map_err(|error| files.failure(&error))?;

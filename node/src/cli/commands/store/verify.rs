@@ -4,18 +4,18 @@ use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_raft::offline;
 
 use super::super::super::Globals;
-use super::Whose;
+use super::StoreArgs;
 use super::view::StoreView;
 
 /// Arguments of `store verify`.
 #[derive(Debug, clap::Args)]
 pub struct Args {
     #[command(flatten)]
-    whose: Whose,
+    store: StoreArgs,
 }
 
 pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
-    let files = args.whose.files()?;
+    let files = args.store.files()?;
     let survey = offline::survey(&files.place, &files.identity, |_, _, _| {});
     let view = files.view(&survey.map_err(|error| files.failure(&error))?);
     let damages = view.damages();

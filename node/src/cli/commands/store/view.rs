@@ -145,10 +145,10 @@ impl StoreView {
         let rows = self.rows.as_ref().map(|rows| rows.values().sum::<u64>());
         let read = [
             ("stamp", u64::from(self.format.is_some()), dash(self.format.map(|format| format!("format {format}")))),
-            ("vote", u64::from(self.vote.is_some()), self.vote_in_words()),
-            ("log entries", self.log.as_ref().map_or(0, |log| log.entries), self.log_in_words()),
+            ("vote", u64::from(self.vote.is_some()), self.describe_vote()),
+            ("log entries", self.log.as_ref().map_or(0, |log| log.entries), self.describe_log()),
             ("rows of the state", rows.unwrap_or(0), state),
-            ("snapshots", self.snapshots.len() as u64, self.snapshots_in_words()),
+            ("snapshots", self.snapshots.len() as u64, self.describe_snapshots()),
         ];
         let read = read.map(|(what, count, found)| vec![what.to_string(), count.to_string(), found]);
         let mut text = table(&["READ", "COUNT", "FOUND"], read.into(), "");
@@ -174,45 +174,45 @@ impl StoreView {
             if members.is_empty() { "-".into() } else { members.join(", ") }
         };
         let snapshot_bytes: u64 = self.snapshots.iter().map(|snapshot| snapshot.bytes).sum();
-        let mut told = vec![
+        let mut summary = vec![
             ("controller", self.controller.clone()),
             ("cluster", format!("{} ({})", self.cluster, self.cluster_id)),
             ("format", dash(self.format)),
-            ("vote", self.vote_in_words()),
-            ("log", self.log_in_words()),
+            ("vote", self.describe_vote()),
+            ("log", self.describe_log()),
             ("purged", place(self.purged)),
             ("committed", format!("{} at least", place(self.committed.max(self.applied)))),
             ("applied", place(self.applied)),
             ("voters", listed(&self.voters)),
             ("learners", listed(&self.learners)),
-            ("state", self.rows.as_ref().map_or_else(|| "-".into(), rows_in_words)),
+            ("state", self.rows.as_ref().map_or_else(|| "-".into(), describe_rows)),
             ("digest", dash(self.digest.as_ref())),
-            ("snapshots", self.snapshots_in_words()),
+            ("snapshots", self.describe_snapshots()),
             ("on disk", format!("{} bytes of database, {snapshot_bytes} of snapshots", self.database_bytes)),
         ];
         if !self.damages.is_empty() {
             let places = self.damages.len();
-            told.push(("damaged", format!("in {places} place(s); 'quorumfence store verify' shows where")));
+            summary.push(("damaged", format!("in {places} place(s); 'quorumfence store verify' shows where")));
         }
-        facts(&told)
+        facts(&summary)
     }
 
-    fn vote_in_words(&self) -> String {
+    fn describe_vote(&self) -> String {
         dash(self.vote.as_ref().map(|vote| {
             let won = if vote.won { ", who won" } else { "" };
             format!("term {}, for {}{won}", vote.term, vote.candidate)
         }))
     }
 
-    fn log_in_words(&self) -> String {
+    fn describe_log(&self) -> String {
         dash(self.log.as_ref().map(|log| format!("#{} to #{}, term {}", log.first, log.last, log.term)))
     }
 
-    fn snapshots_in_words(&self) -> String {
-        let told = |snapshot: &SnapshotView| {
+    fn describe_snapshots(&self) -> String {
+        let summary = |snapshot: &SnapshotView| {
             format!("#{} ({} rows, {} bytes)", snapshot.log_index, snapshot.rows, snapshot.bytes)
         };
-        let snapshots: Vec<String> = self.snapshots.iter().map(told).collect();
+        let snapshots: Vec<String> = self.snapshots.iter().map(summary).collect();
         if snapshots.is_empty() { "-".into() } else { snapshots.join(", ") }
     }
 }
@@ -251,7 +251,7 @@ pub(in crate::cli) fn rows(state: &State) -> BTreeMap<&'static str, u64> {
 }
 
 /// Returns the numbers of rows as one line.
-pub(in crate::cli) fn rows_in_words(rows: &BTreeMap<&'static str, u64>) -> String {
+pub(in crate::cli) fn describe_rows(rows: &BTreeMap<&'static str, u64>) -> String {
     let rows: Vec<String> = rows.iter().map(|(kind, count)| format!("{count} {kind}")).collect();
     rows.join(", ")
 }
@@ -275,8 +275,8 @@ impl Printed for EntryView {
 }
 
 impl EntryView {
-    pub(in crate::cli) fn new(at: LogIndex, term: Term, said: Said<'_>) -> Self {
-        let (wall, by, message) = match said {
+    pub(in crate::cli) fn new(at: LogIndex, term: Term, content: Said<'_>) -> Self {
+        let (wall, by, message) = match content {
             Said::Blank => (None, None, "a leader begins its term".into()),
             Said::Voters(voters) => {
                 let voters: Vec<String> = voters.iter().map(ControllerId::to_string).collect();

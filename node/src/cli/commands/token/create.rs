@@ -13,8 +13,8 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// The longest lifetime that controllers accept.
 const TTL_MAX: Duration = Duration::from_secs(366 * 24 * 60 * 60);
@@ -34,11 +34,11 @@ pub struct Args {
     #[command(flatten)]
     dry_run: DryRun,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
 }
 
 /// Placeholder id for a dry run. It cannot collide with a real one, which is hexadecimal.
-const UNDRAWN: &str = "xxxxxxxx";
+const PLACEHOLDER_ID: &str = "xxxxxxxx";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Role {
@@ -76,16 +76,16 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let life_ms = u64::try_from(args.ttl.as_millis()).expect("durations are limited to ten years");
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        let id = UNDRAWN.parse().expect("letters are a name");
+        let id = PLACEHOLDER_ID.parse().expect("letters are a name");
         let change = Change::JoinTokenCreate { id, secret_hash: [0; 32], role, life: Millis(life_ms), uses: args.uses };
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let role = pb::Role::from(role).into();
-    let wish = format!("token create {role_name} {life_ms} {}", args.uses);
-    let chosen = args.once.mutation_to(&mut client, &wish, "").await?.request;
+    let operation = format!("token create {role_name} {life_ms} {}", args.uses);
+    let chosen = args.request_id.mutation_to(&mut client, &operation, "").await?.request;
     // The secret is not derived from `--request-id`, or a retry could recreate a revoked token after its record
     // expired.
-    let remembered_as = args.once.is_wanted().then_some(chosen);
+    let remembered_as = args.request_id.is_wanted().then_some(chosen);
     let request =
         pb::TokenCreateRequest { mutation: Some(mutation("")), role, life_ms, uses: args.uses, remembered_as };
     let reply = client.change(request, |mut client, request| async move { client.token_create(request).await }).await?;
@@ -104,8 +104,8 @@ fn ttl(text: &str) -> Result<Duration, &'static str> {
 }
 
 fn token(reply: pb::TokenCreateReply) -> Result<JoinToken, Failure> {
-    let odd = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
+    let malformed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let authority = Fingerprint(carried(reply.ca_fingerprint.try_into().ok())?);
-    let id = convert::name(reply.id, "id").map_err(|error| odd(&error))?;
-    JoinToken::from_parts(authority, id, &reply.secret).map_err(|error| odd(&error))
+    let id = convert::name(reply.id, "id").map_err(|error| malformed(&error))?;
+    JoinToken::from_parts(authority, id, &reply.secret).map_err(|error| malformed(&error))
 }

@@ -9,7 +9,7 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
-use super::super::super::listing::LookAtList;
+use super::super::super::listing::TableArgs;
 
 /// Arguments of `token list`.
 #[derive(Debug, clap::Args)]
@@ -18,13 +18,13 @@ pub struct Args {
     #[arg(long)]
     local: bool,
     #[command(flatten)]
-    look: LookAtList,
+    display: TableArgs,
 }
 
 /// A join token in a listing. Its secret is not stored.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Kept {
+struct JoinTokenView {
     id: String,
     role: &'static str,
     state: &'static str,
@@ -32,11 +32,11 @@ struct Kept {
     left_ms: u64,
 }
 
-impl Printed for Kept {
+impl Printed for JoinTokenView {
     const KIND: &'static str = "JoinToken";
 }
 
-impl Listed for Kept {
+impl Listed for JoinTokenView {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("TOKEN", |token| token.id.clone()),
         Column::new("ROLE", |token| token.role.into()),
@@ -48,15 +48,15 @@ impl Listed for Kept {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let ask = async |client: &mut Client| {
+    let fetch = async |client: &mut Client| {
         let request = pb::ReadRequest { local: args.local };
         let reply = client.read(request, |mut client, request| async move { client.token_list(request).await }).await?;
-        Ok(reply.tokens.iter().map(kept).collect::<Vec<_>>())
+        Ok(reply.tokens.iter().map(view).collect::<Vec<_>>())
     };
-    args.look.print(globals, ask).await
+    args.display.print(globals, fetch).await
 }
 
-fn kept(token: &pb::JoinTokenReport) -> Kept {
+fn view(token: &pb::JoinTokenReport) -> JoinTokenView {
     let role = match token.role() {
         pb::Role::Controller => "controller",
         pb::Role::Agent => "agent",
@@ -71,5 +71,5 @@ fn kept(token: &pb::JoinTokenReport) -> Kept {
         pb::JoinTokenState::Expired => "expired",
         pb::JoinTokenState::Unspecified => "unknown",
     };
-    Kept { id: token.id.clone(), role, state, uses_left: token.uses_left, left_ms: token.left_ms }
+    JoinTokenView { id: token.id.clone(), role, state, uses_left: token.uses_left, left_ms: token.left_ms }
 }

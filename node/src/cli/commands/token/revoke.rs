@@ -6,9 +6,9 @@ use quorumfence_node_client::view::print_change;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
-use super::super::super::confirm::Why;
-use crate::cli::dry_run::{DryRun, foresee};
-use crate::cli::request_id::Once;
+use super::super::super::confirm::ReasonArgs;
+use crate::cli::dry_run::{DryRun, print_dry_run};
+use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `token revoke`.
 #[derive(Debug, clap::Args)]
@@ -16,9 +16,9 @@ pub struct Args {
     /// The token's id, as 'token list' shows it.
     id: JoinTokenId,
     #[command(flatten)]
-    why: Why,
+    why: ReasonArgs,
     #[command(flatten)]
-    once: Once,
+    request_id: RequestIdArgs,
     #[command(flatten)]
     dry_run: DryRun,
 }
@@ -27,10 +27,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let change = Change::JoinTokenRevoke { id: args.id.clone() };
     if args.dry_run.is_wanted {
-        return foresee(&mut client, globals, change).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let request = pb::TokenRevokeRequest {
-        mutation: Some(args.once.mutation(&mut client, &change, args.why.words()).await?),
+        mutation: Some(args.request_id.mutation(&mut client, &change, args.why.as_str()).await?),
         id: args.id.to_string(),
     };
     let reply = client.change(request, |mut client, request| async move { client.token_revoke(request).await }).await?;
