@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, DnsName};
 use sha2::{Digest, Sha256};
 
 use super::identity::{self, Identity, Peer, PendingIdentity, SignedCertificate};
-use super::{NoEntropy, hex, unguessable};
+use super::{NoEntropy, decode_hex, unguessable};
 
 /// How long the authority's own certificate is valid: changing it touches every member, so it is rare.
 pub const AUTHORITY_LIFE: Duration = days(3650);
@@ -116,7 +116,7 @@ impl Fingerprint {
 
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&hex::encode(&self.0))
+        f.pad(&hex::encode(self.0))
     }
 }
 
@@ -130,7 +130,7 @@ pub struct FingerprintError {
 impl FromStr for Fingerprint {
     type Err = FingerprintError;
     fn from_str(text: &str) -> Result<Self, FingerprintError> {
-        hex::decode(text).map(Self).ok_or_else(|| FingerprintError { text: text.into() })
+        decode_hex(text).map(Self).ok_or_else(|| FingerprintError { text: text.into() })
     }
 }
 

@@ -32,7 +32,7 @@ use self::refusals::Refusals;
 use super::authority::{self, Authority};
 use super::file::{self, Readers};
 use super::identity::{self, Identity, IdentityFiles, Peer};
-use super::{NoEntropy, hex, unguessable};
+use super::{NoEntropy, decode_hex, unguessable};
 
 const AUTHORITY_CERTIFICATE: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
@@ -258,7 +258,7 @@ impl ControllerDirectory {
     pub fn cluster_key(&self) -> Result<ClusterKey, Error> {
         let path = self.root.join(CLUSTER_KEY);
         let parse = |text: String, path: &Path| {
-            let bytes: Option<[u8; 32]> = hex::decode(text.trim_end());
+            let bytes: Option<[u8; 32]> = decode_hex(text.trim_end());
             let key = bytes.and_then(|bytes| ClusterKey::from_bytes(&bytes).ok());
             key.ok_or_else(|| Error::ClusterKey { path: path.into() })
         };

@@ -18,7 +18,6 @@ pub mod directory;
 pub mod external_ca;
 pub mod file;
 mod grace;
-mod hex;
 pub mod identity;
 pub mod operator;
 pub mod pin;
@@ -42,6 +41,13 @@ pub fn install_crypto() {
             "a failed installation means that one was installed before"
         );
     });
+}
+
+/// Decodes exactly `2 * N` lower-case hexadecimal digits, the only form that hashes and keys have in files and tokens.
+fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
+    let mut bytes = [0; N];
+    hex::decode_to_slice(text, &mut bytes).ok()?;
+    (!text.bytes().any(|digit| digit.is_ascii_uppercase())).then_some(bytes)
 }
 
 /// Returns cryptographically secure random bytes from the operating system.

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::authority::{Fingerprint, FingerprintError};
-use super::{NoEntropy, hex, unguessable};
+use super::{NoEntropy, decode_hex, unguessable};
 
 const VERSION: &str = "QF1";
 const SECRET_BYTES: usize = 20;
@@ -56,14 +56,14 @@ pub struct JoinToken {
 impl JoinToken {
     /// Generates a token with a 160-bit secret.
     pub fn generate(authority: Fingerprint) -> Result<Self, NoEntropy> {
-        let id = hex::encode(&unguessable::<ID_BYTES>()?);
+        let id = hex::encode(unguessable::<ID_BYTES>()?);
         let id = id.parse().expect("hexadecimal digits are a name");
-        Ok(Self { authority, id, secret: Secret::new(hex::encode(&unguessable::<SECRET_BYTES>()?)) })
+        Ok(Self { authority, id, secret: Secret::new(hex::encode(unguessable::<SECRET_BYTES>()?)) })
     }
 
     /// Returns the token that the cluster's reply describes.
     pub fn from_parts(authority: Fingerprint, id: JoinTokenId, secret: &str) -> Result<Self, Error> {
-        hex::decode::<SECRET_BYTES>(secret).ok_or(Error::Secret)?;
+        decode_hex::<SECRET_BYTES>(secret).ok_or(Error::Secret)?;
         Ok(Self { authority, id, secret: Secret::new(secret) })
     }
 
@@ -111,7 +111,7 @@ impl SecretHash {
 
 impl fmt::Debug for SecretHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 

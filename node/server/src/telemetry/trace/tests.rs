@@ -159,6 +159,5 @@ fn spans_are_written_as_collectors_read_them() {
     let resource = Some(Resource { attributes: vec![KeyValue::text("k", "v")] });
     let scope_spans = vec![ScopeSpans { spans: vec![span] }];
     let request = ExportRequest { resource_spans: vec![ResourceSpans { resource, scope_spans }] };
-    let bytes: String = request.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(bytes, FROZEN);
+    assert_eq!(hex::encode(request.encode_to_vec()), FROZEN);
 }
