@@ -89,24 +89,8 @@ fn line_of(text: &str, offset: usize) -> usize {
 }
 
 fn nearest(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
-    let measured = known.iter().map(|candidate| (edits(key, candidate), *candidate));
+    let measured = known.iter().map(|candidate| (strsim::levenshtein(key, candidate), *candidate));
     measured.filter(|(edits, _)| *edits <= SLIP_EDITS_MAX).min().map(|(_, candidate)| candidate)
-}
-
-/// Returns how many letters must be added, removed or changed to make one word of the other.
-fn edits(left: &str, right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (line, letter) in left.chars().enumerate() {
-        let mut diagonal = row[0];
-        row[0] = line + 1;
-        for (column, other) in right.iter().enumerate() {
-            let changed = diagonal + usize::from(letter != *other);
-            diagonal = row[column + 1];
-            row[column + 1] = changed.min(diagonal + 1).min(row[column] + 1);
-        }
-    }
-    row[right.len()]
 }
 
 #[cfg(test)]
@@ -162,10 +146,10 @@ mod tests {
     }
 
     #[test]
-    fn edits_are_counted() {
-        assert_eq!(edits("", "abc"), 3);
-        assert_eq!(edits("lisen", "listen"), 1);
-        assert_eq!(edits("kitten", "sitting"), 3);
-        assert_eq!(edits("same", "same"), 0);
+    fn a_key_within_two_edits_is_suggested() {
+        assert_eq!(
+            ["lisen", "lisn", "lsn"].map(|key| nearest(key, &["listen"])),
+            [Some("listen"), Some("listen"), None]
+        );
     }
 }
