@@ -1,0 +1,65 @@
+//! Validation of addresses and URLs in a configuration.
+
+use std::net::SocketAddr;
+
+use axum::http::Uri;
+use axum::http::uri::Scheme;
+
+/// Checks that `address` is `host:port`.
+pub fn check_address(key: &str, address: &str) -> Result<(), String> {
+    let host_and_port = address.rsplit_once(':');
+    let port = host_and_port.and_then(|(_, port)| port.parse::<u16>().ok());
+    if host_and_port.is_some_and(|(host, _)| !host.is_empty()) && port.is_some_and(|port| port > 0) {
+        return Ok(());
+    }
+    Err(format!("{key} is '{address}'; write host:port with a port from 1 to 65535, such as 192.0.2.1:7420"))
+}
+
+/// Checks that `endpoint` is a plain HTTP URL.
+pub(super) fn check_collector(endpoint: &str) -> Result<(), String> {
+    if endpoint.contains('@') {
+        return Err(
+            "otlp_endpoint holds a user name or a password, which no collector is sent; write the URL without".into()
+        );
+    }
+    let url = endpoint.parse::<Uri>().ok();
+    if url.is_some_and(|url| url.scheme() == Some(&Scheme::HTTP) && url.host().is_some() && url.query().is_none()) {
+        return Ok(());
+    }
+    Err(format!(
+        "otlp_endpoint is '{endpoint}'; write the URL of a collector that takes OTLP over plain HTTP, such as \
+         http://127.0.0.1:4318"
+    ))
+}
+
+/// Returns whether this is a wildcard address, to which peers cannot connect.
+pub fn is_unspecified(address: &str) -> bool {
+    address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_unspecified())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_is_asked_over_plain_http() {
+        for good in ["http://127.0.0.1:4318", "http://collector.example/otlp/"] {
+            assert_eq!(check_collector(good), Ok(()), "{good}");
+        }
+        for bad in ["", "127.0.0.1:4318", "https://127.0.0.1:4318", "http://", "http://a b", "http://a/?b=c"] {
+            assert!(check_collector(bad).is_err(), "{bad}");
+        }
+        let why = check_collector("http://ada:s3cret@collector.example:4318").unwrap_err();
+        assert!(why.contains("user name or a password") && !why.contains("s3cret"), "{why}");
+    }
+
+    #[test]
+    fn an_address_needs_a_host_and_a_port() {
+        for good in ["127.0.0.1:7420", "ctl1.example:1", "[::1]:65535"] {
+            assert_eq!(check_address("listen", good), Ok(()), "{good}");
+        }
+        for bad in ["", "7420", ":7420", "host:", "host:0", "host:65536", "host:http"] {
+            assert!(check_address("listen", bad).is_err(), "{bad}");
+        }
+    }
+}
