@@ -258,7 +258,7 @@ impl ControllerDirectory {
     pub fn cluster_key(&self) -> Result<ClusterKey, Error> {
         let path = self.root.join(CLUSTER_KEY);
         let parse = |text: String, path: &Path| {
-            let bytes: Option<[u8; 32]> = decode_hex(text.trim_end());
+            let bytes: Option<[u8; 32]> = decode_hex(text.trim());
             let key = bytes.and_then(|bytes| ClusterKey::from_bytes(&bytes).ok());
             key.ok_or_else(|| Error::ClusterKey { path: path.into() })
         };

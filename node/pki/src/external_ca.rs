@@ -79,8 +79,8 @@ pub enum Error {
 ///
 /// All other content of the files is dropped, because the certificate is distributed to every member.
 pub fn read(certificate: &Path, key: &Path, now: SystemTime) -> Result<Authority, Error> {
-    let pem = checked_certificate(certificate, &file::read(certificate)?, now)?;
-    let pair = KeyPair::from_pem(&file::read_private(key)?);
+    let pem = checked_certificate(certificate, &file::read_pem(certificate)?, now)?;
+    let pair = KeyPair::from_pem(&file::read_private_pem(key)?);
     let pair = pair.map_err(|source| Error::Key { path: key.into(), source })?;
     let authority = Authority::from_pem(&pem, &Secret::new(pair.serialize_pem()))?;
     let issued = authority.issue(&Peer::Controller(ControllerId(1)), now, LogIndex(0));

@@ -1,10 +1,12 @@
 //! File access: atomic writes, bounded reads and permission checks for small files.
 
 use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
+use quorumfence_drivers::secret::Secret;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 /// Size limit of a certificate, key, context or identity file.
@@ -98,6 +100,30 @@ pub fn read_private(path: &Path) -> Result<String, Error> {
     read_secret(path, |_| 0o077)
 }
 
+/// Reads a PEM file, ignoring blank lines and blanks around each line.
+pub fn read_pem(path: &Path) -> Result<String, Error> {
+    read(path).map(normalise_pem)
+}
+
+/// Like [`read_pem`], but refuses a file that others than its owner can read.
+pub fn read_private_pem(path: &Path) -> Result<String, Error> {
+    read_private(path).map(normalise_pem)
+}
+
+/// Returns a file's exact bytes.
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+    input::bytes(open(path)?, FILE_BYTES_MAX).map_err(|source| read_error(path, source))
+}
+
+/// Returns PEM text as this program writes it, which [`super::authority::certificates`] needs to split a bundle.
+pub(super) fn normalise_pem(text: String) -> String {
+    // It may be a key: never reallocate the result, and wipe the original.
+    let mut pem = String::with_capacity(text.len() + 1);
+    pem.extend(text.lines().map(str::trim).filter(|line| !line.is_empty()).flat_map(|line| [line, "\n"]));
+    drop(Secret::new(text));
+    pem
+}
+
 /// Returns where systemd has put a credential of this name for this process, if it has. See systemd.exec(5).
 pub(super) fn credential(name: &str) -> Option<PathBuf> {
     let folder = std::env::var_os("CREDENTIALS_DIRECTORY").filter(|folder| !folder.is_empty())?;
@@ -140,13 +166,14 @@ fn open(path: &Path) -> Result<File, Error> {
 }
 
 fn read_open(path: &Path, file: &File) -> Result<String, Error> {
-    let mut text = String::new();
-    let read = file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text);
-    read.map_err(|source| Error::Io { action: "read", path: path.into(), source })?;
-    if text.len() as u64 > FILE_BYTES_MAX {
-        return Err(Error::TooLarge { path: path.into() });
+    input::text(file, FILE_BYTES_MAX).map_err(|source| read_error(path, source))
+}
+
+fn read_error(path: &Path, source: io::Error) -> Error {
+    if source.kind() == io::ErrorKind::FileTooLarge {
+        return Error::TooLarge { path: path.into() };
     }
-    Ok(text)
+    Error::Io { action: "read", path: path.into(), source }
 }
 
 fn write_aside(path: &Path, contents: &[u8], readers: Readers) -> Result<PathBuf, Error> {
@@ -216,11 +243,28 @@ mod tests {
     }
 
     #[test]
-    fn a_file_without_end_is_refused() {
+    fn an_oversized_or_endless_file_is_refused() {
         let place = tempfile::tempdir().expect("a temporary directory");
         let path = place.path().join("ca.pem");
         let size = usize::try_from(FILE_BYTES_MAX).expect("it is small") + 1;
         std::fs::write(&path, vec![b'x'; size]).expect("it can be written");
         assert!(matches!(read(&path).expect_err("it is too large"), Error::TooLarge { .. }));
+        assert!(matches!(read(Path::new("/dev/zero")), Err(Error::TooLarge { .. })));
+        assert!(matches!(read_bytes(Path::new("/dev/zero")), Err(Error::TooLarge { .. })));
+        std::fs::write(&path, vec![b'x'; size - 1]).expect("it can be written");
+        assert_eq!(read(&path).expect("it is at the limit").len(), size - 1);
+    }
+
+    #[test]
+    fn text_is_decoded_and_bytes_are_not() {
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let path = folder.path().join("file");
+        let saved = "\u{feff}a \r\n\r\nb\t".as_bytes();
+        create(&path, saved, Readers::Owner).expect("it can be written");
+        assert_eq!(read_private(&path).expect("it is text"), "a \n\nb\t");
+        assert_eq!(read_private_pem(&path).expect("it is text"), "a\nb\n");
+        assert_eq!(read_bytes(&path).expect("it can be read"), saved);
+        replace(&path, b"\xff\xfea\0", Readers::Owner).expect("it can be written");
+        assert!(matches!(read(&path), Err(Error::Io { source, .. }) if source.to_string().contains("UTF-16")));
     }
 }

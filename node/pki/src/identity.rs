@@ -284,8 +284,8 @@ impl Identity {
 
     /// Reads an identity; refuses a key file that others can read.
     pub fn load(files: IdentityFiles<'_>) -> Result<Self, Error> {
-        let key = Secret::new(file::read_private(files.key)?);
-        Self::from_pem(&file::read(files.certificate)?, key, &file::read(files.authority)?)
+        let key = Secret::new(file::read_private_pem(files.key)?);
+        Self::from_pem(&file::read_pem(files.certificate)?, key, &file::read_pem(files.authority)?)
     }
 
     /// Writes the identity. Fails if any of its files exists.

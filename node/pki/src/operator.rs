@@ -84,7 +84,8 @@ impl Context {
             source.set_input(None);
             Error::Toml { path: path.into(), source }
         })?;
-        let identity = Identity::from_pem(&stored.certificate, Secret::new(stored.key), &stored.ca);
+        let [certificate, key, ca] = [stored.certificate, stored.key, stored.ca].map(file::normalise_pem);
+        let identity = Identity::from_pem(&certificate, Secret::new(key), &ca);
         let identity = identity.map_err(|source| Error::Identity { path: path.into(), source })?;
         let controllers =
             stored.controllers.into_iter().map(|controller| (controller.id, controller.address)).collect();

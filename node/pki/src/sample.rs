@@ -41,3 +41,8 @@ pub fn member(authority: &Authority, peer: &Peer) -> Identity {
 pub fn expired(authority: &Authority, peer: &Peer) -> Identity {
     authority.issue(peer, SystemTime::now() - NODE_LIFE - DAY, LogIndex(0)).expect("it was valid then")
 }
+
+/// Returns text as an editor might save it: with a byte order mark, CRLF, trailing blanks and a blank last line.
+pub fn untidy(text: &str) -> String {
+    format!("\u{feff}{} \r\n", text.replace('\n', " \t\r\n"))
+}

@@ -6,7 +6,7 @@ mod signing;
 
 use super::authority::Authority;
 use super::identity::SignedCertificate;
-use super::sample::{DAY, authority, cluster, controller, expired, member, peer, successor};
+use super::sample::{DAY, authority, cluster, controller, expired, member, peer, successor, untidy};
 
 fn reply<'a>(authority: &'a Authority, certificate_pem: &'a str) -> SignedCertificate<'a> {
     SignedCertificate { certificate_pem, authority_pem: authority.certificate_pem(), pinned: authority.fingerprint() }

@@ -31,12 +31,12 @@ impl ControllerDirectory {
 
     /// Loads the CA. Completes an interrupted replacement if the staged key matches the certificate.
     pub fn authority(&self) -> Result<Authority, Error> {
-        let certificate = file::read(&self.root.join(AUTHORITY_CERTIFICATE))?;
+        let certificate = file::read_pem(&self.root.join(AUTHORITY_CERTIFICATE))?;
         let (key, next_key) = (self.root.join(AUTHORITY_KEY), self.root.join(NEXT_AUTHORITY_KEY));
         let unusable = |source| Error::Authority { path: self.root.clone(), source };
-        match Authority::from_pem(&certificate, &Secret::new(file::read_private(&key)?)) {
+        match Authority::from_pem(&certificate, &Secret::new(file::read_private_pem(&key)?)) {
             Err(authority::Error::KeyMismatch) if next_key.is_file() => {
-                let next = Secret::new(file::read_private(&next_key)?);
+                let next = Secret::new(file::read_private_pem(&next_key)?);
                 let authority = Authority::from_pem(&certificate, &next).map_err(unusable)?;
                 file::rename(&next_key, &key)?;
                 Ok(authority)
@@ -54,8 +54,8 @@ impl ControllerDirectory {
         file::create_directory(&kept)?;
         for name in [AUTHORITY_CERTIFICATE, AUTHORITY_KEY, NODE_CERTIFICATE, NODE_KEY, IDENTITY] {
             if file::is_absent(&kept.join(name)) {
-                let text = Secret::new(file::read(&self.root.join(name))?);
-                file::create(&kept.join(name), text.expose(), Readers::Owner)?;
+                let bytes = Secret::new(file::read_bytes(&self.root.join(name))?);
+                file::create(&kept.join(name), bytes.expose(), Readers::Owner)?;
             }
         }
         self.renew(authority, now, LogIndex(0))?;

@@ -14,7 +14,7 @@ use super::super::directory::{
 use super::super::file;
 use super::super::identity::Identity;
 use super::super::operator::{self, Context};
-use super::{authority, cluster, controller, member, peer, successor};
+use super::{authority, cluster, controller, member, peer, successor, untidy};
 
 struct Founder {
     authority: Authority,
@@ -294,5 +294,32 @@ fn a_controller_starts_wherever_a_crash_cut_the_change_of_its_authority() {
         directory.identity().expect("it is whole").verify(SystemTime::now()).expect("it is still good");
         directory.renew(&next, SystemTime::now(), LogIndex(7)).expect("it is done again");
         assert_eq!(read_to_string(place.path().join("ca.key")).expect("a key").as_bytes(), key.expose());
+    }
+}
+
+#[test]
+fn files_saved_by_an_editor_load_like_clean_ones() {
+    let folder = tempfile::tempdir().expect("a directory");
+    let founder = founder();
+    let directory = founder.create(folder.path(), Entry::Joins).expect("nothing is there");
+    // During a rotation the files hold several certificates.
+    let (next, _) = successor(&founder.authority);
+    let identity = directory.renew(&next, SystemTime::now(), LogIndex(7)).expect("it can sign");
+    let context = Context { cluster_name: "berlin".into(), cluster: cluster(), identity, controllers: [].into() };
+    let context_path = folder.path().join("operator.toml");
+    context.create(&context_path).expect("nothing is there");
+    for (name, _) in modes(folder.path()) {
+        let path = folder.path().join(name);
+        write(&path, untidy(&read_to_string(&path).expect("it is text"))).expect("it can be written");
+    }
+    assert_eq!(directory.description().expect("a description"), founder.description);
+    assert_eq!(directory.cluster_key().expect("a key").expose(), founder.key.expose());
+    assert_eq!(directory.authority().expect("a CA").certificate_pem(), next.certificate_pem());
+    for loaded in
+        [directory.identity().expect("an identity"), Context::load(&context_path).expect("a context").identity]
+    {
+        assert_eq!(loaded.certificate_pem(), context.identity.certificate_pem());
+        assert_eq!(loaded.key_pem(), context.identity.key_pem());
+        assert_eq!(loaded.authority_pem(), context.identity.authority_pem());
     }
 }

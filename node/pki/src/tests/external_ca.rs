@@ -9,7 +9,7 @@ use rcgen::{
 use tempfile::TempDir;
 
 use super::super::authority::{self, AUTHORITY_LIFE, Authority, Fingerprint, PERSON_LIFE};
-use super::{DAY, cluster, controller, member, peer};
+use super::{DAY, cluster, controller, member, peer, untidy};
 use crate::external_ca;
 use crate::external_ca::Error;
 
@@ -115,4 +115,12 @@ fn an_authority_that_ended_stops_no_member() {
     let long_ago = SystemTime::now() - AUTHORITY_LIFE - DAY;
     let ended = Authority::create(&cluster(), long_ago).expect("an authority");
     member(&ended, &controller(1)).verify(SystemTime::now()).expect("its own days count");
+}
+
+#[test]
+fn files_saved_by_an_editor_give_the_same_authority() {
+    let key = KeyPair::generate().expect("a key");
+    let certificate = usual().self_signed(&key).expect("a certificate").pem();
+    let authority = Files::of(&untidy(&certificate), &untidy(&key.serialize_pem())).read().expect("an authority");
+    assert_eq!(authority.certificate_pem(), certificate);
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use quorumfence_drivers::input;
 use toml::de::DeTable;
 
 use super::{Error, FILE_BYTES_MAX, File, Place};
@@ -27,12 +28,12 @@ pub fn read<T: File>(path: &Path) -> Result<(T, Places), Error> {
 }
 
 fn text(path: &Path) -> Result<String, Error> {
-    let unreadable = |source| Error::Read { path: path.into(), source };
-    let size = std::fs::metadata(path).map_err(unreadable)?.len();
-    if size > FILE_BYTES_MAX {
-        return Err(Error::TooLarge { path: path.into() });
-    }
-    std::fs::read_to_string(path).map_err(unreadable)
+    input::file_text(path, FILE_BYTES_MAX).map_err(|source| {
+        if source.kind() == std::io::ErrorKind::FileTooLarge {
+            return Error::TooLarge { path: path.into() };
+        }
+        Error::Read { path: path.into(), source }
+    })
 }
 
 /// Returns a directory's TOML files sorted by name, or none if it does not exist.
@@ -95,6 +96,8 @@ fn nearest(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
 
 #[cfg(test)]
 mod tests {
+    use quorumfence_node_pki::sample::untidy;
+
     use super::super::{Agent, Controller};
     use super::*;
 
@@ -151,5 +154,25 @@ mod tests {
             ["lisen", "lisn", "lsn"].map(|key| nearest(key, &["listen"])),
             [Some("listen"), Some("listen"), None]
         );
+    }
+
+    #[test]
+    fn a_file_saved_by_an_editor_gives_the_same_values_and_lines() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let path = folder.path().join("controller.toml");
+        let [clean, crlf, cr] = [WHOLE.to_owned(), untidy(WHOLE), WHOLE.replace('\n', "\r")].map(|text| {
+            std::fs::write(&path, text).expect("a file");
+            read::<Controller>(&path).expect("it is valid")
+        });
+        assert_eq!([&crlf, &cr], [&clean; 2]);
+    }
+
+    #[test]
+    fn an_oversized_or_endless_file_is_refused() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        file.as_file().set_len(FILE_BYTES_MAX + 1).expect("it can grow");
+        for path in [file.path(), Path::new("/dev/zero")] {
+            assert!(matches!(read::<Controller>(path), Err(Error::TooLarge { .. })), "{path:?}");
+        }
     }
 }

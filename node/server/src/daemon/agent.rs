@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex};
 use quorumfence_drivers::fencing::identity::known;
 use quorumfence_drivers::hypervisor::guard::GuardFiles;
 use quorumfence_drivers::hypervisor::libvirt::{Libvirt, Starts};
+use quorumfence_drivers::input;
 use quorumfence_drivers::lab::remote::RemoteHypervisor;
 use quorumfence_machine::{BootId, HostId, ParseError, Refused, SystemUuid};
 use quorumfence_node_core::agent::{Agent, LEASE, Setup};
@@ -34,6 +35,9 @@ use crate::production::{HostHypervisor, Production, failpoints};
 /// A host keeps a sixteenth of its memory for its kernel, its services and the overhead of QEMU, which grows with the guests.
 const RESERVE_DIVISOR: u64 = 16;
 const RESERVE_MIB_MIN: u64 = 512;
+
+/// Size limit of the boot id, UUID and memory files. sysfs reports a whole page as their size, which may be 256 KiB.
+const SYSTEM_FILE_BYTES_MAX: u64 = 256 * 1024;
 
 /// Why an agent did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -277,14 +281,18 @@ fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
 /// Reads the boot id.
 pub fn boot(path: &Path) -> Result<BootId, Error> {
     let what = "which boot of this host runs";
-    let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
+    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::Fact {
+        path: path.into(),
+        what,
+        source,
+    })?;
     text.trim().parse().map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })
 }
 
 /// Returns `None` if the firmware has no UUID or no SMBIOS tables.
 fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
     let what = "which machine this is";
-    let text = match std::fs::read_to_string(path) {
+    let text = match input::file_text(path, SYSTEM_FILE_BYTES_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
         Err(source) => return Err(Error::Fact { path: path.into(), what, source }),
@@ -296,7 +304,11 @@ fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
 
 fn memory_mib(path: &Path) -> Result<u64, Error> {
     let what = "how much memory this host has";
-    let text = std::fs::read_to_string(path).map_err(|source| Error::Fact { path: path.into(), what, source })?;
+    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::Fact {
+        path: path.into(),
+        what,
+        source,
+    })?;
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kib = total.and_then(|total| total.trim().strip_suffix("kB")).and_then(|kib| kib.trim().parse::<u64>().ok());
     kib.map(|kib| kib / 1024).ok_or_else(|| Error::Senseless { path: path.into(), what, source: None })
@@ -316,6 +328,10 @@ mod tests {
         };
         let uuid = "33221100-5544-7766-8899-aabbccddeeff";
         assert_eq!(boot(&file("boot", &format!("{uuid}\n"))).expect("a boot").to_string(), uuid);
+        let edited = file("edited", &format!("\u{feff}{uuid} \r\n"));
+        assert_eq!(boot(&edited).expect("a boot").to_string(), uuid);
+        assert!(matches!(boot(Path::new("/dev/zero")), Err(Error::Fact { .. })));
+        assert!(matches!(system_uuid(Path::new("/dev/zero")), Err(Error::Fact { .. })));
         let upper = system_uuid(&file("uuid", &uuid.to_uppercase())).expect("a UUID");
         assert_eq!(upper.map(|uuid| uuid.to_string()).as_deref(), Some(uuid));
         assert_eq!(system_uuid(&file("unset", "00000000-0000-0000-0000-000000000000")).expect("a UUID"), None);

@@ -176,8 +176,8 @@ impl Files {
     }
 
     fn read(&self) -> Result<Held, Error> {
-        let client_ca = self.client_ca.as_deref().map(file::read).transpose().map_err(Error::Authorities)?;
-        Ok(Held { certificate: file::read(&self.certificate)?, key: file::read_private(&self.key)?, client_ca })
+        let client_ca = self.client_ca.as_deref().map(file::read_pem).transpose().map_err(Error::Authorities)?;
+        Ok(Held { certificate: file::read_pem(&self.certificate)?, key: file::read_private_pem(&self.key)?, client_ca })
     }
 
     fn tls(&self, held: &Held) -> Result<Arc<ServerConfig>, Error> {
@@ -220,4 +220,30 @@ fn verifier(provider: Arc<CryptoProvider>, path: &Path, text: &str) -> Result<Ar
 /// Returns whether a certificate is an authority's: a client's own would let its holder sign others.
 fn may_sign(certificate: &CertificateDer<'_>) -> bool {
     X509Certificate::from_der(certificate).is_ok_and(|(_, parsed)| parsed.is_ca())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorumfence_node_pki::sample::{authority, controller, member, untidy};
+
+    use super::*;
+
+    #[test]
+    fn files_saved_by_an_editor_are_accepted_and_an_endless_one_is_not() {
+        let folder = tempfile::tempdir().expect("a directory");
+        let save = |name: &str, text: &str| {
+            let path = folder.path().join(name);
+            file::create(&path, untidy(text).as_bytes(), file::Readers::Owner).expect("it can be written");
+            path
+        };
+        let identity = member(&authority(), &controller(1));
+        let mut files = Files {
+            certificate: save("server.pem", identity.certificate_pem()),
+            key: save("server.key", std::str::from_utf8(identity.key_pem().expose()).expect("PEM is text")),
+            client_ca: Some(save("ca.pem", identity.authority_pem())),
+        };
+        assert_eq!(files.check(), Ok(()));
+        files.certificate = "/dev/zero".into();
+        assert!(files.check().is_err_and(|why| why.contains("is larger than")));
+    }
 }

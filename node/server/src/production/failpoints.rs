@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::time::Duration;
 
+use quorumfence_drivers::input;
 use quorumfence_raft::Point;
 
 /// The folder, below a data directory.
@@ -15,6 +16,9 @@ const FOLDER: &str = "stalls";
 
 /// Cap on a pause: longer than any permit, election or timeout.
 const STALL_MAX: Duration = Duration::from_secs(600);
+
+/// A failpoint's file holds one number or word.
+const FILE_BYTES_MAX: u64 = 1024;
 
 static LABORATORY: OnceLock<PathBuf> = OnceLock::new();
 
@@ -33,7 +37,7 @@ pub(crate) async fn pass(point: Point) {
 
 fn take(folder: &Path, point: Point) -> Option<Duration> {
     let file = folder.join(point.name());
-    let text = std::fs::read_to_string(&file).ok()?;
+    let text = input::file_text(&file, FILE_BYTES_MAX).ok()?;
     // If two tasks read the file, only the one that removes it pauses.
     std::fs::remove_file(&file).ok()?;
     assert!(text.trim() != "panic", "the laboratory wants a panic at {point}");
