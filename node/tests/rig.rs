@@ -15,7 +15,7 @@ use quorumfence_machine::{InstanceId, InstanceState, Outcome, Power};
 use quorumfence_node_demo::hosts::overlap::two_at_once;
 use quorumfence_node_demo::hosts::{GuestSpec, Host, Options, Rig};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn rig(directory: &tempfile::TempDir, hosts: u8) -> Rig {
     let options = Options { hosts, bmc_user: "admin".into(), bmc_password: Secret::new("s3cret") };
@@ -29,7 +29,7 @@ fn guest() -> GuestSpec {
 fn wait(what: &str, mut done: impl FnMut() -> bool) -> Duration {
     let began = Instant::now();
     while !done() {
-        assert!(began.elapsed() < PATIENCE, "{what} did not happen within {PATIENCE:?}");
+        assert!(began.elapsed() < TIMEOUT, "{what} did not happen within {TIMEOUT:?}");
         std::thread::park_timeout(Duration::from_millis(5));
     }
     began.elapsed()
@@ -192,7 +192,7 @@ fn migrate(from: &Host, to: &Host, guest: &GuestSpec) {
 }
 
 async fn listed(hypervisor: &Libvirt) -> Vec<InstanceState> {
-    match hypervisor.inventory(PATIENCE).await {
+    match hypervisor.inventory(TIMEOUT).await {
         Outcome::Observed(domains) => domains.into_iter().map(|domain| domain.state).collect(),
         Outcome::Refused(refusal) => panic!("the inventory was refused: {refusal}"),
         Outcome::Unknown(doubt) => panic!("the inventory is unknown: {doubt}"),
@@ -203,7 +203,7 @@ async fn listed(hypervisor: &Libvirt) -> Vec<InstanceState> {
 async fn lists(hypervisor: &Libvirt, states: &[InstanceState]) {
     let began = Instant::now();
     while listed(hypervisor).await != states {
-        assert!(began.elapsed() < PATIENCE, "{states:?} was not listed, but {:?}", listed(hypervisor).await);
+        assert!(began.elapsed() < TIMEOUT, "{states:?} was not listed, but {:?}", listed(hypervisor).await);
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -297,7 +297,7 @@ fn a_process_with_a_rig_waits_to_be_killed() {
     let rig = Rig::create(directory.as_ref(), &options).unwrap();
     rig.host(1).power_on().unwrap();
     fs::write(rig.directory().join("ready"), "").unwrap();
-    std::thread::park_timeout(PATIENCE);
+    std::thread::park_timeout(TIMEOUT);
 }
 
 /// Names the directory of the rig that a process should make and be killed with.

@@ -12,7 +12,7 @@ use quorumfence_machine::{Doubt, InstanceId, InstanceState, LogIndex, Outcome, R
 use tokio::time::Instant;
 use virt::connect::Connect;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const UUID: &str = "6b8b4567-327b-43c6-8643-3c9869b39f2d";
 
 fn subject() -> Subject {
@@ -29,7 +29,7 @@ fn start_order() -> StartOrder {
         instance: subject().instance,
         definition: subject().definition,
         token: Token(LogIndex(3)),
-        send_within: PATIENCE,
+        send_within: TIMEOUT,
         plan: Default::default(),
     }
 }
@@ -42,10 +42,10 @@ async fn the_test_driver_passes_the_conformance_suite() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_keeps_a_domain_persistent() {
     let hypervisor = Libvirt::new("test:///default");
-    assert!(matches!(hypervisor.inventory(PATIENCE).await, Outcome::Observed(_)));
+    assert!(matches!(hypervisor.inventory(TIMEOUT).await, Outcome::Observed(_)));
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap();
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     let domain = operator.lookup_domain_by_uuid_string(UUID).unwrap();
     assert_eq!((domain.is_active(), domain.is_persistent()), (Ok(true), Ok(true)));
 }
@@ -56,7 +56,7 @@ async fn a_start_leaves_a_running_persistent_instance_as_it_is() {
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let id = operator.lookup_domain_by_uuid_string(UUID).unwrap().id();
     let hypervisor = Libvirt::new("test:///default");
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     let domain = operator.lookup_domain_by_uuid_string(UUID).unwrap();
     assert_eq!((domain.id(), domain.is_persistent()), (id, Ok(true)));
 }
@@ -66,7 +66,7 @@ async fn an_instance_that_an_operator_paused_is_there() {
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.create_domain_xml(&subject().definition, 0).unwrap().suspend().unwrap();
     let hypervisor = Libvirt::new("test:///default");
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,7 +75,7 @@ async fn an_unreadable_definition_is_no_word_on_an_instance_that_runs() {
     operator.create_domain_xml(&subject().definition, 0).unwrap();
     let hypervisor = Libvirt::new("test:///default");
     let order = StartOrder { definition: "<domain".into(), ..start_order() };
-    assert_eq!(hypervisor.start(order, PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(order, TIMEOUT).await, Outcome::Observed(InstanceState::Running));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -84,7 +84,7 @@ async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
     let operator = Connect::open(Some("test:///default")).unwrap();
     let other = subject().definition.replace(UUID, "6b8b4567-327b-43c6-8643-3c9869b39f2e");
     operator.create_domain_xml(&other, 0).unwrap();
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Refused(Refusal::Hypervisor));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Refused(Refusal::Hypervisor));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,7 +92,7 @@ async fn a_stop_keeps_a_persistent_definition() {
     let operator = Connect::open(Some("test:///default")).unwrap();
     operator.define_domain_xml(&subject().definition).unwrap().create().unwrap();
     let hypervisor = Libvirt::new("test:///default");
-    assert_eq!(hypervisor.stop(subject().instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.stop(subject().instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
     assert_eq!(operator.lookup_domain_by_uuid_string(UUID).unwrap().is_active(), Ok(false));
 }
 
@@ -106,12 +106,12 @@ async fn a_changed_tag_wakes_the_agent_and_is_listed() {
     let namespace = "https://quorumfence.dev/xmlns/vm/1";
     let kind = i32::try_from(virt::sys::VIR_DOMAIN_METADATA_ELEMENT).unwrap();
     domain.set_metadata(kind, Some(metadata), Some("qf"), Some(namespace), 0).unwrap();
-    tokio::time::timeout(PATIENCE, hypervisor.changed()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, hypervisor.changed()).await.unwrap();
     assert_eq!(tags(&hypervisor).await, [(subject().instance, true, 12)]);
 }
 
 async fn tags(hypervisor: &Libvirt) -> Vec<(InstanceId, bool, u16)> {
-    let Outcome::Observed(domains) = hypervisor.inventory(PATIENCE).await else { panic!("no inventory") };
+    let Outcome::Observed(domains) = hypervisor.inventory(TIMEOUT).await else { panic!("no inventory") };
     let tagged = domains.into_iter().filter(|domain| domain.ha_enabled);
     tagged.map(|domain| (domain.instance, domain.ha_enabled, domain.priority)).collect()
 }
@@ -119,8 +119,8 @@ async fn tags(hypervisor: &Libvirt) -> Vec<(InstanceId, bool, u16)> {
 #[tokio::test]
 async fn a_libvirt_that_is_not_there_is_unreachable() {
     let hypervisor = Libvirt::new("qemu+unix:///system?socket=/nonexistent/libvirt-sock");
-    assert_eq!(hypervisor.inventory(PATIENCE).await, Outcome::Unknown(Doubt::Unreachable));
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Unknown(Doubt::Unreachable));
+    assert_eq!(hypervisor.inventory(TIMEOUT).await, Outcome::Unknown(Doubt::Unreachable));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Unknown(Doubt::Unreachable));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -135,9 +135,9 @@ async fn an_order_that_may_not_log_in_is_unknown_and_a_look_is_refused() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::with_auth(directory.path(), "sasl");
     let hypervisor = Libvirt::new(&daemon.uri);
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Unknown(Doubt::Unreachable));
-    assert_eq!(hypervisor.stop(subject().instance, PATIENCE).await, Outcome::Unknown(Doubt::Unreachable));
-    assert_eq!(hypervisor.inventory(PATIENCE).await, Outcome::Refused(Refusal::Credentials));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Unknown(Doubt::Unreachable));
+    assert_eq!(hypervisor.stop(subject().instance, TIMEOUT).await, Outcome::Unknown(Doubt::Unreachable));
+    assert_eq!(hypervisor.inventory(TIMEOUT).await, Outcome::Refused(Refusal::Credentials));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,11 +145,11 @@ async fn an_order_that_the_account_may_not_give_is_unknown() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
     let reader = Libvirt::new(&daemon.uri.replace("libvirt-sock", "libvirt-sock-ro"));
-    assert_eq!(reader.start(start_order(), PATIENCE).await, Outcome::Unknown(Doubt::Internal));
+    assert_eq!(reader.start(start_order(), TIMEOUT).await, Outcome::Unknown(Doubt::Internal));
 
     let writer = Libvirt::new(&daemon.uri);
-    assert_eq!(writer.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
-    assert_eq!(reader.stop(subject().instance, PATIENCE).await, Outcome::Unknown(Doubt::Internal));
+    assert_eq!(writer.start(start_order(), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(reader.stop(subject().instance, TIMEOUT).await, Outcome::Unknown(Doubt::Internal));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -157,7 +157,7 @@ async fn a_hung_libvirtd_is_given_up_at_the_deadline_and_used_again_when_it_goes
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
     let hypervisor = Libvirt::new(&daemon.uri);
-    assert_eq!(hypervisor.start(start_order(), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
 
     daemon.signal("STOP");
     let deadline = Duration::from_millis(300);
@@ -171,8 +171,8 @@ async fn a_hung_libvirtd_is_given_up_at_the_deadline_and_used_again_when_it_goes
     daemon.signal("CONT");
     let began = Instant::now();
     let seen = loop {
-        let seen = hypervisor.stop(subject().instance, PATIENCE).await;
-        if matches!(seen, Outcome::Observed(_)) || began.elapsed() > PATIENCE {
+        let seen = hypervisor.stop(subject().instance, TIMEOUT).await;
+        if matches!(seen, Outcome::Observed(_)) || began.elapsed() > TIMEOUT {
             break seen;
         }
     };
@@ -188,7 +188,7 @@ async fn an_order_given_up_while_connecting_is_never_sent() {
     assert_eq!(hypervisor.start(start_order(), Duration::from_millis(300)).await, Outcome::Unknown(Doubt::Timeout));
     daemon.signal("CONT");
     for _ in 0..20 {
-        let Outcome::Observed(domains) = hypervisor.inventory(PATIENCE).await else { panic!("no inventory") };
+        let Outcome::Observed(domains) = hypervisor.inventory(TIMEOUT).await else { panic!("no inventory") };
         assert_eq!(domains.into_iter().find(|domain| domain.instance == subject().instance), None);
     }
 }
@@ -198,12 +198,12 @@ async fn a_killed_libvirtd_wakes_the_agent_and_its_successor_is_used() {
     let directory = tempfile::tempdir().unwrap();
     let daemon = Daemon::start(directory.path());
     let hypervisor = Libvirt::new(&daemon.uri);
-    assert!(matches!(hypervisor.inventory(PATIENCE).await, Outcome::Observed(_)));
+    assert!(matches!(hypervisor.inventory(TIMEOUT).await, Outcome::Observed(_)));
     drop(daemon);
-    tokio::time::timeout(PATIENCE, hypervisor.changed()).await.unwrap();
-    assert_eq!(hypervisor.inventory(PATIENCE).await, Outcome::Unknown(Doubt::Unreachable));
+    tokio::time::timeout(TIMEOUT, hypervisor.changed()).await.unwrap();
+    assert_eq!(hypervisor.inventory(TIMEOUT).await, Outcome::Unknown(Doubt::Unreachable));
     let successor = Daemon::start(directory.path());
-    assert!(matches!(hypervisor.inventory(PATIENCE).await, Outcome::Observed(_)));
+    assert!(matches!(hypervisor.inventory(TIMEOUT).await, Outcome::Observed(_)));
     drop(successor);
 }
 
@@ -234,7 +234,7 @@ impl Daemon {
         let daemon = Self { process, uri: format!("test+unix:///default?socket={}", socket.display()) };
         let began = Instant::now();
         while std::os::unix::net::UnixStream::connect(&socket).is_err() {
-            assert!(began.elapsed() < PATIENCE, "libvirtd did not open {}", socket.display());
+            assert!(began.elapsed() < TIMEOUT, "libvirtd did not open {}", socket.display());
             std::thread::yield_now();
         }
         daemon

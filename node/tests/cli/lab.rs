@@ -14,7 +14,7 @@ use tempfile::TempDir;
 pub(crate) use self::port::free_address;
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// What is printed of each log when a test fails.
 const LOG_LINES: usize = 40;
@@ -147,13 +147,13 @@ impl Lab {
     /// Waits until a process ends by itself, and returns its exit code.
     pub(crate) fn ended(&mut self, id: u32) -> Option<i32> {
         let process = self.processes.iter_mut().find(|process| process.id() == id).expect("it was started here");
-        for _ in 0..PATIENCE.as_millis() / 100 {
+        for _ in 0..TIMEOUT.as_millis() / 100 {
             if let Some(status) = process.try_wait().expect("it can be asked") {
                 return status.code();
             }
             std::thread::park_timeout(Duration::from_millis(100));
         }
-        panic!("it did not end within {PATIENCE:?}");
+        panic!("it did not end within {TIMEOUT:?}");
     }
 
     /// Asks a process to stop and returns its exit code.
@@ -215,7 +215,7 @@ impl Lab {
 
     /// Runs the binary again and again until the answer is the wanted one.
     pub(crate) fn eventually(&self, arguments: &[&str], wanted: impl Fn(&Ran) -> bool) -> Ran {
-        let tries = PATIENCE.as_millis() / 100;
+        let tries = TIMEOUT.as_millis() / 100;
         let mut last = None;
         for _ in 0..tries {
             let ran = self.run(arguments);
@@ -225,7 +225,7 @@ impl Lab {
             last = Some(ran);
             std::thread::park_timeout(Duration::from_millis(100));
         }
-        panic!("{arguments:?} did not give the wanted answer within {PATIENCE:?}: {last:?}");
+        panic!("{arguments:?} did not give the wanted answer within {TIMEOUT:?}: {last:?}");
     }
 
     /// Returns a path in the laboratory.
@@ -234,7 +234,7 @@ impl Lab {
     }
 
     /// Prints how each log ends: a test that fails on another machine, once in a hundred runs, leaves nothing else behind.
-    fn tell_logs(&self) {
+    fn print_logs(&self) {
         let files = std::fs::read_dir(&self.place).into_iter().flatten().flatten().map(|entry| entry.path());
         for log in files.filter(|path| path.extension().is_some_and(|extension| extension == "log")) {
             let text = std::fs::read_to_string(&log).unwrap_or_else(|error| error.to_string());
@@ -279,7 +279,7 @@ impl Drop for Lab {
             process.wait().expect("a killed process ends");
         }
         if std::thread::panicking() {
-            self.tell_logs();
+            self.print_logs();
         }
     }
 }

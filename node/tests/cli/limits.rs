@@ -72,34 +72,34 @@ async fn a_connection_beyond_a_members_limit_ends_its_oldest_and_nobody_elses() 
     let callers = Callers::gather();
     let mut talks = Vec::new();
     for (caller, limit) in [(&callers.agent, 24), (&callers.controller, 64), (&callers.operator, 512)] {
-        let mut oldest = Talk::over(callers.connect(caller).await).await;
+        let mut oldest = OpenStream::over(callers.connect(caller).await).await;
         for _ in 1..limit {
-            talks.push(Talk::over(callers.connect(caller).await).await);
+            talks.push(OpenStream::over(callers.connect(caller).await).await);
         }
-        assert!(oldest.goes_on().await, "{} may have {limit}", caller.peer());
-        talks.push(Talk::over(callers.connect(caller).await).await);
-        assert!(!oldest.goes_on().await, "{} may have no more than {limit}", caller.peer());
+        assert!(oldest.is_open().await, "{} may have {limit}", caller.peer());
+        talks.push(OpenStream::over(callers.connect(caller).await).await);
+        assert!(!oldest.is_open().await, "{} may have no more than {limit}", caller.peer());
     }
     for (number, talk) in talks.iter_mut().enumerate() {
-        assert!(talk.goes_on().await, "connection {number} was not the oldest of its member");
+        assert!(talk.is_open().await, "connection {number} was not the oldest of its member");
     }
 }
 
 /// A stream that ends with its connection. The channel itself would reconnect silently.
-struct Talk {
+struct OpenStream {
     questions: mpsc::Sender<ServerReflectionRequest>,
     answers: Streaming<ServerReflectionResponse>,
     _client: ServerReflectionClient<Channel>,
 }
 
-impl Talk {
+impl OpenStream {
     async fn over(channel: Channel) -> Self {
         let ((questions, asked), mut client) = (mpsc::channel(1), ServerReflectionClient::new(channel));
         let answers = client.server_reflection_info(ReceiverStream::new(asked)).await.expect("a member may ask");
         Self { questions, answers: answers.into_inner(), _client: client }
     }
 
-    async fn goes_on(&mut self) -> bool {
+    async fn is_open(&mut self) -> bool {
         let message_request = Some(MessageRequest::ListServices(String::new()));
         if self.questions.send(ServerReflectionRequest { host: String::new(), message_request }).await.is_err() {
             return false;
@@ -211,7 +211,7 @@ async fn a_stream_beyond_a_connections_limit_is_refused_to_whoever_does_not_wait
     // A caller's streams have the odd numbers. None gets its message, so none is answered.
     let one_too_many = 2 * STREAMS_MAX + 1;
     said.extend((1..=one_too_many).step_by(2).flat_map(|stream| frame(HEADERS, END_HEADERS, stream, &headers)));
-    let mut connection = shake_hands(&callers.operator, &callers.address).await;
+    let mut connection = http2_handshake(&callers.operator, &callers.address).await;
     connection.write_all(&said).await.and(connection.flush().await).expect("it reads");
 
     let first_end = async {
@@ -230,7 +230,7 @@ async fn a_stream_beyond_a_connections_limit_is_refused_to_whoever_does_not_wait
     assert_eq!(first_end, (one_too_many, RST_STREAM, REFUSED_STREAM.to_be_bytes().to_vec()));
 }
 
-async fn shake_hands(caller: &Identity, address: &str) -> TlsStream<TcpStream> {
+async fn http2_handshake(caller: &Identity, address: &str) -> TlsStream<TcpStream> {
     let certificates = |pem: &str| CertificateDer::pem_slice_iter(pem.as_bytes()).collect::<Result<Vec<_>, _>>();
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certificates(caller.authority_pem()).expect("PEM"));

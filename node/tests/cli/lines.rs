@@ -26,16 +26,16 @@ const LIMIT: Duration = Duration::from_secs(60);
 
 const ENDED: &str = "the line has ended";
 
-struct Line(Frames<TlsStream<TcpStream>>);
+struct AgentConnection(Frames<TlsStream<TcpStream>>);
 
-impl Line {
+impl AgentConnection {
     async fn open(identity: &Identity, address: &str) -> Self {
         let controller = Peer { id: ControllerId(1), address: address.into() };
         Self(Frames::new(open_line(identity, &controller, LIMIT).await.expect("it runs")))
     }
 
     /// Trusts the cluster's CA, and presents no certificate.
-    async fn of_a_stranger(member: &Identity, address: &str) -> Self {
+    async fn unauthenticated(member: &Identity, address: &str) -> Self {
         let mut roots = rustls::RootCertStore::empty();
         roots
             .add(CertificateDer::from_pem_slice(member.authority_pem().as_bytes()).expect("PEM"))
@@ -49,7 +49,7 @@ impl Line {
     }
 
     /// Sends a message and returns the reply.
-    async fn say(&mut self, kind: agent_frame::Kind) -> String {
+    async fn exchange(&mut self, kind: agent_frame::Kind) -> String {
         if self.0.send(pb::AgentFrame { kind: Some(kind) }).await.is_err() {
             return ENDED.into();
         }
@@ -111,12 +111,15 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
     let reader = Context::load(&lab.path("reader.toml")).expect("it was written").identity;
     let not_an_agent = |who: &dyn std::fmt::Display| format!("a line is for agents, and the certificate is {who}'s");
     for (word, answer) in [(beat(1), "heard 1"), (question(1), "1: held by None")] {
-        assert_eq!(Line::open(&agent, &known).await.say(word.clone()).await, answer);
+        assert_eq!(AgentConnection::open(&agent, &known).await.exchange(word.clone()).await, answer);
         for other in [controller.as_ref().expect("its identity"), &operator, &reader] {
-            let mut line = Line::open(other, &known).await;
-            assert_eq!([line.say(word.clone()).await, line.hear().await], [not_an_agent(other.peer()), ENDED.into()]);
+            let mut line = AgentConnection::open(other, &known).await;
+            assert_eq!(
+                [line.exchange(word.clone()).await, line.hear().await],
+                [not_an_agent(other.peer()), ENDED.into()]
+            );
         }
-        let told = Line::of_a_stranger(&agent, &known).await.say(word).await;
+        let told = AgentConnection::unauthenticated(&agent, &known).await.exchange(word).await;
         assert_eq!(told, "a line needs an agent's certificate, and none was shown");
     }
 }
@@ -124,31 +127,32 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
 #[tokio::test]
 async fn an_agent_of_a_laboratory_and_one_that_is_not_understood_are_not_heard() {
     let (_lab, known, agent) = lab_with_an_agent();
-    let mut line = Line::open(&agent, &known).await;
+    let mut line = AgentConnection::open(&agent, &known).await;
     let simulated = pb::Heartbeat { boot: vec![7; 16], laboratory: Some(true), ..Default::default() };
     let why = "the agent of host1 says 'laboratory = true', and this controller is no laboratory's, so the host is not heard; \
                take the line out of its configuration";
-    assert_eq!([line.say(said(simulated)).await, line.hear().await], [why, ENDED]);
+    assert_eq!([line.exchange(said(simulated)).await, line.hear().await], [why, ENDED]);
     let without_a_boot = said(pb::Heartbeat::default());
-    assert_eq!(Line::open(&agent, &known).await.say(without_a_boot).await, ENDED);
+    assert_eq!(AgentConnection::open(&agent, &known).await.exchange(without_a_boot).await, ENDED);
 }
 
 #[tokio::test]
 async fn a_later_line_takes_the_place_of_the_earlier_one_unless_it_only_asks() {
     let (_lab, known, agent) = lab_with_an_agent();
-    let (mut earlier, mut later) = (Line::open(&agent, &known).await, Line::open(&agent, &known).await);
-    assert_eq!(earlier.say(beat(1)).await, "heard 1");
-    assert_eq!(later.say(question(7)).await, "7: held by None");
-    assert_eq!([earlier.say(beat(2)).await, earlier.say(question(8)).await], ["heard 2", "8: held by None"]);
-    assert_eq!(later.say(beat(1)).await, "heard 1");
-    assert_eq!(earlier.say(beat(3)).await, ENDED);
+    let (mut earlier, mut later) =
+        (AgentConnection::open(&agent, &known).await, AgentConnection::open(&agent, &known).await);
+    assert_eq!(earlier.exchange(beat(1)).await, "heard 1");
+    assert_eq!(later.exchange(question(7)).await, "7: held by None");
+    assert_eq!([earlier.exchange(beat(2)).await, earlier.exchange(question(8)).await], ["heard 2", "8: held by None"]);
+    assert_eq!(later.exchange(beat(1)).await, "heard 1");
+    assert_eq!(earlier.exchange(beat(3)).await, ENDED);
 }
 
 #[tokio::test]
 async fn a_line_is_cut_ten_seconds_after_its_next_heartbeat_was_due() {
     let (_lab, known, agent) = lab_with_an_agent();
-    let (mut line, began) = (Line::open(&agent, &known).await, Instant::now());
-    assert_eq!([line.say(beat(1)).await, line.hear().await], ["heard 1", ENDED]);
+    let (mut line, began) = (AgentConnection::open(&agent, &known).await, Instant::now());
+    assert_eq!([line.exchange(beat(1)).await, line.hear().await], ["heard 1", ENDED]);
     assert!(began.elapsed() >= Duration::from_secs(11), "{:?}", began.elapsed());
 }
 
@@ -167,7 +171,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
     let mut stream =
         open_line(&agent, &Peer { id: ControllerId(1), address: address.clone() }, LIMIT).await.expect("it runs");
     stream.write_all(&bytes).await.and(stream.flush().await).expect("it reads");
-    let mut line = Line(Frames::new(stream));
+    let mut line = AgentConnection(Frames::new(stream));
     assert_eq!([line.hear().await, line.hear().await], ["heard 1", "heard 2"]);
     let (log, vote) = (std::fs::read_to_string(lab.path("c1.log")).expect("it logs"), "votes: host1 unreachable");
     assert!(!log.contains(vote) && log.contains("may only be waiting for this controller"), "{log}");
@@ -175,8 +179,8 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
     // As an agent does that got no answer, twice. Its next call would wait too.
     // The controller has seen the close by then, whether or not it closes cleanly.
     drop(line.0.close().await);
-    let mut line = Line::open(&agent, &address).await;
-    assert_eq!(line.say(beat(1)).await, "heard 1");
+    let mut line = AgentConnection::open(&agent, &address).await;
+    assert_eq!(line.exchange(beat(1)).await, "heard 1");
     let hung_up = Instant::now();
     drop(line);
     lab.eventually(&["event", "list"], |ran| ran.out.contains(vote));
@@ -211,7 +215,7 @@ async fn a_line_that_does_not_attend_has_one_question_at_a_time() {
     }
     let mut stream = open_line(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
     stream.write_all(&frames).await.and(stream.flush().await).expect("it reads");
-    let mut line = Line(Frames::new(stream));
+    let mut line = AgentConnection(Frames::new(stream));
     let answers = [line.hear().await, line.hear().await];
     assert_eq!(answers, ["2: as many questions are under way as may be", "1: held by None"]);
 }
@@ -223,14 +227,14 @@ async fn a_revoked_certificate_does_not_push_the_line_of_the_hosts_next_one_out(
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--token", token.trim(), "--controller", &known, "--host", "host1", "--data-dir", "a1", "--again"];
     lab.must(&[&["agent", "join"][..], &join].concat());
-    let mut line = Line::open(&agent(&lab), &known).await;
-    assert_eq!(line.say(beat(1)).await, "heard 1");
+    let mut line = AgentConnection::open(&agent(&lab), &known).await;
+    assert_eq!(line.exchange(beat(1)).await, "heard 1");
     let refused = async |_| {
-        let mut line = Line::open(&stolen, &known).await;
-        let told = line.say(beat(1)).await;
+        let mut line = AgentConnection::open(&stolen, &known).await;
+        let told = line.exchange(beat(1)).await;
         assert!(told.starts_with("the certificate of host1.agent was revoked (log #"), "{told}");
         line
     };
     let _held = futures_util::future::join_all((0..64).map(refused)).await;
-    assert_eq!(line.say(beat(2)).await, "heard 2");
+    assert_eq!(line.exchange(beat(2)).await, "heard 2");
 }

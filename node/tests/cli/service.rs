@@ -13,7 +13,7 @@ use super::lab::{Lab, write};
 use super::watching::{eventually, join};
 
 /// Everything here takes far less, also on a busy machine.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the notifications up to `wanted`, without their timestamps.
 pub(crate) fn until(manager: &UnixDatagram, wanted: &str) -> Vec<String> {
@@ -33,7 +33,7 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
     lab.found();
     let place = lab.path("manager");
     let manager = UnixDatagram::bind(&place).expect("a socket");
-    manager.set_read_timeout(Some(PATIENCE)).expect("a time");
+    manager.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let place = place.to_str().expect("text").to_string();
     let variables = [("NOTIFY_SOCKET", place.as_str()), ("WATCHDOG_USEC", "900000")];
     let run = ["controller", "run", "--config", "c1/controller.toml"];
@@ -71,7 +71,7 @@ fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothin
     lab.allow_stalls("c1");
     let place = lab.path("manager");
     let manager = UnixDatagram::bind(&place).expect("a socket");
-    manager.set_read_timeout(Some(PATIENCE)).expect("a time");
+    manager.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let variables = [("NOTIFY_SOCKET", place.to_str().expect("text")), ("WATCHDOG_USEC", "900000")];
     lab.start_with(&["controller", "run", "--config", "c1/controller.toml"], "c1", &variables);
     until(&manager, "WATCHDOG=1");

@@ -94,7 +94,7 @@ fn entries_are_shown_in_operators_words() {
 }
 
 /// Copies the controller's directory and corrupts one file of the copy.
-fn spoilt(lab: &Lab, folder: &str, suffix: &str, spoil: impl Fn(&mut Vec<u8>)) -> (String, PathBuf) {
+fn corrupted(lab: &Lab, folder: &str, suffix: &str, spoil: impl Fn(&mut Vec<u8>)) -> (String, PathBuf) {
     let copy = format!("{}-copy", suffix.trim_start_matches('.'));
     let copied = Command::new("cp").arg("-a").arg(lab.path("c1")).arg(lab.path(&copy)).status().expect("cp runs");
     assert!(copied.success());
@@ -105,7 +105,7 @@ fn spoilt(lab: &Lab, folder: &str, suffix: &str, spoil: impl Fn(&mut Vec<u8>)) -
     (copy, file)
 }
 
-fn is_told_as_lost(lab: &Lab, data_dir: &str, place: &str) {
+fn is_reported_as_lost(lab: &Lab, data_dir: &str, place: &str) {
     let ran = lab.run(&["store", "verify", "--data-dir", data_dir]);
     assert_eq!(ran.code, 1, "{ran:?}");
     assert!(ran.err.starts_with("error: the store of controller-1 is damaged in "), "{ran:?}");
@@ -120,27 +120,27 @@ fn damage_of_each_kind_of_file_is_told() {
         let at = bytes.len() / 2;
         bytes[at] ^= 0x40;
     };
-    let (copy, _) = spoilt(&lab, "store/rocksdb", ".log", in_the_middle);
-    is_told_as_lost(&lab, &copy, "the database  ");
+    let (copy, _) = corrupted(&lab, "store/rocksdb", ".log", in_the_middle);
+    is_reported_as_lost(&lab, &copy, "the database  ");
     assert_eq!(verified(&lab, &copy)["snapshots"].as_array().expect("a list").len(), 2, "the reading went on");
 
     // Tables begin with what they hold.
-    let (copy, _) = spoilt(&lab, "store/rocksdb", ".sst", |bytes| bytes[10] ^= 0x40);
-    is_told_as_lost(&lab, &copy, "");
+    let (copy, _) = corrupted(&lab, "store/rocksdb", ".sst", |bytes| bytes[10] ^= 0x40);
+    is_reported_as_lost(&lab, &copy, "");
     assert_eq!(verified(&lab, &copy)["format"], json!(1), "the reading went on");
 }
 
 #[test]
 fn a_cut_file_is_told() {
     let lab = stopped();
-    let (copy, _) = spoilt(&lab, "store/rocksdb", ".sst", |bytes| bytes.truncate(bytes.len() / 2));
-    is_told_as_lost(&lab, &copy, "the database  ");
+    let (copy, _) = corrupted(&lab, "store/rocksdb", ".sst", |bytes| bytes.truncate(bytes.len() / 2));
+    is_reported_as_lost(&lab, &copy, "the database  ");
 }
 
 #[test]
 fn a_controller_does_without_a_damaged_snapshot() {
     let mut lab = stopped();
-    let (copy, file) = spoilt(&lab, "store/snapshots", ".snapshot", |bytes| bytes.truncate(bytes.len() / 2));
+    let (copy, file) = corrupted(&lab, "store/snapshots", ".snapshot", |bytes| bytes.truncate(bytes.len() / 2));
     let ran = lab.run(&["store", "verify", "--data-dir", &copy]);
     assert_eq!((ran.code, ran.err.as_str()), (1, "error: the store of controller-1 is damaged in 1 place(s)\n"));
     let name = file.file_name().expect("a name").to_string_lossy().into_owned();

@@ -8,7 +8,7 @@ use super::lab::{Lab, free_address, write};
 use super::open_metrics;
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A controller's metrics. Users' alerts and dashboards depend on these names.
 pub(crate) const CONTROLLER: [&str; 50] = [
@@ -94,7 +94,7 @@ impl Port {
     /// Sends one request; `None` if the port does not answer.
     pub(crate) fn ask(&self, path: &str) -> Option<(u16, String)> {
         let mut stream = TcpStream::connect(&self.0).ok()?;
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
         write!(stream, "GET {path} HTTP/1.1\r\nHost: {}\r\n\r\n", self.0).ok()?;
         let mut answer = String::new();
         stream.read_to_string(&mut answer).ok()?;
@@ -106,14 +106,14 @@ impl Port {
     /// Asks until the answer is the wanted one.
     pub(crate) fn eventually(&self, path: &str, wanted: impl Fn(u16, &str) -> bool) -> String {
         let mut last = None;
-        for _ in 0..PATIENCE.as_millis() / 100 {
+        for _ in 0..TIMEOUT.as_millis() / 100 {
             match self.ask(path) {
                 Some((status, body)) if wanted(status, &body) => return body,
                 answer => last = answer,
             }
             std::thread::park_timeout(Duration::from_millis(100));
         }
-        panic!("{path} did not give the wanted answer within {PATIENCE:?}: {last:?}");
+        panic!("{path} did not give the wanted answer within {TIMEOUT:?}: {last:?}");
     }
 
     pub(crate) fn scrape(&self) -> open_metrics::Scrape {
@@ -124,13 +124,13 @@ impl Port {
 }
 
 pub(crate) fn eventually<T>(what: &str, look: impl Fn() -> Option<T>) -> T {
-    for _ in 0..PATIENCE.as_millis() / 100 {
+    for _ in 0..TIMEOUT.as_millis() / 100 {
         if let Some(found) = look() {
             return found;
         }
         std::thread::park_timeout(Duration::from_millis(100));
     }
-    panic!("within {PATIENCE:?} there was no wanted answer: {what}");
+    panic!("within {TIMEOUT:?} there was no wanted answer: {what}");
 }
 
 /// Lets a controller in and starts it, without a vote.

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::lab::{Lab, free_address, write};
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A response.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ impl Api {
     /// Sends one request.
     pub(crate) fn ask(&self, method: &str, path: &str, body: &str) -> Answer {
         let mut stream = TcpStream::connect(&self.address).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
         let host = self.headers.iter().find(|(name, _)| name == "Host").map_or(&self.address, |(_, host)| host);
         let others = self.headers.iter().filter(|(name, _)| name != "Host");
         let headers: String = others.map(|(name, value)| format!("{name}: {value}\r\n")).collect();
@@ -99,7 +99,7 @@ impl Api {
 
     /// Waits until a notification has a final status, and returns it.
     pub(crate) fn settled(&self, notification: &str) -> Value {
-        for _ in 0..PATIENCE.as_millis() / 100 {
+        for _ in 0..TIMEOUT.as_millis() / 100 {
             let shown =
                 self.with("OpenStack-API-Version", "instance-ha 1.3").get(&format!("/v1/notifications/{notification}"));
             assert_eq!(shown.status, 200, "{shown:?}");
@@ -109,7 +109,7 @@ impl Api {
             }
             std::thread::park_timeout(Duration::from_millis(100));
         }
-        panic!("the notification was not settled within {PATIENCE:?}");
+        panic!("the notification was not settled within {TIMEOUT:?}");
     }
 }
 

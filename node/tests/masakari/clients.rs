@@ -14,7 +14,7 @@ use super::lab::{Lab, write};
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
 /// Three controllers whose API wants a token, and a host that joined. Clients ask the third.
-struct Office {
+struct ClientFixture {
     lab: Lab,
     api: Api,
     endpoint: String,
@@ -22,7 +22,7 @@ struct Office {
     first: u32,
 }
 
-impl Office {
+impl ClientFixture {
     fn open() -> Self {
         const TOKENS: &str = "masakari_tokens = \"tokens\"\n";
         let mut lab = Lab::empty();
@@ -75,53 +75,54 @@ impl Office {
 
 #[test]
 fn every_command_of_the_openstack_command_line_is_answered() {
-    let mut office = Office::open();
-    office.lose_first();
-    let made = office.openstack("segment create", &["rack-7", "auto", "COMPUTE", "--description", "new"]);
+    let mut fixture = ClientFixture::open();
+    fixture.lose_first();
+    let made = fixture.openstack("segment create", &["rack-7", "auto", "COMPUTE", "--description", "new"]);
     assert_eq!(
         (&made["name"], &made["is_enabled"], &made["description"]),
         (&json!("rack-7"), &json!(true), &json!("new"))
     );
     let segment = text(&made["uuid"]);
-    let changed = office.openstack("segment update", &["rack-7", "--is_enabled", "False"]);
+    let changed = fixture.openstack("segment update", &["rack-7", "--is_enabled", "False"]);
     assert_eq!(changed["is_enabled"], json!(false));
-    assert_eq!(office.openstack("segment update", &["rack-7", "--is_enabled", "True"])["is_enabled"], json!(true));
-    assert_eq!(office.openstack("segment show", &["rack-7"])["uuid"], json!(segment));
-    assert_eq!(office.openstack("segment list", &["--limit", "1"]).as_array().map(Vec::len), Some(1));
+    assert_eq!(fixture.openstack("segment update", &["rack-7", "--is_enabled", "True"])["is_enabled"], json!(true));
+    assert_eq!(fixture.openstack("segment show", &["rack-7"])["uuid"], json!(segment));
+    assert_eq!(fixture.openstack("segment list", &["--limit", "1"]).as_array().map(Vec::len), Some(1));
     let basic = format!("--os-auth-type http_basic --os-username monitors --os-password {TOKEN} segment list");
-    assert_eq!(office.openstack(&basic, &[]).as_array().map(Vec::len), Some(1));
+    assert_eq!(fixture.openstack(&basic, &[]).as_array().map(Vec::len), Some(1));
 
     let host = ["compute01", "COMPUTE", "SSH", "rack-7", "--reserved", "False", "--on_maintenance", "False"];
-    let host = office.openstack("segment host create", &host);
+    let host = fixture.openstack("segment host create", &host);
     assert_eq!((&host["name"], &host["on_maintenance"]), (&json!("compute01"), &json!(false)));
-    let rested = office.openstack("segment host update", &["rack-7", "compute01", "--on_maintenance", "True"]);
+    let rested = fixture.openstack("segment host update", &["rack-7", "compute01", "--on_maintenance", "True"]);
     assert_eq!(rested["on_maintenance"], json!(true));
-    office.openstack("segment host update", &["rack-7", "compute01", "--on_maintenance", "False"]);
-    assert_eq!(office.openstack("segment host show", &["rack-7", "compute01"])["uuid"], host["uuid"]);
-    assert_eq!(office.openstack("segment host list", &["rack-7"])[0]["name"], json!("compute01"));
+    fixture.openstack("segment host update", &["rack-7", "compute01", "--on_maintenance", "False"]);
+    assert_eq!(fixture.openstack("segment host show", &["rack-7", "compute01"])["uuid"], host["uuid"]);
+    assert_eq!(fixture.openstack("segment host list", &["rack-7"])[0]["name"], json!("compute01"));
 
     let payload = "{\"event\": \"STOPPED\", \"cluster_status\": \"OFFLINE\", \"host_status\": \"NORMAL\"}";
-    let taken = office.openstack("notification create", &["COMPUTE_HOST", "compute01", "2026-11-21T01:38:50", payload]);
+    let taken =
+        fixture.openstack("notification create", &["COMPUTE_HOST", "compute01", "2026-11-21T01:38:50", payload]);
     let notification = text(&taken["notification_uuid"]);
-    assert_eq!(office.openstack("notification list", &[])[0]["notification_uuid"], json!(notification));
-    let shown = office.openstack("notification show", &[&notification]);
+    assert_eq!(fixture.openstack("notification list", &[])[0]["notification_uuid"], json!(notification));
+    let shown = fixture.openstack("notification show", &[&notification]);
     assert_eq!(
         (&shown["status"], &shown["source_host_uuid"]),
         (&json!("ignored"), &host["uuid"]),
         "it was never admitted"
     );
-    assert_eq!(office.openstack("notification vmove list", &[&notification]), json!([]));
+    assert_eq!(fixture.openstack("notification vmove list", &[&notification]), json!([]));
 
-    office.run("openstack", &["segment", "host", "delete", "rack-7", "compute01"]);
-    office.run("openstack", &["segment", "delete", "rack-7"]);
-    assert_eq!(office.openstack("segment list", &[]), json!([]));
+    fixture.run("openstack", &["segment", "host", "delete", "rack-7", "compute01"]);
+    fixture.run("openstack", &["segment", "delete", "rack-7"]);
+    assert_eq!(fixture.openstack("segment list", &[]), json!([]));
 }
 
 #[test]
 fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
-    let mut office = Office::open();
-    office.lose_first();
-    office.script("sdk.py");
+    let mut fixture = ClientFixture::open();
+    fixture.lose_first();
+    fixture.script("sdk.py");
 }
 
 /// Every response to a generated request matches the OpenAPI document, and none is a server error.
@@ -129,29 +130,29 @@ fn openstacksdk_finds_everything_that_its_proxy_asks_for() {
 fn nothing_that_is_asked_breaks_the_api_or_its_document() {
     const CHECKS: &str =
         "not_a_server_error,status_code_conformance,content_type_conformance,response_schema_conformance";
-    let office = Office::open();
-    join_host(&office.lab, &office.known, "compute02");
-    let segment = office.api.segment("rack-7");
-    let [host, spare] = ["compute01", "compute02"].map(|name| office.api.host(&segment, name));
-    let taken = office.api.post("/v1/notifications", &stopped("compute01", 1));
+    let fixture = ClientFixture::open();
+    join_host(&fixture.lab, &fixture.known, "compute02");
+    let segment = fixture.api.segment("rack-7");
+    let [host, spare] = ["compute01", "compute02"].map(|name| fixture.api.host(&segment, name));
+    let taken = fixture.api.post("/v1/notifications", &stopped("compute01", 1));
     let notification = text(&taken.body["notification"]["notification_uuid"]);
     let made = [("SEGMENT", &segment), ("HOST", &host), ("SPARE", &spare), ("NOTIFICATION", &notification)];
     let config = include_str!("schemathesis.toml").to_string();
     let config = made.iter().fold(config, |config, (word, uuid)| config.replace(word, uuid));
-    write(&office.lab.path("schemathesis.toml"), &config);
-    let document = office.api.get("/openapi.json").body;
+    write(&fixture.lab.path("schemathesis.toml"), &config);
+    let document = fixture.api.get("/openapi.json").body;
     assert_eq!(document["openapi"], json!("3.1.0"));
-    let file = office.lab.path("openapi.json");
+    let file = fixture.lab.path("openapi.json");
     write(&file, &document.to_string());
     let (file, token) = (file.display().to_string(), format!("X-Auth-Token: {TOKEN}"));
-    let url = office.endpoint.trim_end_matches("/v1");
+    let url = fixture.endpoint.trim_end_matches("/v1");
     // Each run generates the same requests, so failures reproduce. Generation speed says nothing about the API.
     let limits = ["--max-examples", "15", "--seed", "7", "--suppress-health-check", "too_slow", "--checks", CHECKS];
     let run = ["run", &file, "--url", url, "--header", &token, "--report-har-path", "asked.har"];
-    let said = office.run("schemathesis", &[&run[..], &limits].concat());
+    let said = fixture.run("schemathesis", &[&run[..], &limits].concat());
     assert!(said.contains("21/21"), "all operations are asked: {said}");
 
-    let asked = std::fs::read_to_string(office.lab.path("asked.har")).expect("it was written");
+    let asked = std::fs::read_to_string(fixture.lab.path("asked.har")).expect("it was written");
     let asked: Value = serde_json::from_str(&asked).expect("a document");
     let entries = asked["log"]["entries"].as_array().expect("a list");
     let (segment, notification) = (format!("segments/{segment}"), format!("notifications/{notification}"));
@@ -165,7 +166,7 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
         ("GET", notification.clone()),
         ("GET", format!("{notification}/vmoves")),
     ] {
-        let url = format!("{}/{path}", office.endpoint);
+        let url = format!("{}/{path}", fixture.endpoint);
         let has_succeeded = |entry: &Value| {
             let (request, status) = (&entry["request"], &entry["response"]["status"]);
             let is_it = request["method"] == method && text(&request["url"]).split('?').next() == Some(url.as_str());
@@ -177,12 +178,12 @@ fn nothing_that_is_asked_breaks_the_api_or_its_document() {
 
 #[test]
 fn what_the_three_monitors_of_masakari_send_is_taken() {
-    let mut office = Office::open();
-    let segment = office.api.segment("rack-7");
-    office.api.host(&segment, "compute01");
-    office.lose_first();
-    office.script("monitor.py");
-    let listed = office.api.get("/v1/notifications?sort_key=type&sort_dir=asc").body;
+    let mut fixture = ClientFixture::open();
+    let segment = fixture.api.segment("rack-7");
+    fixture.api.host(&segment, "compute01");
+    fixture.lose_first();
+    fixture.script("monitor.py");
+    let listed = fixture.api.get("/v1/notifications?sort_key=type&sort_dir=asc").body;
     let rows = listed["notifications"].as_array().expect("a list");
     let instance = "11111111-1111-4111-8111-111111111111";
     assert_eq!(

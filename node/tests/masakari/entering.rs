@@ -33,7 +33,7 @@ enum Health {
 
 /// The mock's state and request counts. A token is valid if it begins with "admin", or is "reader" or "brief".
 #[derive(Default)]
-struct Books {
+struct MockState {
     health: Health,
     logins: usize,
     validated: Vec<String>,
@@ -42,7 +42,7 @@ struct Books {
 
 /// A Keystone that answers until the test ends.
 #[derive(Clone, Default)]
-struct Keystone(Arc<Mutex<Books>>);
+struct Keystone(Arc<Mutex<MockState>>);
 
 impl Keystone {
     fn start(address: &str) -> Self {
@@ -52,7 +52,7 @@ impl Keystone {
             let mut unanswered = Vec::new();
             for mut stream in listener.incoming().map_while(Result::ok) {
                 let head = request(&stream);
-                let Some((status, body)) = serving.books().answer(&head, &address) else {
+                let Some((status, body)) = serving.mock_state().answer(&head, &address) else {
                     unanswered.push(stream);
                     continue;
                 };
@@ -65,12 +65,12 @@ impl Keystone {
         keystone
     }
 
-    fn books(&self) -> MutexGuard<'_, Books> {
+    fn mock_state(&self) -> MutexGuard<'_, MockState> {
         self.0.lock().expect("nobody panicked")
     }
 }
 
-impl Books {
+impl MockState {
     fn answer(&mut self, head: &[String], address: &str) -> Option<(u16, Value)> {
         let is_login = head.first()?.starts_with("POST /v3/auth/tokens ");
         self.logins += usize::from(is_login);
@@ -125,7 +125,7 @@ fn wall_ms() -> u64 {
 }
 
 /// Starts a controller whose Keystone does not run yet. Returns its API, and where it looks for Keystone.
-fn door() -> (Lab, Api, String) {
+fn start_api() -> (Lab, Api, String) {
     let (mut lab, keystone) = (Lab::empty(), free_address());
     lab.found();
     let clouds = format!(
@@ -150,64 +150,64 @@ fn shown(api: &Api, token: &str) -> String {
 
 #[test]
 fn keystone_is_asked_once_for_each_token_and_only_administrators_are_let_in() {
-    let (_lab, api, address) = door();
+    let (_lab, api, address) = start_api();
     let keystone = Keystone::start(&address);
     for _ in 0..10 {
         let answers = ["admin", "reader", "guessed"].map(|token| shown(&api, token));
         assert_eq!(answers, ["200 segments", "403 forbidden", "401 error"]);
     }
-    let books = keystone.books();
-    assert_eq!(books.validated, ["admin", "reader", "guessed"]);
-    assert_eq!(books.logins, 1);
+    let mock_state = keystone.mock_state();
+    assert_eq!(mock_state.validated, ["admin", "reader", "guessed"]);
+    assert_eq!(mock_state.logins, 1);
 }
 
 #[test]
 fn a_token_is_not_believed_beyond_its_end() {
-    let (_lab, api, address) = door();
+    let (_lab, api, address) = start_api();
     let keystone = Keystone::start(&address);
     assert_eq!(["admin", "brief"].map(|token| shown(&api, token)), ["200 segments"; 2]);
-    let ends = keystone.books().brief_ends.expect("it was asked");
+    let ends = keystone.mock_state().brief_ends.expect("it was asked");
     while let Some(left) = ends.checked_sub(wall_ms()) {
         std::thread::park_timeout(Duration::from_millis(left + 1));
     }
     assert_eq!(["admin", "brief"].map(|token| shown(&api, token)), ["200 segments", "401 error"]);
-    assert_eq!(keystone.books().validated, ["admin", "brief", "brief"]);
+    assert_eq!(keystone.mock_state().validated, ["admin", "brief", "brief"]);
 }
 
 #[test]
 fn a_keystone_that_is_down_slow_or_locks_us_out_lets_nobody_new_in_and_calls_no_token_bad() {
     const UNAVAILABLE: &str = "503 serviceUnavailable";
-    let (_lab, api, address) = door();
+    let (_lab, api, address) = start_api();
     assert_eq!(shown(&api, "admin"), UNAVAILABLE, "it is down");
     let keystone = Keystone::start(&address);
     assert_eq!(shown(&api, "admin"), "200 segments");
     for (health, token) in [(Health::Hangs, "admin-hangs"), (Health::Fails, "admin-fails")] {
-        keystone.books().health = health;
+        keystone.mock_state().health = health;
         assert_eq!([shown(&api, "admin"), shown(&api, token)], ["200 segments", UNAVAILABLE], "{token}");
-        keystone.books().health = Health::Works;
+        keystone.mock_state().health = Health::Works;
         assert_eq!(shown(&api, token), "200 segments", "{token}: no answer is nothing to remember");
     }
-    keystone.books().health = Health::LocksUsOut;
+    keystone.mock_state().health = Health::LocksUsOut;
     assert_eq!(["admin-late"; 3].map(|token| shown(&api, token)), [UNAVAILABLE; 3]);
-    assert_eq!(keystone.books().logins, 2, "the refused login is not repeated for each client");
+    assert_eq!(keystone.mock_state().logins, 2, "the refused login is not repeated for each client");
 }
 
 #[test]
 fn clients_are_let_in_while_nova_is_down() {
-    let (_lab, api, address) = door();
+    let (_lab, api, address) = start_api();
     let keystone = Keystone::start(&address);
-    keystone.books().health = Health::Alone;
+    keystone.mock_state().health = Health::Alone;
     assert_eq!(["admin-1", "admin-2"].map(|token| shown(&api, token)), ["200 segments"; 2]);
-    assert_eq!(keystone.books().logins, 1);
+    assert_eq!(keystone.mock_state().logins, 1);
 }
 
 #[test]
 fn guessed_tokens_keep_no_good_one_from_being_remembered() {
-    let (_lab, api, address) = door();
+    let (_lab, api, address) = start_api();
     let keystone = Keystone::start(&address);
     for guess in 0..1000 {
         assert_eq!(shown(&api, &format!("guess-{guess}")), "401 error");
     }
     assert_eq!(["admin"; 3].map(|token| shown(&api, token)), ["200 segments"; 3]);
-    assert_eq!(keystone.books().validated[1000..], ["admin"]);
+    assert_eq!(keystone.mock_state().validated[1000..], ["admin"]);
 }

@@ -12,9 +12,9 @@ use super::asking::{Api, stopped, text};
 const ADDRESS: &str = "127.0.0.1:15868";
 
 /// A running demo that is stopped on drop.
-struct Held(Child);
+struct RunningDemo(Child);
 
-impl Held {
+impl RunningDemo {
     /// Returns once the demo has said where its cloud answers.
     fn open() -> Self {
         let mut demo = Command::new(env!("CARGO_BIN_EXE_quorumfence"));
@@ -33,7 +33,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for RunningDemo {
     fn drop(&mut self) {
         // It removes its files by itself.
         let asked = kill_process(Pid::from_child(&self.0), Signal::TERM);
@@ -43,7 +43,7 @@ impl Drop for Held {
 
 #[test]
 fn a_demo_that_is_held_has_a_cloud_with_hosts_and_without_segments() {
-    let _demo = Held::open();
+    let _demo = RunningDemo::open();
     let api = Api::at(ADDRESS);
     assert_eq!(api.get("/v1/segments").body, json!({"segments": []}));
     let segment = api.segment("rack-7");

@@ -12,7 +12,7 @@ use serde::de::DeserializeOwned;
 use super::lab::{Lab, free_address, write};
 
 /// Nova starts within seconds, and on a busy machine within a minute.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// What runs where, as the hypervisors themselves say: the state of each guest, host by host.
 pub(crate) type Guests = BTreeMap<String, BTreeMap<String, String>>;
@@ -77,7 +77,7 @@ impl Cloud {
     /// Calls the control endpoint.
     pub(crate) fn ask<T: DeserializeOwned>(&self, order: &str) -> T {
         let mut stream = TcpStream::connect(&self.nova).expect("it listens");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
         write!(stream, "GET /_box/{order} HTTP/1.0\r\n\r\n").expect("it reads");
         let mut text = String::new();
         stream.read_to_string(&mut text).expect("an answer");

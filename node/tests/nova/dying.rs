@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::site::Site;
 
 /// Requests that a leader needs to poll three servers three times each; it would call after the first.
-const LOOKS: u32 = 18;
+const POLL_REQUESTS: u32 = 18;
 
 /// Most of the wait for a call that may still arrive.
 const LATE_CALL: Duration = Duration::from_secs(280);
@@ -60,7 +60,7 @@ fn a_controller_that_dies_at_every_step_asks_for_each_server_once_in_all_its_liv
     site.restart_controller();
     let asked = || site.cloud.ask::<(u32, u32)>("asked").0;
     let before = asked();
-    site.lab.eventually(&["status"], |ran| ran.code == 0 && asked() >= before + LOOKS);
+    site.lab.eventually(&["status"], |ran| ran.code == 0 && asked() >= before + POLL_REQUESTS);
     assert_eq!(
         asked_for(&site),
         moved.clone().into(),

@@ -9,7 +9,7 @@ use super::cloud::{Cloud, Guests};
 use super::lab::{Lab, free_address, write};
 
 /// Everything here takes far less, also on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) const HOSTS: [&str; 3] = ["cmp-1", "cmp-2", "cmp-3"];
 
@@ -108,7 +108,7 @@ impl Site {
 
     /// Waits until so many requests went into Nova's traps.
     pub(crate) fn wait_until_trapped(&self, count: usize) {
-        for _ in 0..PATIENCE.as_millis() / 20 {
+        for _ in 0..TIMEOUT.as_millis() / 20 {
             if self.cloud.ask::<usize>("trapped") >= count {
                 return;
             }
@@ -128,7 +128,7 @@ impl Site {
 
     /// Waits until Nova was asked to move something.
     pub(crate) fn wait_for_a_call(&self) {
-        for _ in 0..PATIENCE.as_millis() / 20 {
+        for _ in 0..TIMEOUT.as_millis() / 20 {
             if !self.cloud.calls().is_empty() {
                 return;
             }
@@ -145,7 +145,7 @@ impl Site {
 
     /// Waits until the first host's recovery is finished, and checks at each poll that no guest is on two hosts.
     pub(crate) fn recovered(&self) -> Guests {
-        for _ in 0..PATIENCE.as_millis() / 500 {
+        for _ in 0..TIMEOUT.as_millis() / 500 {
             self.each_on_one_host();
             if self.events("recovery of cmp-1 finished") > 0 {
                 return self.cloud.guests();
@@ -162,7 +162,7 @@ impl Site {
 
     /// Waits until an event says so.
     pub(crate) fn wait_for_event(&self, words: &str) {
-        for _ in 0..PATIENCE.as_millis() / 500 {
+        for _ in 0..TIMEOUT.as_millis() / 500 {
             if self.events(words) > 0 {
                 return;
             }

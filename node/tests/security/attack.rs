@@ -34,9 +34,9 @@ const AT_ONCE: usize = 32;
 const HUGE: usize = 5 << 20;
 
 /// Attempts after which an attack exceeds a controller's limits.
-const RAGES: u64 = 2000;
+const SATURATION_ATTEMPTS: u64 = 2000;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Time for one connection.
 const LIMIT: Duration = Duration::from_secs(10);
@@ -88,59 +88,61 @@ impl Attack {
 
     /// `QUORUMFENCE_BLOWS` asks for more of what is one small request. Millions of the others would be terabytes, or hours at an
     /// agent's pace.
-    fn blows_wanted(self) -> u64 {
+    fn attempts_wanted(self) -> u64 {
         let is_request = matches!(self, Self::StrangersRequests | Self::Garbage | Self::OperatorsRequests);
         match std::env::var("QUORUMFENCE_BLOWS") {
-            Ok(blows) if is_request => RAGES.max(blows.parse().expect("QUORUMFENCE_BLOWS is a number")),
-            Ok(_) | Err(_) => RAGES,
+            Ok(attempts) if is_request => {
+                SATURATION_ATTEMPTS.max(attempts.parse().expect("QUORUMFENCE_BLOWS is a number"))
+            }
+            Ok(_) | Err(_) => SATURATION_ATTEMPTS,
         }
     }
 }
 
 /// An attack that runs until it is stopped.
-pub(crate) struct Siege {
+pub(crate) struct RunningAttack {
     attack: Attack,
-    blows: Arc<AtomicU64>,
+    attempts: Arc<AtomicU64>,
     runtime: Runtime,
 }
 
-impl Siege {
-    pub(crate) fn lay(attack: Attack, target: &Target) -> Self {
+impl RunningAttack {
+    pub(crate) fn launch(attack: Attack, target: &Target) -> Self {
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
             .on_thread_start(|| assert!(rustix::process::nice(15).is_ok(), "everybody may be more polite"))
             .build();
-        let siege = Self { attack, blows: Arc::default(), runtime: runtime.expect("a runtime") };
+        let siege = Self { attack, attempts: Arc::default(), runtime: runtime.expect("a runtime") };
         for number in 0..ATTACKERS {
             let (id, address) = target.controllers[number % target.controllers.len()].clone();
             let monitoring = target.monitoring[number % target.monitoring.len()].clone();
-            let (target, blows) = (target.clone(), Arc::clone(&siege.blows));
-            let attacker = Attacker { number, id, address, monitoring, target, blows };
+            let (target, attempts) = (target.clone(), Arc::clone(&siege.attempts));
+            let attacker = Attacker { number, id, address, monitoring, target, attempts };
             siege.runtime.spawn(attacker.strike(attack));
         }
         siege
     }
 
-    pub(crate) fn blows(&self) -> u64 {
-        self.blows.load(Ordering::Relaxed)
+    pub(crate) fn attempts(&self) -> u64 {
+        self.attempts.load(Ordering::Relaxed)
     }
 
-    pub(crate) fn wait_until_it_rages(&self) {
-        for stretch in 1..=self.attack.blows_wanted().div_ceil(RAGES) {
-            self.wait_for(stretch * RAGES);
+    pub(crate) fn wait_until_saturated(&self) {
+        for stretch in 1..=self.attack.attempts_wanted().div_ceil(SATURATION_ATTEMPTS) {
+            self.wait_for(stretch * SATURATION_ATTEMPTS);
         }
     }
 
-    fn wait_for(&self, blows: u64) {
+    fn wait_for(&self, attempts: u64) {
         let began = Instant::now();
-        while self.blows() < blows {
-            assert!(began.elapsed() < PATIENCE, "{:?} came to {} blows only", self.attack, self.blows());
+        while self.attempts() < attempts {
+            assert!(began.elapsed() < TIMEOUT, "{:?} came to {} blows only", self.attack, self.attempts());
             std::thread::park_timeout(Duration::from_millis(10));
         }
     }
 
-    pub(crate) fn lift(self) {
+    pub(crate) fn finish(self) {
         self.runtime.shutdown_timeout(LIMIT);
     }
 }
@@ -151,23 +153,24 @@ struct Attacker {
     address: String,
     monitoring: String,
     target: Target,
-    blows: Arc<AtomicU64>,
+    attempts: Arc<AtomicU64>,
 }
 
 impl Attacker {
     async fn strike(self, attack: Attack) {
         match attack {
             Attack::HalfOpenHandshakes => self.half_open_handshakes().await,
-            Attack::IdleStrangers => self.idle_strangers().await,
+            Attack::IdleStrangers => self.idle_connections().await,
             Attack::StrangersRequests => {
-                self.ask(Door::Strangers, &STRANGERS_METHODS, AT_ONCE, |_| wrong_token()).await;
+                self.ask(ClientIdentity::Strangers, &UNAUTHENTICATED_METHODS, AT_ONCE, |_| wrong_token()).await;
             }
             Attack::HugeMessages => {
-                let door = if self.number.is_multiple_of(2) { Door::Strangers } else { Door::Operators };
-                self.ask(door, &METHODS, 2, |_| vec![0xff; HUGE]).await;
+                let client_identity =
+                    if self.number.is_multiple_of(2) { ClientIdentity::Strangers } else { ClientIdentity::Operators };
+                self.ask(client_identity, &METHODS, 2, |_| vec![0xff; HUGE]).await;
             }
-            Attack::Garbage => self.ask(Door::Operators, &METHODS, AT_ONCE, garbage).await,
-            Attack::OperatorsRequests => self.ask(Door::Operators, &[STATUS], AT_ONCE, |_| Vec::new()).await,
+            Attack::Garbage => self.ask(ClientIdentity::Operators, &METHODS, AT_ONCE, garbage).await,
+            Attack::OperatorsRequests => self.ask(ClientIdentity::Operators, &[STATUS], AT_ONCE, |_| Vec::new()).await,
             Attack::TalkativeAgent => self.talk().await,
             Attack::GarbledLines => self.garble().await,
             Attack::Monitoring => self.ask_monitoring().await,
@@ -175,7 +178,7 @@ impl Attacker {
     }
 
     fn strikes(&self) -> u64 {
-        self.blows.fetch_add(1, Ordering::Relaxed)
+        self.attempts.fetch_add(1, Ordering::Relaxed)
     }
 
     async fn half_open_handshakes(&self) {
@@ -203,10 +206,10 @@ impl Attacker {
         socket.connect(self.address.parse().map_err(std::io::Error::other)?).await
     }
 
-    async fn idle_strangers(&self) {
+    async fn idle_connections(&self) {
         let mut held = VecDeque::new();
         loop {
-            if let Some(channel) = self.channel(Door::Strangers).await {
+            if let Some(channel) = self.channel(ClientIdentity::Strangers).await {
                 held.push_back(channel);
                 self.strikes();
             }
@@ -217,25 +220,33 @@ impl Attacker {
     }
 
     /// Asks without a pause, over a new connection whenever the old one is cut.
-    async fn ask(&self, door: Door, methods: &[&'static str], at_once: usize, message: impl Fn(u64) -> Vec<u8>) {
+    async fn ask(
+        &self,
+        client_identity: ClientIdentity,
+        methods: &[&'static str],
+        at_once: usize,
+        message: impl Fn(u64) -> Vec<u8>,
+    ) {
         loop {
-            let Some(channel) = self.channel(door).await else { continue };
+            let Some(channel) = self.channel(client_identity).await else { continue };
             for _ in 0..50 {
-                let blows = (0..at_once).map(|_| {
+                let attempts = (0..at_once).map(|_| {
                     let blow = self.strikes();
                     let method = methods[usize::try_from(blow).unwrap_or(0) % methods.len()];
                     raw::call(&channel, method, message(blow))
                 });
-                drop(join_all(blows).await);
+                drop(join_all(attempts).await);
             }
         }
     }
 
-    async fn channel(&self, door: Door) -> Option<Channel> {
+    async fn channel(&self, client_identity: ClientIdentity) -> Option<Channel> {
         let controller = Peer::Controller(self.id);
-        let tls = match door {
-            Door::Strangers => fetch_authority(&self.address, self.target.authority, LIMIT).await.ok()?.client_tls(),
-            Door::Operators => self.target.operator.client_tls(&controller),
+        let tls = match client_identity {
+            ClientIdentity::Strangers => {
+                fetch_authority(&self.address, self.target.authority, LIMIT).await.ok()?.client_tls()
+            }
+            ClientIdentity::Operators => self.target.operator.client_tls(&controller),
         };
         connect(&self.address, tls, LIMIT).await.ok()
     }
@@ -247,7 +258,7 @@ impl Attacker {
             let (answers, words) = tokio::io::split(line);
             let (mut answers, mut words) = (Frames::new(answers), Frames::new(words));
             tokio::select! {
-                () = async { while words.send(self.next_word()).await.is_ok() {} } => {}
+                () = async { while words.send(self.next_message()).await.is_ok() {} } => {}
                 () = async { while answers.receive::<pb::ControllerFrame>().await.is_ok() {} } => {}
             }
         }
@@ -273,7 +284,7 @@ impl Attacker {
     }
 
     /// A heartbeat or, one time in four, a linearizable read.
-    fn next_word(&self) -> pb::AgentFrame {
+    fn next_message(&self) -> pb::AgentFrame {
         let sequence = self.strikes();
         let kind = if sequence % 4 == 3 {
             pb::agent_frame::Kind::Question(pb::HolderQuestion { instance: vec![7; 16], number: sequence })
@@ -313,14 +324,14 @@ impl Attacker {
 
 /// Whose certificate is shown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Door {
+enum ClientIdentity {
     Strangers,
     Operators,
 }
 
 const STATUS: &str = "/fencing.v1.Cluster/Status";
 
-const STRANGERS_METHODS: [&str; 4] =
+const UNAUTHENTICATED_METHODS: [&str; 4] =
     ["/fencing.v1.Join/Join", "/fencing.v1.Join/Authority", STATUS, "/fencing.v1.Raft/AppendEntries"];
 
 const METHODS: [&str; 9] = [

@@ -13,7 +13,7 @@ use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
 use super::lab::Lab;
-use super::town::{CONSOLE_PASSWORD, Town, Words};
+use super::town::{CONSOLE_PASSWORD, TestCluster, Verbosity};
 
 /// Files that are there to hold a secret. Nobody but their owner can read them.
 const HOLDERS: [&str; 6] = ["ca.key", "node.key", "agent.key", "cluster.key", "operator.toml", "password"];
@@ -32,7 +32,7 @@ struct Secret {
 
 #[test]
 fn no_secret_stands_where_it_does_not_belong() {
-    let mut town = Town::build(4, Words::Everything);
+    let mut town = TestCluster::build(4, Verbosity::Everything);
     let lab = &town.lab;
     fs::write(lab.path("spare"), "an0ther").expect("it can be written");
     lab.must(&["host", "credentials", "host3", "--user", "spare", "--password-file", "spare"]);
@@ -96,7 +96,7 @@ fn a_crash_writes_no_key_to_the_disk() {
 }
 
 /// Returns every secret that the cluster was given or made, and fails where its holder does not have it.
-fn planted(town: &Town) -> Vec<Secret> {
+fn planted(town: &TestCluster) -> Vec<Secret> {
     let mut secrets: Vec<Secret> = [("a BMC's password", "s3cret"), ("a BMC's next password", "an0ther")]
         .into_iter()
         .chain([("a console's password", CONSOLE_PASSWORD)])
@@ -124,7 +124,7 @@ fn planted(town: &Town) -> Vec<Secret> {
 }
 
 /// Output that users see, errors included.
-fn said(town: &Town) -> Vec<Vec<u8>> {
+fn said(town: &TestCluster) -> Vec<Vec<u8>> {
     let token = town.tokens[0].trim();
     let used_up = ["agent", "join", "--token", token, "--controller", "127.0.0.1:1", "--host", "x", "--data-dir", "x"];
     let wrong = ["host", "credentials", "host3", "--user", "admin", "--password-file", "c1/cluster.key"];

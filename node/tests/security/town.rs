@@ -26,15 +26,15 @@ pub(crate) const CONSOLE_PASSWORD: &str = "c0nsole-passw0rd";
 
 /// Log verbosity of the processes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Words {
+pub(crate) enum Verbosity {
     Usual,
     Everything,
 }
 
 /// A recovery takes a second.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(crate) struct Town {
+pub(crate) struct TestCluster {
     pub(crate) lab: Lab,
     laboratory: Laboratory,
     /// Those that can still be lost, and the last one that stays.
@@ -44,7 +44,7 @@ pub(crate) struct Town {
     pub(crate) processes: Vec<u32>,
     /// Every join token that was created.
     pub(crate) tokens: Vec<String>,
-    words: Words,
+    words: Verbosity,
     bmcs: Vec<Bmc>,
     runtime: Runtime,
 }
@@ -55,9 +55,9 @@ struct Host {
     instance: InstanceId,
 }
 
-impl Town {
+impl TestCluster {
     /// Builds a cluster that is armed, with one protected instance on each host.
-    pub(crate) fn build(hosts: usize, words: Words) -> Self {
+    pub(crate) fn build(hosts: usize, words: Verbosity) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let laboratory = Laboratory::open(Pace::default());
         let happens = laboratory.clone();
@@ -139,7 +139,7 @@ impl Town {
         self.processes.retain(|process| *process != agent);
         while !self.laboratory.runs_on(instance).iter().any(|home| *home != id) {
             let stands = || self.lab.run(&["explain", "host", id.as_str()]);
-            assert!(began.elapsed() < PATIENCE, "{id} was not recovered within {PATIENCE:?}: {:?}", stands());
+            assert!(began.elapsed() < TIMEOUT, "{id} was not recovered within {TIMEOUT:?}: {:?}", stands());
             std::thread::park_timeout(Duration::from_millis(2));
         }
         began.elapsed()
@@ -171,7 +171,7 @@ impl Town {
     }
 }
 
-impl Words {
+impl Verbosity {
     fn variables(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Usual => &[],
@@ -188,7 +188,7 @@ struct Controllers {
 }
 
 /// Starts three controllers that let agents of a laboratory in, and take snapshots often.
-fn controllers(words: Words) -> Controllers {
+fn controllers(words: Verbosity) -> Controllers {
     let mut all = Controllers { lab: Lab::empty(), monitoring: vec![], processes: vec![], tokens: vec![] };
     let mut known = String::new();
     for (number, place) in CONTROLLERS.iter().enumerate() {

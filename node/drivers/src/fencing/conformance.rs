@@ -12,13 +12,13 @@ use super::sequence::{Expected, IdentityCheck, Moment, OffOrder, OffProof, ensur
 use crate::order::{FenceDevice, FenceSession};
 
 /// Time for an order on a healthy network.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for an order on an impaired network, where most datagrams are sent twice.
-const PATIENCE_IN_BAD_WEATHER: Duration = Duration::from_secs(40);
+const IMPAIRED_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Time for an order that cannot succeed.
-const IMPATIENCE: Duration = Duration::from_millis(1500);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// By how much a driver may miss a deadline: scheduling on a busy machine.
 const SLACK: Duration = Duration::from_millis(500);
@@ -125,11 +125,11 @@ pub async fn all_in_bad_weather<B: StormyBench>(bench: &B) {
 pub async fn readings_are_the_truth<B: Bench>(bench: &B) {
     for power in [Power::On, Power::Off, Power::On] {
         bench.switch(power);
-        assert_eq!(read(bench, PATIENCE).await, Outcome::Observed(power));
+        assert_eq!(read(bench, TIMEOUT).await, Outcome::Observed(power));
         assert_eq!(bench.truth(), power, "reading changes nothing");
     }
     let mut session = open(bench).await;
-    let named = session.identity(PATIENCE).await;
+    let named = session.identity(TIMEOUT).await;
     session.close().await;
     let Outcome::Observed(named) = named else { panic!("the identity could not be read: {named:?}") };
     let agree = match (named, bench.machine()) {
@@ -194,7 +194,7 @@ pub async fn an_ended_permit_orders_nothing<B: Bench>(bench: &B) {
 pub async fn an_accepted_order_is_no_proof<B: Bench>(bench: &B) {
     bench.switch(Power::On);
     bench.obedience(Obedience::Ignores);
-    let order = OffOrder { deadline: IMPATIENCE, ..order(bench) };
+    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     bench.obedience(Obedience::Follows);
     assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
@@ -220,7 +220,7 @@ pub async fn closed_sessions_free_their_slots<B: Bench>(bench: &B) {
             session.close().await;
         }
     }
-    assert_eq!(read(bench, PATIENCE).await, Outcome::Observed(Power::On));
+    assert_eq!(read(bench, TIMEOUT).await, Outcome::Observed(Power::On));
 }
 
 /// A silent device yields `Unknown` within the deadline.
@@ -228,18 +228,18 @@ pub async fn silence_is_unknown_within_the_deadline<B: StormyBench>(bench: &B) {
     bench.switch(Power::Off);
     bench.weather(Weather::Silent);
     let started = Instant::now();
-    let order = OffOrder { deadline: IMPATIENCE, ..order(bench) };
+    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     let took = started.elapsed();
     bench.weather(Weather::Clear);
     assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
-    assert!(took <= IMPATIENCE + SLACK, "took {took:?}");
+    assert!(took <= SHORT_TIMEOUT + SLACK, "took {took:?}");
 }
 
 /// A single reading of Off is no proof.
 pub async fn silence_after_the_first_reading_is_unknown<B: StormyBench>(bench: &B) {
     bench.switch(Power::On);
-    let order = OffOrder { deadline: IMPATIENCE, ..order(bench) };
+    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(
         &bench.device(),
         order,
@@ -274,11 +274,11 @@ pub async fn a_late_answer_is_not_taken_for_a_fresh_one<B: StormyBench>(bench: &
     bench.weather(Weather::Clear);
     let arrived = Instant::now() + late * 2;
     while Instant::now() < arrived {
-        assert_ne!(session.power(PATIENCE).await, Outcome::Observed(Power::Off));
+        assert_ne!(session.power(TIMEOUT).await, Outcome::Observed(Power::Off));
         sleep(late / 30).await;
     }
     session.close().await;
-    assert_eq!(read(bench, PATIENCE).await, Outcome::Observed(Power::On));
+    assert_eq!(read(bench, TIMEOUT).await, Outcome::Observed(Power::On));
 }
 
 /// Late, doubled, lost and shuffled datagrams cost time and change nothing, neither in one session nor over several.
@@ -289,10 +289,10 @@ pub async fn bad_weather_changes_no_answer<B: StormyBench>(bench: &B, weather: W
     bench.weather(weather);
     for power in [Power::Off, Power::On, Power::Off, Power::On] {
         bench.switch(power);
-        assert_eq!(session.power(PATIENCE_IN_BAD_WEATHER).await, Outcome::Observed(power), "{weather:?}");
+        assert_eq!(session.power(IMPAIRED_TIMEOUT).await, Outcome::Observed(power), "{weather:?}");
     }
     session.close().await;
-    let order = OffOrder { deadline: PATIENCE_IN_BAD_WEATHER, ..order(bench) };
+    let order = OffOrder { deadline: IMPAIRED_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     bench.weather(Weather::Clear);
     assert!(proof(outcome, &format!("a machine in {weather:?}")).ordered);
@@ -303,7 +303,7 @@ pub async fn bad_weather_changes_no_answer<B: StormyBench>(bench: &B, weather: W
 }
 
 fn order<B: Bench>(bench: &B) -> OffOrder {
-    OffOrder { expected: Expected::of(bench.machine(), None), deadline: PATIENCE, answer: PATIENCE }
+    OffOrder { expected: Expected::of(bench.machine(), None), deadline: TIMEOUT, answer: TIMEOUT }
 }
 
 fn expected_check<B: Bench>(bench: &B) -> IdentityCheck {
@@ -316,7 +316,7 @@ fn proof(outcome: Outcome<OffProof>, of: &str) -> OffProof {
 }
 
 async fn open<B: Bench>(bench: &B) -> <B::Device as FenceDevice>::Session {
-    match bench.device().open(PATIENCE).await {
+    match bench.device().open(TIMEOUT).await {
         Outcome::Observed(session) => session,
         Outcome::Refused(refusal) => panic!("no session: {refusal}"),
         Outcome::Unknown(doubt) => panic!("no session: {doubt}"),

@@ -83,11 +83,11 @@ impl Bmc {
         let until = Instant::now() + deadline;
         let mut session = match self.log_in(until).await {
             Ok(session) => session,
-            Err(error) => return told(&self.access, Err(error)),
+            Err(error) => return to_outcome(&self.access, Err(error)),
         };
-        let learnt = learn(&mut session, until).await;
+        let learnt = discover(&mut session, until).await;
         session.close().await;
-        told(&self.access, learnt)
+        to_outcome(&self.access, learnt)
     }
 
     async fn log_in(&self, until: Instant) -> Result<Session, Error> {
@@ -110,7 +110,7 @@ impl Bmc {
     }
 }
 
-async fn learn(session: &mut Session, until: Instant) -> Result<Enrolment, Error> {
+async fn discover(session: &mut Session, until: Instant) -> Result<Enrolment, Error> {
     Ok(Enrolment {
         suite: session.suite(),
         device: session.command(GetDeviceId, until).await?,
@@ -132,29 +132,29 @@ impl FenceDevice for Bmc {
     type Session = Session;
 
     async fn open(&self, deadline: Duration) -> Outcome<Session> {
-        told(&self.access, self.log_in(Instant::now() + deadline).await)
+        to_outcome(&self.access, self.log_in(Instant::now() + deadline).await)
     }
 }
 
 impl FenceSession for Session {
     async fn identity(&mut self, deadline: Duration) -> Outcome<Option<SystemUuid>> {
         let answer = read_identity(self, Instant::now() + deadline).await;
-        told(self.peer(), answer)
+        to_outcome(self.peer(), answer)
     }
 
     async fn power(&mut self, deadline: Duration) -> Outcome<Power> {
         let answer = self.command(ChassisStatus, Instant::now() + deadline).await;
-        told(self.peer(), answer)
+        to_outcome(self.peer(), answer)
     }
 
     async fn power_off(&mut self, deadline: Duration) -> Outcome<()> {
         let answer = self.command(ChassisControl::PowerDown, Instant::now() + deadline).await;
-        told(self.peer(), answer)
+        to_outcome(self.peer(), answer)
     }
 
     async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
         let answer = self.command(ChassisControl::PowerUp, Instant::now() + deadline).await;
-        told(self.peer(), answer)
+        to_outcome(self.peer(), answer)
     }
 
     async fn close(self) {
@@ -163,14 +163,14 @@ impl FenceSession for Session {
 }
 
 /// Maps a result to an [`Outcome`] and logs the error, which holds no secret.
-fn told<T>(device: impl std::fmt::Display, answer: Result<T, Error>) -> Outcome<T> {
+fn to_outcome<T>(device: impl std::fmt::Display, answer: Result<T, Error>) -> Outcome<T> {
     match answer {
         Ok(seen) => Outcome::Observed(seen),
         Err(error) => {
             tracing::debug!(%device, %error, "ipmi: no answer to build on");
-            match error.verdict() {
-                error::Verdict::Refused(refusal) => Outcome::Refused(refusal),
-                error::Verdict::Unknown(doubt) => Outcome::Unknown(doubt),
+            match error.classify() {
+                error::ErrorClass::Refused(refusal) => Outcome::Refused(refusal),
+                error::ErrorClass::Unknown(doubt) => Outcome::Unknown(doubt),
             }
         }
     }

@@ -10,7 +10,7 @@ use super::definition;
 use crate::order::{Domain, Hypervisor, StartOrder, StartPlan};
 
 /// Longest wait for one order of the suite; a guest start under emulation takes seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An instance that the suite may start and stop.
 #[derive(Debug, Clone)]
@@ -36,13 +36,13 @@ pub async fn all<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
 
 /// Stopping an unknown instance succeeds.
 pub async fn stopping_what_is_not_there_is_stopped<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
-    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
-    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.stop(subject.instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.stop(subject.instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
 }
 
 /// A started instance is listed as running, with its tag and a definition that could start it again.
 pub async fn a_start_is_seen_in_the_inventory<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
-    assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(order(subject), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     let domain = find(hypervisor, subject).await.expect("a started instance is in the inventory");
     assert_eq!((domain.state, domain.ha_enabled, domain.priority), (InstanceState::Running, true, 900));
     let ordered = definition::parse(&subject.definition).expect("the subject's definition can be read");
@@ -53,16 +53,16 @@ pub async fn a_start_is_seen_in_the_inventory<H: Hypervisor>(hypervisor: &H, sub
 
 /// Starting a running instance succeeds and changes nothing.
 pub async fn a_second_start_changes_nothing<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
-    assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(order(subject), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     let before = find(hypervisor, subject).await;
-    assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(order(subject), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     assert_eq!(find(hypervisor, subject).await, before);
 }
 
 /// A transient instance that is stopped leaves no definition behind.
 pub async fn a_stop_leaves_nothing_that_could_start<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
-    assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
-    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.start(order(subject), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.stop(subject.instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
     assert_eq!(find(hypervisor, subject).await, None);
 }
 
@@ -70,7 +70,7 @@ pub async fn a_stop_leaves_nothing_that_could_start<H: Hypervisor>(hypervisor: &
 pub async fn a_definition_of_another_instance_is_refused<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     let mut other = subject.instance;
     other.0[15] ^= 1;
-    let refused = hypervisor.start(StartOrder { instance: other, ..order(subject) }, PATIENCE).await;
+    let refused = hypervisor.start(StartOrder { instance: other, ..order(subject) }, TIMEOUT).await;
     assert_eq!(refused, Outcome::Refused(Refusal::Hypervisor));
     assert_eq!(find(hypervisor, subject).await, None);
 }
@@ -78,7 +78,7 @@ pub async fn a_definition_of_another_instance_is_refused<H: Hypervisor>(hypervis
 /// Text that is no domain is refused.
 pub async fn a_definition_that_is_no_domain_is_refused<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     for definition in ["", "<domain", "<network/>", "<domain><name>half</name></domain>"] {
-        let refused = hypervisor.start(StartOrder { definition: definition.into(), ..order(subject) }, PATIENCE).await;
+        let refused = hypervisor.start(StartOrder { definition: definition.into(), ..order(subject) }, TIMEOUT).await;
         assert_eq!(refused, Outcome::Refused(Refusal::Hypervisor), "{definition}");
     }
 }
@@ -86,9 +86,9 @@ pub async fn a_definition_that_is_no_domain_is_refused<H: Hypervisor>(hypervisor
 /// libvirt's schema is stricter than libvirt, and forbids definitions of guests that ran.
 pub async fn a_definition_that_only_the_schema_forbids_is_started<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     let definition = subject.definition.replace("</domain>", "<unheard-of/></domain>");
-    let started = hypervisor.start(StartOrder { definition, ..order(subject) }, PATIENCE).await;
+    let started = hypervisor.start(StartOrder { definition, ..order(subject) }, TIMEOUT).await;
     assert_eq!(started, Outcome::Observed(InstanceState::Running));
-    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.stop(subject.instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
 }
 
 /// The name that release 0.1.0 gave to the check of such a definition.
@@ -97,10 +97,10 @@ pub use a_definition_that_only_the_schema_forbids_is_started as a_definition_tha
 /// `changed` returns after a start and after a stop.
 pub async fn starts_and_stops_wake_the_agent<H: Hypervisor>(hypervisor: &H, subject: &Subject) {
     quiet(hypervisor).await;
-    assert_eq!(hypervisor.start(order(subject), PATIENCE).await, Outcome::Observed(InstanceState::Running));
+    assert_eq!(hypervisor.start(order(subject), TIMEOUT).await, Outcome::Observed(InstanceState::Running));
     woken(hypervisor, "a start").await;
     quiet(hypervisor).await;
-    assert_eq!(hypervisor.stop(subject.instance, PATIENCE).await, Outcome::Observed(InstanceState::Stopped));
+    assert_eq!(hypervisor.stop(subject.instance, TIMEOUT).await, Outcome::Observed(InstanceState::Stopped));
     woken(hypervisor, "a stop").await;
 }
 
@@ -116,13 +116,13 @@ fn order(subject: &Subject) -> StartOrder {
         instance: subject.instance,
         definition: subject.definition.clone(),
         token: Token(LogIndex(7)),
-        send_within: PATIENCE,
+        send_within: TIMEOUT,
         plan: StartPlan::default(),
     }
 }
 
 async fn find<H: Hypervisor>(hypervisor: &H, subject: &Subject) -> Option<Domain> {
-    match hypervisor.inventory(PATIENCE).await {
+    match hypervisor.inventory(TIMEOUT).await {
         Outcome::Observed(domains) => domains.into_iter().find(|domain| domain.instance == subject.instance),
         Outcome::Refused(refusal) => panic!("the inventory was refused: {refusal}"),
         Outcome::Unknown(doubt) => panic!("the inventory is unknown: {doubt}"),
@@ -135,6 +135,6 @@ async fn quiet<H: Hypervisor>(hypervisor: &H) {
 }
 
 async fn woken<H: Hypervisor>(hypervisor: &H, by: &str) {
-    let woken = tokio::time::timeout(PATIENCE, hypervisor.changed()).await;
+    let woken = tokio::time::timeout(TIMEOUT, hypervisor.changed()).await;
     assert!(woken.is_ok(), "{by} did not wake the agent");
 }

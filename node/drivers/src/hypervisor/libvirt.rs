@@ -38,10 +38,10 @@ mod stamp;
 mod start;
 mod state;
 
-use events::News;
-use memory::Memory;
-use session::{Call, Link, Session};
-use stamp::Stamp;
+use events::EventState;
+use memory::InventoryCache;
+use session::{Call, ConnectionManager, Session};
+use stamp::DirectoryTimes;
 use start::Start;
 
 /// Most libvirt calls at a time, hung ones included. Four hung calls mean that libvirt is gone: the fifth is `Busy`.
@@ -56,24 +56,24 @@ const REQUEST_LIFE: Duration = Duration::from_secs(5);
 /// The hypervisor of a libvirt connection URI.
 #[derive(Debug)]
 pub struct Libvirt {
-    link: Arc<Link>,
-    seats: Arc<Semaphore>,
+    link: Arc<ConnectionManager>,
+    slots: Arc<Semaphore>,
     /// Held by the one outgoing migration, which has a thread and a connection of its own.
     migrating: Arc<Semaphore>,
     starting: Starts,
-    news: Arc<News>,
-    memory: Memory,
+    event_state: Arc<EventState>,
+    memory: InventoryCache,
     /// `None` where libvirt is not this machine's QEMU driver, or no agent owns the connection.
     files: Option<GuardFiles>,
-    seen: Arc<Mutex<Seen>>,
+    seen: Arc<Mutex<DriverState>>,
 }
 
 /// What the driver remembers between calls.
 #[derive(Debug, Default)]
-struct Seen {
+struct DriverState {
     host: HostDetails,
     /// From before the last inventory.
-    stamp: Stamp,
+    stamp: DirectoryTimes,
     table: GuardTable,
     failures: BTreeMap<InstanceId, String>,
     /// The guests whose autostart could not be switched off.
@@ -98,14 +98,14 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 impl Libvirt {
     /// Returns the hypervisor behind `uri`, such as `qemu:///system`. Connects with the first order.
     pub fn new(uri: &str) -> Self {
-        let news = Arc::<News>::default();
+        let event_state = Arc::<EventState>::default();
         Self {
-            link: Arc::new(Link::new(uri, Arc::clone(&news))),
-            seats: Arc::new(Semaphore::new(CALLS_MAX)),
+            link: Arc::new(ConnectionManager::new(uri, Arc::clone(&event_state))),
+            slots: Arc::new(Semaphore::new(CALLS_MAX)),
             migrating: Arc::new(Semaphore::new(1)),
             starting: Starts::default(),
-            news,
-            memory: Memory::default(),
+            event_state,
+            memory: InventoryCache::default(),
             files: None,
             seen: Arc::default(),
         }
@@ -113,7 +113,7 @@ impl Libvirt {
 
     /// Returns the QEMU driver of this machine, together with its start guard.
     pub fn guarded(uri: &str, files: GuardFiles) -> Self {
-        let seen = Arc::new(Mutex::new(Seen { table: files.table(), ..Seen::default() }));
+        let seen = Arc::new(Mutex::new(DriverState { table: files.table(), ..DriverState::default() }));
         Self { files: Some(files), seen, ..Self::new(uri) }
     }
 
@@ -157,13 +157,13 @@ impl Libvirt {
     ) -> Outcome<InstanceState> {
         // An abandoned start may still take effect. Until that call returns, the failure of a second start proves
         // nothing.
-        let Some(turn) = Turn::take(&self.starting, instance, plan.resumes) else {
+        let Some(in_flight) = StartInFlight::take(&self.starting, instance, plan.resumes) else {
             return Outcome::Unknown(Doubt::Busy);
         };
         let start = Start { instance, definition, plan, files: self.files.clone() };
         self.change(instance, deadline, send_within, move |session| {
             let started = start.run(session);
-            drop(turn);
+            drop(in_flight);
             started
         })
         .await
@@ -180,15 +180,15 @@ impl Libvirt {
     ) -> Outcome<T> {
         let now = Instant::now();
         let (until, send_until) = (now + deadline, now + deadline.min(send_within));
-        let Ok(seat) = timeout_at(until, Arc::clone(&self.seats).acquire_owned()).await else {
+        let Ok(slot) = timeout_at(until, Arc::clone(&self.slots).acquire_owned()).await else {
             return Outcome::Unknown(Doubt::Busy);
         };
-        let seat = seat.expect("the semaphore is never closed");
+        let slot = slot.expect("the semaphore is never closed");
         let (tell, told) = oneshot::channel();
         let link = Arc::clone(&self.link);
         let started = thread::Builder::new().name("libvirt-call".into()).spawn(move || {
-            let outcome = link.carry_out(call, send_until, order);
-            drop(seat);
+            let outcome = link.execute(call, send_until, order);
+            drop(slot);
             if tell.send(outcome).is_err() {
                 tracing::warn!(uri = link.uri(), "a libvirt call came back after it was given up");
             }
@@ -214,7 +214,7 @@ impl Libvirt {
 
 impl Hypervisor for Libvirt {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
-        lock(&self.seen).stamp = Stamp::read();
+        lock(&self.seen).stamp = DirectoryTimes::read();
         let files = self.files.clone();
         let list = move |session: &Session| {
             let mut host = host::view(session.connect(), session.cpus());
@@ -234,7 +234,7 @@ impl Hypervisor for Libvirt {
                 domains.iter().any(|domain| domain.instance == *id && domain.autostart && domain.ha_enabled)
             });
             // A domain that migrated during the listing is added once its event arrives, now or in a later inventory.
-            self.memory.with_migrated(domains, &self.news.migrated())
+            self.memory.with_migrated(domains, &self.event_state.migrated())
         })
     }
 
@@ -248,13 +248,13 @@ impl Hypervisor for Libvirt {
 
     async fn changed(&self) {
         let files_changed = async {
-            while Stamp::read() == lock(&self.seen).stamp {
+            while DirectoryTimes::read() == lock(&self.seen).stamp {
                 tokio::time::sleep(stamp::POLL).await;
             }
         };
         tokio::select! {
             biased;
-            () = self.news.change.notified() => {}
+            () = self.event_state.change.notified() => {}
             () = files_changed, if self.files.is_some() => {}
         }
     }
@@ -322,12 +322,12 @@ impl GuestControl for Libvirt {
 
 /// Marks an instance's start as in flight until the libvirt call returns, however late.
 #[derive(Debug)]
-struct Turn {
+struct StartInFlight {
     starting: Starts,
     instance: InstanceId,
 }
 
-impl Turn {
+impl StartInFlight {
     /// Returns `None` while another start of the instance is under way.
     fn take(starting: &Starts, instance: InstanceId, resumes: bool) -> Option<Self> {
         let mut under_way = lock(&starting.0);
@@ -338,7 +338,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for StartInFlight {
     fn drop(&mut self) {
         lock(&self.starting.0).remove(&self.instance);
     }

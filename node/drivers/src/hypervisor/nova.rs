@@ -26,10 +26,10 @@ use quorumfence_machine::{
 };
 use tokio::time::timeout;
 
-use self::departures::Departures;
+use self::departures::EvacuationLists;
 use self::messages::{
-    ComputeHost, Evacuate, EvacuateWithDisk, Group, Groups, Listed, MarkDown, Migration, Migrations, OnSharedStorage,
-    OneServer, Server, Servers, Services, Target, Whose,
+    ComputeHost, Evacuate, EvacuateWithDisk, Group, Groups, MarkDown, Migration, Migrations, OnSharedStorage,
+    OneServer, Page, Server, Servers, Services, Target, TokenInfo,
 };
 use self::reading::{instance, judge, plain, state, state_of_broken};
 pub use self::session::Source;
@@ -40,7 +40,7 @@ use crate::order::{Called, Evacuator, Leave, Sight};
 const PAGE: usize = 1000;
 
 /// Prefix of the `disabled_reason` that we set on a service.
-const OUR_REASON: &str = "quorumfence: ";
+const REASON_PREFIX: &str = "quorumfence: ";
 
 /// Most pages of one list, in case pagination loops.
 const PAGES_MAX: usize = 100;
@@ -48,7 +48,7 @@ const PAGES_MAX: usize = 100;
 /// One cloud's Nova.
 pub struct Nova {
     session: Session,
-    departures: Departures,
+    departures: EvacuationLists,
 }
 
 /// A Keystone user.
@@ -62,8 +62,8 @@ pub struct User {
     pub expires: Option<WallMillis>,
 }
 
-impl From<Whose> for User {
-    fn from(found: Whose) -> Self {
+impl From<TokenInfo> for User {
+    fn from(found: TokenInfo) -> Self {
         Self {
             name: match found.user.domain {
                 Some(domain) => format!("{}@{}", found.user.name, domain.name),
@@ -83,22 +83,22 @@ impl fmt::Debug for Nova {
 
 impl Evacuator for Nova {
     async fn take_down(&self, work: &SurveyWork, leave: &Leave, deadline: Duration) -> Outcome<()> {
-        told("take down", &work.host, timeout(deadline, self.try_take_down(work, &leave.under(work.token))).await)
+        to_outcome("take down", &work.host, timeout(deadline, self.try_take_down(work, &leave.under(work.token))).await)
     }
 
     async fn survey(&self, work: &SurveyWork, deadline: Duration) -> Outcome<Vec<NovaInstance>> {
-        told("survey", &work.host, timeout(deadline, self.try_survey(work)).await)
+        to_outcome("survey", &work.host, timeout(deadline, self.try_survey(work)).await)
     }
 
     async fn look(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Sight> {
-        told("look", &work.host, timeout(deadline, self.try_look(work)).await)
+        to_outcome("look", &work.host, timeout(deadline, self.try_look(work)).await)
     }
 
     async fn evacuate(&self, work: &EvacuateWork, to: Option<&HostId>, leave: &Leave, deadline: Duration) -> Called {
         let (host, deadline) = match to {
             None => (None, deadline),
             // Nova wants the name as it writes it.
-            Some(to) => match told("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
+            Some(to) => match to_outcome("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
                 Outcome::Observed(service) => (Some(service.host), deadline / 2),
                 Outcome::Refused(refusal) => return Called::Refused(refusal),
                 Outcome::Unknown(_) => return Called::NotSent,
@@ -113,19 +113,19 @@ impl Evacuator for Nova {
             let OneServer { server } = self.session.get(&format!("/servers/{}", work.instance)).await?;
             Ok(server.fault.map(|fault| fault.message))
         };
-        told("read a fault", &work.host, timeout(deadline, fault).await)
+        to_outcome("read a fault", &work.host, timeout(deadline, fault).await)
     }
 
     async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let service = async { self.compute_host(host).await?.updated_at.ok_or(Error::CellDown) };
-        told("ask for", host, timeout(deadline, service).await)
+        to_outcome("ask for", host, timeout(deadline, service).await)
     }
 }
 
 impl Nova {
     /// Returns a driver that reloads the cloud's configuration at each login. The first order logs in.
     pub fn new(source: Source) -> Self {
-        Self { session: Session::new(source), departures: Departures::default() }
+        Self { session: Session::new(source), departures: EvacuationLists::default() }
     }
 
     /// Returns statistics of the requests to Nova and Keystone.
@@ -164,10 +164,11 @@ impl Nova {
     async fn try_take_down(&self, work: &SurveyWork, leave: &Leave) -> Result<(), Error> {
         let service = self.compute_host(&work.host).await?;
         let is_others = service.status == "disabled"
-            && !service.disabled_reason.is_some_and(|reason| reason.starts_with(OUR_REASON));
+            && !service.disabled_reason.is_some_and(|reason| reason.starts_with(REASON_PREFIX));
         let mark = MarkDown {
             status: (!is_others).then_some("disabled"),
-            disabled_reason: (!is_others).then(|| format!("{OUR_REASON}{} is fenced, token {}", work.host, work.token)),
+            disabled_reason: (!is_others)
+                .then(|| format!("{REASON_PREFIX}{} is fenced, token {}", work.host, work.token)),
             forced_down: true,
         };
         let id = service.id.ok_or(Error::CellDown)?;
@@ -187,13 +188,14 @@ impl Nova {
         }
         self.compute_host(&work.host).await?.id.ok_or(Error::CellDown)?;
         let groups = self.groups().await?;
-        self.ask_surroundings(&mut servers, &work.rules).await;
+        self.read_inherited_tags(&mut servers, &work.rules).await;
         let mut instances = Vec::new();
         for server in &servers {
             let of_it = migrations.iter().filter(|migration| migration.instance_uuid == server.id);
             let Some(instance) = instance(server, &work.rules, groups.get(&server.id), of_it) else { continue };
             let priority = tags::priority_among(server, &servers, &work.rules).value;
-            instances.push(self.with_its_past(NovaInstance { priority, ..instance }, server, &work.rules).await?);
+            instances
+                .push(self.with_migration_history(NovaInstance { priority, ..instance }, server, &work.rules).await?);
         }
         for arriving in self.arriving(&service.host).await? {
             // Nova lists it on the source host, and assigns it to this one when the source gives up.
@@ -231,7 +233,7 @@ impl Nova {
     }
 
     /// Returns an instance's state, using its migration history if it is in ERROR.
-    async fn with_its_past(
+    async fn with_migration_history(
         &self,
         instance: NovaInstance,
         server: &Server,
@@ -276,7 +278,7 @@ impl Nova {
         Err(Error::Endless)
     }
 
-    async fn list<T: Listed>(&self, path: &str) -> Result<Vec<T::Row>, Error> {
+    async fn list<T: Page>(&self, path: &str) -> Result<Vec<T::Row>, Error> {
         let mut rows: Vec<T::Row> = Vec::new();
         for _ in 0..PAGES_MAX {
             let marker = rows.last().map_or_else(String::new, |last| format!("&marker={}", T::marker(last)));
@@ -292,7 +294,7 @@ impl Nova {
 
     async fn try_look(&self, work: &EvacuateWork) -> Result<Sight, Error> {
         // Read migrations first: one that ends between the two requests then appears in progress, and is polled again.
-        let migrations = self.departures_of(work).await?;
+        let migrations = self.evacuations_of(work).await?;
         if let Some(sight) = plain(work, &migrations) {
             return Ok(sight);
         }
@@ -309,7 +311,7 @@ impl Nova {
 }
 
 /// Maps the result of an order to an [`Outcome`], and logs a failure.
-fn told<T>(
+fn to_outcome<T>(
     order: &'static str,
     host: &HostId,
     answer: Result<Result<T, Error>, tokio::time::error::Elapsed>,
@@ -332,7 +334,7 @@ fn called(
     answer: Result<Result<(), Error>, tokio::time::error::Elapsed>,
 ) -> Called {
     let was_sent = !matches!(&answer, Ok(Err(error)) if !error.was_sent());
-    match told(order, host, answer) {
+    match to_outcome(order, host, answer) {
         Outcome::Observed(()) => Called::Taken,
         Outcome::Refused(refusal) => Called::Refused(refusal),
         Outcome::Unknown(_) if was_sent => Called::Unknown,

@@ -26,7 +26,7 @@ const LINE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 const CONNECTIONS_MAX: usize = 64;
 
 /// Delay before reconnecting to the laboratory.
-const AGAIN: Duration = Duration::from_millis(100);
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 
 /// The laboratory's hypervisor of one host, from outside the laboratory's process.
 #[derive(Debug, Clone)]
@@ -37,7 +37,7 @@ pub struct RemoteHypervisor {
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Question {
+enum Request {
     Inventory { deadline_ms: u64 },
     Start { instance: InstanceId, definition: String, plan: StartPlan, token: Token, deadline_ms: u64 },
     Stop { instance: InstanceId, deadline_ms: u64 },
@@ -56,9 +56,9 @@ impl RemoteHypervisor {
         Ok(Self { socket: socket.into(), table: watch::Sender::default(), changes: Arc::default() })
     }
 
-    async fn ask<T: for<'a> Deserialize<'a>>(&self, question: &Question, deadline: Duration) -> Outcome<T> {
+    async fn call<T: for<'a> Deserialize<'a>>(&self, request: &Request, deadline: Duration) -> Outcome<T> {
         let answered = async {
-            let mut connection = self.send(question).await?;
+            let mut connection = self.send(request).await?;
             read_line::<Outcome<T>>(&mut connection).await
         };
         match timeout(deadline, answered).await {
@@ -71,9 +71,9 @@ impl RemoteHypervisor {
         }
     }
 
-    async fn send(&self, question: &Question) -> io::Result<BufReader<UnixStream>> {
+    async fn send(&self, request: &Request) -> io::Result<BufReader<UnixStream>> {
         let mut connection = UnixStream::connect(&self.socket).await?;
-        write_line(&mut connection, question).await?;
+        write_line(&mut connection, request).await?;
         Ok(BufReader::new(connection))
     }
 }
@@ -85,7 +85,7 @@ impl GuestControl for RemoteHypervisor {
     }
 
     async fn operate(&self, instance: InstanceId, operation: Operation, deadline: Duration) -> Outcome<()> {
-        self.ask(&Question::Operate { instance, operation, deadline_ms: millis(deadline) }, deadline).await
+        self.call(&Request::Operate { instance, operation, deadline_ms: millis(deadline) }, deadline).await
     }
 
     fn failure(&self, _instance: InstanceId) -> Option<String> {
@@ -104,27 +104,27 @@ impl GuestControl for RemoteHypervisor {
 
 impl Hypervisor for RemoteHypervisor {
     async fn inventory(&self, deadline: Duration) -> Outcome<Vec<Domain>> {
-        self.ask(&Question::Inventory { deadline_ms: millis(deadline) }, deadline).await
+        self.call(&Request::Inventory { deadline_ms: millis(deadline) }, deadline).await
     }
 
     async fn start(&self, order: StartOrder, deadline: Duration) -> Outcome<InstanceState> {
         // It is sent at once.
         let StartOrder { instance, definition, plan, token, send_within: _ } = order;
-        let question = Question::Start { instance, definition, plan, token, deadline_ms: millis(deadline) };
-        self.ask(&question, deadline).await
+        let request = Request::Start { instance, definition, plan, token, deadline_ms: millis(deadline) };
+        self.call(&request, deadline).await
     }
 
     async fn stop(&self, instance: InstanceId, deadline: Duration) -> Outcome<InstanceState> {
-        self.ask(&Question::Stop { instance, deadline_ms: millis(deadline) }, deadline).await
+        self.call(&Request::Stop { instance, deadline_ms: millis(deadline) }, deadline).await
     }
 
     async fn changed(&self) {
         let mut changes = self.changes.lock().await;
         loop {
             let Some(connection) = changes.as_mut() else {
-                match self.send(&Question::Watch).await {
+                match self.send(&Request::Watch).await {
                     Ok(connection) => *changes = Some(connection),
-                    Err(_) => sleep(AGAIN).await,
+                    Err(_) => sleep(RECONNECT_DELAY).await,
                 }
                 continue;
             };
@@ -161,29 +161,29 @@ pub async fn serve(laboratory: Laboratory, host: HostId, socket: UnixListener) -
 
 async fn answer(laboratory: &Laboratory, host: &HostId, connection: UnixStream) -> io::Result<()> {
     let mut connection = BufReader::new(connection);
-    let question = read_line(&mut connection).await?;
+    let request = read_line(&mut connection).await?;
     let mut connection = connection.into_inner();
     let hypervisor = laboratory.hypervisor(host);
-    match question {
-        Question::Inventory { deadline_ms } => {
+    match request {
+        Request::Inventory { deadline_ms } => {
             let domains = hypervisor.inventory(Duration::from_millis(deadline_ms)).await;
             write_line(&mut connection, &domains).await
         }
-        Question::Start { instance, definition, plan, token, deadline_ms } => {
+        Request::Start { instance, definition, plan, token, deadline_ms } => {
             let deadline = Duration::from_millis(deadline_ms);
             let order = StartOrder { instance, definition, plan, token, send_within: deadline };
             let started = hypervisor.start(order, deadline).await;
             write_line(&mut connection, &started).await
         }
-        Question::Stop { instance, deadline_ms } => {
+        Request::Stop { instance, deadline_ms } => {
             let stopped = hypervisor.stop(instance, Duration::from_millis(deadline_ms)).await;
             write_line(&mut connection, &stopped).await
         }
-        Question::Operate { instance, operation, deadline_ms } => {
+        Request::Operate { instance, operation, deadline_ms } => {
             let done = hypervisor.operate(instance, operation, Duration::from_millis(deadline_ms)).await;
             write_line(&mut connection, &done).await
         }
-        Question::Watch => loop {
+        Request::Watch => loop {
             hypervisor.changed().await;
             write_line(&mut connection, &()).await?;
         },
@@ -198,8 +198,8 @@ async fn read_line<T: for<'a> Deserialize<'a>>(connection: &mut BufReader<UnixSt
     serde_json::from_str(&line).map_err(io::Error::other)
 }
 
-async fn write_line(connection: &mut UnixStream, said: &impl Serialize) -> io::Result<()> {
-    let mut line = serde_json::to_vec(said).map_err(io::Error::other)?;
+async fn write_line(connection: &mut UnixStream, message: &impl Serialize) -> io::Result<()> {
+    let mut line = serde_json::to_vec(message).map_err(io::Error::other)?;
     line.push(b'\n');
     connection.write_all(&line).await
 }

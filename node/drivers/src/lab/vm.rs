@@ -18,12 +18,12 @@ pub struct LaboratoryHypervisor {
     laboratory: Laboratory,
     host: HostId,
     /// The last reported change, so that none between two calls of `changed` is missed.
-    told: Arc<AtomicU64>,
+    last_reported: Arc<AtomicU64>,
 }
 
 impl LaboratoryHypervisor {
     pub(super) fn new(laboratory: Laboratory, host: HostId) -> Self {
-        Self { laboratory, host, told: Arc::default() }
+        Self { laboratory, host, last_reported: Arc::default() }
     }
 }
 
@@ -104,13 +104,13 @@ impl Hypervisor for LaboratoryHypervisor {
 
     async fn changed(&self) {
         let changes = self.laboratory.world().changes(&self.host);
-        let told = self.told.load(Ordering::SeqCst);
+        let last_reported = self.last_reported.load(Ordering::SeqCst);
         let newest = match changes {
-            Some(mut changes) => changes.wait_for(|newest| *newest != told).await.map(|newest| *newest).ok(),
+            Some(mut changes) => changes.wait_for(|newest| *newest != last_reported).await.map(|newest| *newest).ok(),
             None => None,
         };
         match newest {
-            Some(newest) => self.told.store(newest, Ordering::SeqCst),
+            Some(newest) => self.last_reported.store(newest, Ordering::SeqCst),
             None => std::future::pending::<()>().await,
         }
     }

@@ -219,18 +219,18 @@ impl World {
             }
         }
         self.now = self.now.max(now);
-        self.tell_next_due();
+        self.publish_next_due();
     }
 
     fn schedule(&mut self, after: Millis, due: Due) {
         self.orders += 1;
         self.due.insert((self.now + after, self.orders), due);
-        self.tell_next_due();
+        self.publish_next_due();
     }
 
-    fn tell_next_due(&mut self) {
+    fn publish_next_due(&mut self) {
         let next = self.due.keys().next().map(|(at, _)| *at);
-        self.next_due.send_if_modified(|told| std::mem::replace(told, next) != next);
+        self.next_due.send_if_modified(|last_reported| std::mem::replace(last_reported, next) != next);
     }
 
     /// Takes an off order; the power goes that long after, or never when the BMC does not obey.

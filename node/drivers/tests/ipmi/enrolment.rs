@@ -10,11 +10,11 @@ use quorumfence_machine::{Outcome, Power, Refusal, SystemUuid};
 use crate::bench::{BmcBench, Maker, ProxiedBench};
 use crate::proxy::OPEN_SESSION_REQUEST;
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 async fn enrol(bench: &BmcBench) -> Enrolment {
     let access = DeviceAccess { suite: None, ..bench.access() };
-    match Bmc::new(access).expect("usable").enrol(PATIENCE).await {
+    match Bmc::new(access).expect("usable").enrol(TIMEOUT).await {
         Outcome::Observed(enrolment) => enrolment,
         Outcome::Refused(refusal) => panic!("not enrolled: {refusal}"),
         Outcome::Unknown(doubt) => panic!("not enrolled: {doubt}"),
@@ -53,7 +53,7 @@ async fn a_stored_suite_that_is_gone_is_insecure_and_nothing_else_is_tried() {
         let bench = ProxiedBench::start(maker).await;
         let before = bench.proxy().count(OPEN_SESSION_REQUEST);
         let device = Bmc::new(DeviceAccess { suite: Some(stored), ..bench.access() }).expect("usable");
-        let outcome = device.open(PATIENCE).await.map(|session| session.suite());
+        let outcome = device.open(TIMEOUT).await.map(|session| session.suite());
         assert_eq!(outcome, Outcome::Refused(Refusal::Insecure), "{maker:?}");
         assert_eq!(bench.proxy().count(OPEN_SESSION_REQUEST), before + 1, "{maker:?}");
         assert_eq!(bench.truth(), Power::On);

@@ -11,7 +11,7 @@ use quorumfence_machine::{Outcome, Power, SystemUuid};
 
 use crate::bench::{BmcBench, Maker};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Runs ipmitool against the bench; only what it prints with exit code 0 is an answer.
 fn ipmitool(bench: &BmcBench, arguments: &str) -> String {
@@ -29,7 +29,7 @@ fn ipmitool(bench: &BmcBench, arguments: &str) -> String {
 }
 
 fn order() -> OffOrder {
-    OffOrder { expected: Expected::Unknown, deadline: PATIENCE, answer: PATIENCE }
+    OffOrder { expected: Expected::Unknown, deadline: TIMEOUT, answer: TIMEOUT }
 }
 
 async fn agree(maker: Maker) {
@@ -66,7 +66,7 @@ async fn on_the_power_of_pyghmi_in_suite_17() {
 async fn on_identity_and_device() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let access = DeviceAccess { suite: None, ..bench.access() };
-    let Outcome::Observed(enrolment) = Bmc::new(access).expect("usable").enrol(PATIENCE).await else {
+    let Outcome::Observed(enrolment) = Bmc::new(access).expect("usable").enrol(TIMEOUT).await else {
         panic!("not enrolled")
     };
     let raw = ipmitool(&bench, "raw 0x06 0x37");

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::bench::{BmcBench, Maker, ProxiedBench, free_address};
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// More than any simulator has.
 const SLOTS_MAX: usize = 200;
@@ -30,9 +30,9 @@ fn somewhere(address: &str) -> Bmc {
 #[tokio::test]
 async fn a_closed_port_is_unreachable_at_once() {
     let started = Instant::now();
-    let outcome = somewhere(&free_address().to_string()).open(PATIENCE).await.map(drop);
+    let outcome = somewhere(&free_address().to_string()).open(TIMEOUT).await.map(drop);
     assert_eq!(outcome, Outcome::Unknown(Doubt::Unreachable));
-    assert!(started.elapsed() < PATIENCE / 2, "took {:?}", started.elapsed());
+    assert!(started.elapsed() < TIMEOUT / 2, "took {:?}", started.elapsed());
 }
 
 #[tokio::test]
@@ -47,7 +47,7 @@ async fn a_bmc_without_a_free_slot_is_busy_and_serves_again_when_slots_are_given
     let mut sessions: Vec<Session> = Vec::new();
     let full = loop {
         assert!(sessions.len() < SLOTS_MAX, "the simulator has no limit");
-        match bench.device().open(PATIENCE).await {
+        match bench.device().open(TIMEOUT).await {
             Outcome::Observed(session) => sessions.push(session),
             full @ (Outcome::Refused(_) | Outcome::Unknown(_)) => break full.map(drop),
         }
@@ -56,19 +56,19 @@ async fn a_bmc_without_a_free_slot_is_busy_and_serves_again_when_slots_are_given
     for session in sessions {
         session.close().await;
     }
-    let Outcome::Observed(mut session) = bench.device().open(PATIENCE).await else { panic!("still full") };
-    assert_eq!(session.power(PATIENCE).await, Outcome::Observed(Power::On));
+    let Outcome::Observed(mut session) = bench.device().open(TIMEOUT).await else { panic!("still full") };
+    assert_eq!(session.power(TIMEOUT).await, Outcome::Observed(Power::On));
     session.close().await;
 }
 
 #[tokio::test]
 async fn one_session_reads_more_often_than_request_numbers_last() {
     let bench = BmcBench::start(Maker::Openipmi).await;
-    let Outcome::Observed(mut session) = bench.device().open(PATIENCE).await else { panic!("no session") };
+    let Outcome::Observed(mut session) = bench.device().open(TIMEOUT).await else { panic!("no session") };
     for round in 0..150 {
         let power = if round % 2 == 0 { Power::On } else { Power::Off };
         bench.switch(power);
-        assert_eq!(session.power(PATIENCE).await, Outcome::Observed(power), "round {round}");
+        assert_eq!(session.power(TIMEOUT).await, Outcome::Observed(power), "round {round}");
     }
     session.close().await;
 }
@@ -77,12 +77,12 @@ async fn one_session_reads_more_often_than_request_numbers_last() {
 async fn an_answer_that_comes_again_with_its_request_number_is_not_taken() {
     let bench = ProxiedBench::start(Maker::Openipmi).await;
     bench.proxy().echo();
-    let Outcome::Observed(mut session) = bench.device().open(PATIENCE).await else { panic!("no session") };
+    let Outcome::Observed(mut session) = bench.device().open(TIMEOUT).await else { panic!("no session") };
     for round in 0..200 {
         // 64 is no multiple of 3, so the answer of 64 rounds ago is often the wrong one.
         let power = if round % 3 == 0 { Power::Off } else { Power::On };
         bench.switch(power);
-        assert_eq!(session.power(PATIENCE).await, Outcome::Observed(power), "round {round}");
+        assert_eq!(session.power(TIMEOUT).await, Outcome::Observed(power), "round {round}");
     }
     session.close().await;
 }

@@ -11,13 +11,13 @@ use quorumfence_machine::{Doubt, Outcome, Refusal};
 use crate::bench::{Maker, ProxiedBench};
 use crate::proxy::{OPEN_SESSION_REQUEST, RAKP_1, RAKP_3, SEALED};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Logs in once, and returns the outcome with how often each message was sent.
 async fn log_in(bench: &ProxiedBench, access: DeviceAccess) -> (Outcome<()>, [usize; 4]) {
     let counts = || [OPEN_SESSION_REQUEST, RAKP_1, RAKP_3, SEALED].map(|payload| bench.proxy().count(payload));
     let before = counts();
-    let outcome = Bmc::new(access).expect("usable").open(PATIENCE).await.map(drop);
+    let outcome = Bmc::new(access).expect("usable").open(TIMEOUT).await.map(drop);
     let mut sent = counts();
     sent.iter_mut().zip(before).for_each(|(sent, before)| *sent -= before);
     (outcome, sent)

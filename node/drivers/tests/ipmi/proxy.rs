@@ -22,11 +22,11 @@ const REQUEST_NUMBERS: usize = 64;
 /// A proxy whose tasks end with it.
 pub(crate) struct Proxy {
     address: SocketAddr,
-    sky: Arc<Mutex<Sky>>,
+    proxy_state: Arc<Mutex<ProxyState>>,
     _tasks: JoinSet<()>,
 }
 
-struct Sky {
+struct ProxyState {
     weather: Weather,
     echo: bool,
     /// Datagrams towards the BMC, by payload type.
@@ -36,7 +36,7 @@ struct Sky {
 }
 
 /// What becomes of one answer.
-enum Fate {
+enum Delivery {
     Lost,
     Sent {
         times: usize,
@@ -50,11 +50,15 @@ impl Proxy {
     pub(crate) async fn start(target: SocketAddr) -> Self {
         let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port"));
         let address = socket.local_addr().expect("a bound socket has an address");
-        let sky =
-            Arc::new(Mutex::new(Sky { weather: Weather::Clear, echo: false, requests: BTreeMap::new(), answers: 0 }));
+        let proxy_state = Arc::new(Mutex::new(ProxyState {
+            weather: Weather::Clear,
+            echo: false,
+            requests: BTreeMap::new(),
+            answers: 0,
+        }));
         let mut tasks = JoinSet::new();
-        tasks.spawn(forward(socket, target, sky.clone()));
-        Self { address, sky, _tasks: tasks }
+        tasks.spawn(forward(socket, target, proxy_state.clone()));
+        Self { address, proxy_state, _tasks: tasks }
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -62,23 +66,23 @@ impl Proxy {
     }
 
     pub(crate) fn weather(&self, weather: Weather) {
-        let mut sky = self.sky.lock().expect("nobody panics with it");
-        sky.weather = weather;
-        sky.answers = 0;
+        let mut proxy_state = self.proxy_state.lock().expect("nobody panics with it");
+        proxy_state.weather = weather;
+        proxy_state.answers = 0;
     }
 
     /// Sends each answer of a session a second time, 64 answers later, from here on.
     pub(crate) fn echo(&self) {
-        self.sky.lock().expect("nobody panics with it").echo = true;
+        self.proxy_state.lock().expect("nobody panics with it").echo = true;
     }
 
     /// Returns how many datagrams of a payload type went to the BMC.
     pub(crate) fn count(&self, payload: u8) -> usize {
-        self.sky.lock().expect("nobody panics with it").requests.get(&payload).copied().unwrap_or(0)
+        self.proxy_state.lock().expect("nobody panics with it").requests.get(&payload).copied().unwrap_or(0)
     }
 }
 
-async fn forward(socket: Arc<UdpSocket>, target: SocketAddr, sky: Arc<Mutex<Sky>>) {
+async fn forward(socket: Arc<UdpSocket>, target: SocketAddr, proxy_state: Arc<Mutex<ProxyState>>) {
     let mut clients: BTreeMap<SocketAddr, Arc<UdpSocket>> = BTreeMap::new();
     let mut tasks = JoinSet::new();
     let mut buffer = [0; 2048];
@@ -86,14 +90,14 @@ async fn forward(socket: Arc<UdpSocket>, target: SocketAddr, sky: Arc<Mutex<Sky>
         let (length, client) = socket.recv_from(&mut buffer).await.expect("loopback carries datagrams");
         let datagram = &buffer[..length];
         if let Some(payload) = datagram.get(5) {
-            *sky.lock().expect("nobody panics with it").requests.entry(*payload).or_default() += 1;
+            *proxy_state.lock().expect("nobody panics with it").requests.entry(*payload).or_default() += 1;
         }
         let upstream = match clients.entry(client) {
             Entry::Occupied(known) => known.into_mut(),
             Entry::Vacant(stranger) => {
                 let upstream = Arc::new(UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port"));
                 upstream.connect(target).await.expect("loopback has a route");
-                tasks.spawn(answer(upstream.clone(), socket.clone(), client, sky.clone()));
+                tasks.spawn(answer(upstream.clone(), socket.clone(), client, proxy_state.clone()));
                 stranger.insert(upstream)
             }
         };
@@ -101,16 +105,21 @@ async fn forward(socket: Arc<UdpSocket>, target: SocketAddr, sky: Arc<Mutex<Sky>
     }
 }
 
-async fn answer(upstream: Arc<UdpSocket>, socket: Arc<UdpSocket>, client: SocketAddr, sky: Arc<Mutex<Sky>>) {
+async fn answer(
+    upstream: Arc<UdpSocket>,
+    socket: Arc<UdpSocket>,
+    client: SocketAddr,
+    proxy_state: Arc<Mutex<ProxyState>>,
+) {
     let mut late = JoinSet::new();
     let mut kept: Option<Vec<u8>> = None;
     let mut past: VecDeque<Vec<u8>> = VecDeque::new();
     let mut buffer = [0; 2048];
     while let Ok(length) = upstream.recv(&mut buffer).await {
         let datagram = buffer[..length].to_vec();
-        let (fate, echo) = {
-            let mut sky = sky.lock().expect("nobody panics with it");
-            (fate(&mut sky), sky.echo)
+        let (delivery, echo) = {
+            let mut proxy_state = proxy_state.lock().expect("nobody panics with it");
+            (delivery(&mut proxy_state), proxy_state.echo)
         };
         if echo && datagram.get(5) == Some(&SEALED) {
             past.push_back(datagram.clone());
@@ -119,17 +128,17 @@ async fn answer(upstream: Arc<UdpSocket>, socket: Arc<UdpSocket>, client: Socket
                 deliver(&socket, &again, client).await;
             }
         }
-        match fate {
-            Fate::Lost => {}
-            Fate::Kept => kept = Some(datagram),
-            Fate::Delayed(time) => {
+        match delivery {
+            Delivery::Lost => {}
+            Delivery::Kept => kept = Some(datagram),
+            Delivery::Delayed(time) => {
                 let socket = socket.clone();
                 late.spawn(async move {
                     sleep(time).await;
                     deliver(&socket, &datagram, client).await;
                 });
             }
-            Fate::Sent { times } => {
+            Delivery::Sent { times } => {
                 for _ in 0..times {
                     deliver(&socket, &datagram, client).await;
                 }
@@ -145,15 +154,15 @@ async fn deliver(socket: &UdpSocket, datagram: &[u8], client: SocketAddr) {
     socket.send_to(datagram, client).await.expect("loopback carries datagrams");
 }
 
-fn fate(sky: &mut Sky) -> Fate {
-    sky.answers += 1;
-    match sky.weather {
-        Weather::Clear => Fate::Sent { times: 1 },
-        Weather::Silent => Fate::Lost,
-        Weather::Late(time) => Fate::Delayed(time),
-        Weather::Doubled => Fate::Sent { times: 2 },
-        Weather::Lossy if matches!(sky.answers % 7, 3 | 4) => Fate::Lost,
-        Weather::Shuffled if !sky.answers.is_multiple_of(2) => Fate::Kept,
-        Weather::Lossy | Weather::Shuffled => Fate::Sent { times: 1 },
+fn delivery(proxy_state: &mut ProxyState) -> Delivery {
+    proxy_state.answers += 1;
+    match proxy_state.weather {
+        Weather::Clear => Delivery::Sent { times: 1 },
+        Weather::Silent => Delivery::Lost,
+        Weather::Late(time) => Delivery::Delayed(time),
+        Weather::Doubled => Delivery::Sent { times: 2 },
+        Weather::Lossy if matches!(proxy_state.answers % 7, 3 | 4) => Delivery::Lost,
+        Weather::Shuffled if !proxy_state.answers.is_multiple_of(2) => Delivery::Kept,
+        Weather::Lossy | Weather::Shuffled => Delivery::Sent { times: 1 },
     }
 }

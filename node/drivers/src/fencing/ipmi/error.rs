@@ -62,29 +62,29 @@ pub(super) enum Stage {
 
 /// Whether an error is a definite refusal or leaves the outcome unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ErrorClass {
     Refused(Refusal),
     Unknown(Doubt),
 }
 
 impl Error {
     /// Classifies the error, which decides whether a retry is allowed.
-    pub(super) fn verdict(&self) -> Verdict {
+    pub(super) fn classify(&self) -> ErrorClass {
         match self {
-            Self::Timeout | Self::Over => Verdict::Unknown(Doubt::Timeout),
-            Self::Network(_) => Verdict::Unknown(Doubt::Unreachable),
-            Self::Setup { status, .. } => setup_verdict(*status),
-            Self::SuiteRefused { .. } | Self::Downgraded { .. } => Verdict::Refused(Refusal::Insecure),
-            Self::Password | Self::BmcKey => Verdict::Refused(Refusal::Credentials),
-            Self::Privilege { .. } => Verdict::Refused(Refusal::Privilege),
-            Self::Completion { code } => completion_verdict(*code),
-            Self::Truncated => Verdict::Unknown(Doubt::Garbled),
+            Self::Timeout | Self::Over => ErrorClass::Unknown(Doubt::Timeout),
+            Self::Network(_) => ErrorClass::Unknown(Doubt::Unreachable),
+            Self::Setup { status, .. } => classify_setup(*status),
+            Self::SuiteRefused { .. } | Self::Downgraded { .. } => ErrorClass::Refused(Refusal::Insecure),
+            Self::Password | Self::BmcKey => ErrorClass::Refused(Refusal::Credentials),
+            Self::Privilege { .. } => ErrorClass::Refused(Refusal::Privilege),
+            Self::Completion { code } => classify_completion(*code),
+            Self::Truncated => ErrorClass::Unknown(Doubt::Garbled),
         }
     }
 
     /// Returns whether the handshake may be begun again: datagrams were lost, or one came twice and the BMC went on
     /// from the other. The BMC has proven by then that it knows the password, so no account is locked by it.
-    pub(super) fn is_mishap_of_the_handshake(&self) -> bool {
+    pub(super) fn is_transient_handshake_error(&self) -> bool {
         match self {
             Self::Timeout => true,
             Self::Setup { stage: Stage::Rakp4, status } => {
@@ -137,12 +137,12 @@ pub(super) fn is_about_the_suite(status: u8) -> bool {
     matches!(status, 0x04..=0x07 | 0x10 | 0x11)
 }
 
-fn setup_verdict(status: u8) -> Verdict {
+fn classify_setup(status: u8) -> ErrorClass {
     match status {
-        NO_RESOURCES | NO_RESOURCES_FOR_ROLE => Verdict::Unknown(Doubt::Busy),
-        INVALID_ROLE | UNAUTHORIZED_ROLE => Verdict::Refused(Refusal::Privilege),
-        INVALID_NAME_LENGTH | UNAUTHORIZED_NAME | UNAUTHORIZED_GUID => Verdict::Refused(Refusal::Credentials),
-        _ => Verdict::Unknown(Doubt::Garbled),
+        NO_RESOURCES | NO_RESOURCES_FOR_ROLE => ErrorClass::Unknown(Doubt::Busy),
+        INVALID_ROLE | UNAUTHORIZED_ROLE => ErrorClass::Refused(Refusal::Privilege),
+        INVALID_NAME_LENGTH | UNAUTHORIZED_NAME | UNAUTHORIZED_GUID => ErrorClass::Refused(Refusal::Credentials),
+        _ => ErrorClass::Unknown(Doubt::Garbled),
     }
 }
 
@@ -151,16 +151,16 @@ pub(super) fn is_unknown_command(code: u8) -> bool {
     matches!(code, 0xc1 | 0xc2 | 0xcb | 0xd6)
 }
 
-fn completion_verdict(code: u8) -> Verdict {
+fn classify_completion(code: u8) -> ErrorClass {
     match code {
         // Node busy, out of space, in update or initialisation.
-        0xc0 | 0xc4 | 0xce | 0xd0..=0xd2 => Verdict::Unknown(Doubt::Busy),
-        0xc3 => Verdict::Unknown(Doubt::Timeout),
-        0xd4 => Verdict::Refused(Refusal::Privilege),
+        0xc0 | 0xc4 | 0xce | 0xd0..=0xd2 => ErrorClass::Unknown(Doubt::Busy),
+        0xc3 => ErrorClass::Unknown(Doubt::Timeout),
+        0xd4 => ErrorClass::Refused(Refusal::Privilege),
         // "Not supported in present state": for example, off for a machine that just went off. Another read settles it.
-        0xd5 => Verdict::Unknown(Doubt::Ambiguous),
-        0xcc => Verdict::Refused(Refusal::Unsupported),
-        code if is_unknown_command(code) => Verdict::Refused(Refusal::Unsupported),
-        _ => Verdict::Unknown(Doubt::Garbled),
+        0xd5 => ErrorClass::Unknown(Doubt::Ambiguous),
+        0xcc => ErrorClass::Refused(Refusal::Unsupported),
+        code if is_unknown_command(code) => ErrorClass::Refused(Refusal::Unsupported),
+        _ => ErrorClass::Unknown(Doubt::Garbled),
     }
 }

@@ -13,40 +13,41 @@ const RESPONSE_BYTES_MIN: usize = 8;
 
 /// Which request a response must answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Question {
+pub(super) struct RequestKey {
     pub(super) netfn: u8,
     pub(super) command: u8,
     /// Six bits.
     pub(super) sequence: u8,
 }
 
-impl Question {
+impl RequestKey {
     pub(super) fn of(request: &Request, sequence: u8) -> Self {
         Self { netfn: request.netfn_raw(), command: request.cmd(), sequence }
     }
 }
 
 /// Writes a request.
-pub(super) fn encode(request: &Request, question: Question) -> Vec<u8> {
-    let mut bytes = vec![BMC, (question.netfn << 2) | request.target().lun().value()];
+pub(super) fn encode(request: &Request, request_key: RequestKey) -> Vec<u8> {
+    let mut bytes = vec![BMC, (request_key.netfn << 2) | request.target().lun().value()];
     bytes.push(checksum(&bytes));
     let body = bytes.len();
-    bytes.extend([CONSOLE, question.sequence << 2, question.command]);
+    bytes.extend([CONSOLE, request_key.sequence << 2, request_key.command]);
     bytes.extend(request.data());
     bytes.push(checksum(&bytes[body..]));
     bytes
 }
 
 /// Parses the response to this request; `None` for any other message.
-pub(super) fn parse(bytes: &[u8], question: Question) -> Option<Response> {
+pub(super) fn parse(bytes: &[u8], request_key: RequestKey) -> Option<Response> {
     if bytes.len() < RESPONSE_BYTES_MIN || checksum(&bytes[..3]) != 0 || checksum(&bytes[3..]) != 0 {
         return None;
     }
     let [_, netfn, _, _, sequence, command, data @ .., _] = bytes else { return None };
-    let answers =
-        netfn >> 2 == question.netfn | 0x01 && sequence >> 2 == question.sequence && *command == question.command;
+    let answers = netfn >> 2 == request_key.netfn | 0x01
+        && sequence >> 2 == request_key.sequence
+        && *command == request_key.command;
     let message = answers.then(|| Message::new_raw(netfn >> 2, *command, data.to_vec()))?;
-    Response::new(message, i64::from(question.sequence))
+    Response::new(message, i64::from(request_key.sequence))
 }
 
 /// Two's complement of the sum, so the bytes and their checksum add up to zero.
@@ -55,10 +56,10 @@ fn checksum(bytes: &[u8]) -> u8 {
 }
 
 #[cfg(test)]
-pub(super) fn encode_response(question: Question, data: &[u8]) -> Vec<u8> {
-    let mut bytes = vec![CONSOLE, (question.netfn | 0x01) << 2];
+pub(super) fn encode_response(request_key: RequestKey, data: &[u8]) -> Vec<u8> {
+    let mut bytes = vec![CONSOLE, (request_key.netfn | 0x01) << 2];
     bytes.push(checksum(&bytes));
-    bytes.extend([BMC, question.sequence << 2, question.command]);
+    bytes.extend([BMC, request_key.sequence << 2, request_key.command]);
     bytes.extend(data);
     bytes.push(checksum(&bytes[3..]));
     bytes

@@ -57,7 +57,7 @@ pub(super) fn parse_plain(bytes: &[u8], payload: Payload) -> Option<&[u8]> {
 }
 
 /// Keys and ids that protect one session's packets in both directions.
-pub(super) struct Seal {
+pub(super) struct SessionKeys {
     pub(super) suite: Suite,
     /// K1 of RAKP: authenticates.
     pub(super) integrity_key: Zeroizing<Vec<u8>>,
@@ -76,7 +76,7 @@ pub(super) struct Opened {
     pub(super) message: Vec<u8>,
 }
 
-impl Seal {
+impl SessionKeys {
     /// Encrypts a message and authenticates the packet around it. The vector MUST be drawn at random.
     pub(super) fn close(&self, sequence: u32, vector: [u8; BLOCK_BYTES], message: &[u8]) -> Vec<u8> {
         self.close_as(self.theirs, sequence, vector, message)
@@ -140,7 +140,7 @@ impl Seal {
     }
 }
 
-impl std::fmt::Debug for Seal {
+impl std::fmt::Debug for SessionKeys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Seal(suite {}, session {:#010x})", self.suite.number(), self.theirs)
     }
@@ -152,13 +152,13 @@ impl std::fmt::Debug for Seal {
 /// comes back after 64 requests; each of them was answered (a session ends with the first that is not), so by then
 /// the window has moved past every answer to the first.
 #[derive(Debug, Default)]
-pub(super) struct Window {
+pub(super) struct ReplayWindow {
     highest: Option<u32>,
     /// Bit `n`: the number `highest - n` was seen.
     seen: u64,
 }
 
-impl Window {
+impl ReplayWindow {
     /// Returns whether the number is fresh, and remembers it.
     pub(super) fn admit(&mut self, sequence: u32) -> bool {
         let highest = self.highest.unwrap_or(sequence);
@@ -189,7 +189,7 @@ fn pad_count(length: usize, block: usize) -> u8 {
 }
 
 #[cfg(test)]
-impl Seal {
+impl SessionKeys {
     /// Seals as the BMC does.
     pub(super) fn close_as_bmc(&self, sequence: u32, vector: [u8; BLOCK_BYTES], message: &[u8]) -> Vec<u8> {
         self.close_as(self.ours, sequence, vector, message)

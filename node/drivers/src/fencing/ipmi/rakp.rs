@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 
 use super::commands::OPERATOR;
 use super::error::{self, Error, Stage};
-use super::packet::Seal;
+use super::packet::SessionKeys;
 use super::suite::{AES_CBC_128, Suite};
 use crate::order::DeviceAccess;
 
@@ -45,7 +45,7 @@ pub(super) struct Attempt {
 
 /// The BMC's parameters from a verified RAKP 2.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Counterpart {
+pub(super) struct BmcChallenge {
     /// The session as the BMC names it.
     pub(super) theirs: u32,
     /// Its challenge.
@@ -103,7 +103,7 @@ impl Attempt {
         body: &[u8],
         theirs: u32,
         access: &DeviceAccess,
-    ) -> Result<Option<Counterpart>, Error> {
+    ) -> Result<Option<BmcChallenge>, Error> {
         match self.status(body) {
             None => return Ok(None),
             Some(0) => {}
@@ -129,22 +129,22 @@ impl Attempt {
         if !bool::from(expected.ct_eq(proof)) {
             return Err(Error::Password);
         }
-        Ok(Some(Counterpart { theirs, challenge: *challenge, guid: *guid }))
+        Ok(Some(BmcChallenge { theirs, challenge: *challenge, guid: *guid }))
     }
 
     /// Proves that we know the password.
-    pub(super) fn rakp3(&self, counterpart: &Counterpart, access: &DeviceAccess) -> Vec<u8> {
+    pub(super) fn rakp3(&self, bmc_challenge: &BmcChallenge, access: &DeviceAccess) -> Vec<u8> {
         let proof = self.suite.code(
             access.password.expose(),
             &[
-                &counterpart.challenge,
+                &bmc_challenge.challenge,
                 &self.ours.to_le_bytes(),
                 &[ROLE, name_bytes(&access.user)],
                 access.user.as_bytes(),
             ],
         );
         let mut body = vec![self.tag, 0, 0, 0];
-        body.extend(counterpart.theirs.to_le_bytes());
+        body.extend(bmc_challenge.theirs.to_le_bytes());
         body.extend(proof.iter());
         body
     }
@@ -160,9 +160,9 @@ impl Attempt {
     pub(super) fn read_rakp4(
         &self,
         body: &[u8],
-        counterpart: &Counterpart,
+        bmc_challenge: &BmcChallenge,
         access: &DeviceAccess,
-    ) -> Result<Option<Seal>, Error> {
+    ) -> Result<Option<SessionKeys>, Error> {
         match self.status(body) {
             None => return Ok(None),
             Some(0) => {}
@@ -171,27 +171,27 @@ impl Attempt {
         let Some(proof) = self.after_header(body).and_then(|rest| rest.get(..self.suite.tag_bytes())) else {
             return Ok(None);
         };
-        let session_key = self.session_key(counterpart, access);
+        let session_key = self.session_key(bmc_challenge, access);
         let expected =
-            self.suite.code(&session_key, &[&self.challenge, &counterpart.theirs.to_le_bytes(), &counterpart.guid]);
+            self.suite.code(&session_key, &[&self.challenge, &bmc_challenge.theirs.to_le_bytes(), &bmc_challenge.guid]);
         if !bool::from(expected[..self.suite.tag_bytes()].ct_eq(proof)) {
             return Err(Error::BmcKey);
         }
-        Ok(Some(self.seal(&session_key, counterpart.theirs)))
+        Ok(Some(self.seal(&session_key, bmc_challenge.theirs)))
     }
 
     /// SIK: made with Kg, or with the password where no Kg is set.
-    fn session_key(&self, counterpart: &Counterpart, access: &DeviceAccess) -> Zeroizing<Vec<u8>> {
+    fn session_key(&self, bmc_challenge: &BmcChallenge, access: &DeviceAccess) -> Zeroizing<Vec<u8>> {
         self.suite.code(
             access.kg.as_ref().unwrap_or(&access.password).expose(),
-            &[&self.challenge, &counterpart.challenge, &[ROLE, name_bytes(&access.user)], access.user.as_bytes()],
+            &[&self.challenge, &bmc_challenge.challenge, &[ROLE, name_bytes(&access.user)], access.user.as_bytes()],
         )
     }
 
-    fn seal(&self, session_key: &[u8], theirs: u32) -> Seal {
+    fn seal(&self, session_key: &[u8], theirs: u32) -> SessionKeys {
         let second = self.suite.code(session_key, &[&[2; KEY_CONSTANT_BYTES]]);
         let encryption_key = *second.first_chunk().expect("a code has at least 20 bytes");
-        Seal {
+        SessionKeys {
             suite: self.suite,
             integrity_key: self.suite.code(session_key, &[&[1; KEY_CONSTANT_BYTES]]),
             encryption_key: Zeroizing::new(encryption_key),

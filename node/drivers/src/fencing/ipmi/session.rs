@@ -8,11 +8,11 @@ use tokio::time::Instant;
 
 use super::commands::{BecomeOperator, CloseSession};
 use super::error::Error;
-use super::message::{self, Question};
-use super::packet::{self, Payload, Seal, Window};
+use super::message::{self, RequestKey};
+use super::packet::{self, Payload, ReplayWindow, SessionKeys};
 use super::rakp::Attempt;
 use super::suite::Suite;
-use super::wire::Wire;
+use super::wire::Transport;
 use crate::order::DeviceAccess;
 
 /// Most handshakes within one deadline: a lost or duplicated datagram can break one. Each may take a session slot.
@@ -35,9 +35,9 @@ const REQUEST_SEQUENCE_MASK: u8 = 0x3f;
 #[derive(Debug)]
 pub struct Session {
     peer: SocketAddr,
-    wire: Wire,
-    seal: Seal,
-    window: Window,
+    wire: Transport,
+    seal: SessionKeys,
+    window: ReplayWindow,
     /// The last session sequence number that was sent; each datagram has its own.
     sent: u32,
     /// The last request sequence number; each request has its own, and keeps it when it is sent again.
@@ -59,7 +59,7 @@ impl Session {
         let (wire, seal) = handshake(access, suite, until).await?;
         let peer = access.address;
         let mut session =
-            Self { peer, wire, seal, window: Window::default(), sent: 0, request: 0, state: State::Usable };
+            Self { peer, wire, seal, window: ReplayWindow::default(), sent: 0, request: 0, state: State::Usable };
         match session.command(BecomeOperator, until).await {
             Ok(()) => Ok(session),
             Err(error) => {
@@ -112,8 +112,8 @@ impl Session {
     async fn exchange(&mut self, message: ipmi_rs::connection::Message, until: Instant) -> Result<Response, Error> {
         self.request = (self.request + 1) & REQUEST_SEQUENCE_MASK;
         let request = Request::new(message, RequestTargetAddress::Bmc(LogicalUnit::Zero));
-        let question = Question::of(&request, self.request);
-        let message = message::encode(&request, question);
+        let request_key = RequestKey::of(&request, self.request);
+        let message = message::encode(&request, request_key);
         let Self { wire, seal, window, sent, .. } = self;
         let write = || {
             *sent = sent.checked_add(1).expect("a session ends long before four thousand million datagrams");
@@ -121,9 +121,9 @@ impl Session {
         };
         let read = |datagram: &[u8]| {
             let opened = seal.open(datagram).filter(|opened| window.admit(opened.sequence));
-            Ok(opened.and_then(|opened| message::parse(&opened.message, question)))
+            Ok(opened.and_then(|opened| message::parse(&opened.message, request_key)))
         };
-        wire.ask(COMMAND_RESEND, until, write, read).await
+        wire.round_trip(COMMAND_RESEND, until, write, read).await
     }
 }
 
@@ -134,82 +134,85 @@ impl Drop for Session {
         }
         let close = CloseSession { session: self.seal.theirs };
         let request = Request::new(close.into(), RequestTargetAddress::Bmc(LogicalUnit::Zero));
-        let question = Question::of(&request, (self.request + 1) & REQUEST_SEQUENCE_MASK);
-        let message = message::encode(&request, question);
+        let request_key = RequestKey::of(&request, (self.request + 1) & REQUEST_SEQUENCE_MASK);
+        let message = message::encode(&request, request_key);
         let datagram = self.seal.close(self.sent.saturating_add(1), rand::random(), &message);
-        if let Err(error) = self.wire.tell(&datagram) {
+        if let Err(error) = self.wire.send_once(&datagram) {
             tracing::debug!(device = %self.peer, %error, "ipmi: the session was not closed");
         }
     }
 }
 
 /// Negotiates keys, retrying transient failures. Each attempt gets half of the remaining time, and the last all of it.
-async fn handshake(access: &DeviceAccess, suite: Suite, until: Instant) -> Result<(Wire, Seal), Error> {
+async fn handshake(access: &DeviceAccess, suite: Suite, until: Instant) -> Result<(Transport, SessionKeys), Error> {
     for number in 1..HANDSHAKES_MAX {
         let now = Instant::now();
         let half = now + until.saturating_duration_since(now) / 2;
-        match Round::begin(access, suite, number, half).await?.agree().await {
-            Err(error) if error.is_mishap_of_the_handshake() => {
+        match Handshake::begin(access, suite, number, half).await?.negotiate().await {
+            Err(error) if error.is_transient_handshake_error() => {
                 tracing::debug!(device = %access.address, %error, number, "ipmi: the handshake begins again");
             }
             concluded => return concluded,
         }
     }
-    Round::begin(access, suite, HANDSHAKES_MAX, until).await?.agree().await
+    Handshake::begin(access, suite, HANDSHAKES_MAX, until).await?.negotiate().await
 }
 
 /// One handshake.
 ///
 /// It has a port of its own: pyghmi's server, and so VirtualBMC, takes a port that it has seen for the session that it
 /// had there, and answers with that session's keys.
-struct Round<'a> {
+struct Handshake<'a> {
     access: &'a DeviceAccess,
-    wire: Wire,
+    wire: Transport,
     attempt: Attempt,
     pause: Duration,
     until: Instant,
 }
 
-impl<'a> Round<'a> {
+impl<'a> Handshake<'a> {
     async fn begin(access: &'a DeviceAccess, suite: Suite, number: u32, until: Instant) -> Result<Self, Error> {
-        let wire = Wire::connect(access.address).await?;
+        let wire = Transport::connect(access.address).await?;
         let ours = rand::random::<u32>().max(1);
         let attempt = Attempt { suite, tag: rand::random(), ours, challenge: rand::random() };
         Ok(Self { access, wire, attempt, pause: HANDSHAKE_RESEND * number, until })
     }
 
-    async fn agree(mut self) -> Result<(Wire, Seal), Error> {
+    async fn negotiate(mut self) -> Result<(Transport, SessionKeys), Error> {
         let Self { access, attempt, .. } = self;
         let open_session = packet::plain(Payload::OpenSessionRequest, &attempt.open_session());
-        let theirs =
-            self.ask(&open_session, Payload::OpenSessionResponse, |body| attempt.read_open_session(body)).await?;
+        let theirs = self
+            .round_trip(&open_session, Payload::OpenSessionResponse, |body| attempt.read_open_session(body))
+            .await?;
         let rakp1 = packet::plain(Payload::Rakp1, &attempt.rakp1(theirs, &access.user));
-        let counterpart = self.ask(&rakp1, Payload::Rakp2, |body| attempt.read_rakp2(body, theirs, access)).await;
-        if matches!(counterpart, Err(Error::Password)) {
-            self.give_back(theirs);
+        let bmc_challenge =
+            self.round_trip(&rakp1, Payload::Rakp2, |body| attempt.read_rakp2(body, theirs, access)).await;
+        if matches!(bmc_challenge, Err(Error::Password)) {
+            self.release_slot(theirs);
         }
-        let counterpart = counterpart?;
+        let bmc_challenge = bmc_challenge?;
         // A BMC that has answered RAKP 3 once takes the session for open and may not answer again: begin again soon.
         self.until = self.until.min(Instant::now() + self.pause * 3);
-        let rakp3 = packet::plain(Payload::Rakp3, &attempt.rakp3(&counterpart, access));
-        let seal = self.ask(&rakp3, Payload::Rakp4, |body| attempt.read_rakp4(body, &counterpart, access)).await?;
+        let rakp3 = packet::plain(Payload::Rakp3, &attempt.rakp3(&bmc_challenge, access));
+        let seal =
+            self.round_trip(&rakp3, Payload::Rakp4, |body| attempt.read_rakp4(body, &bmc_challenge, access)).await?;
         Ok((self.wire, seal))
     }
 
-    async fn ask<T>(
+    async fn round_trip<T>(
         &self,
-        question: &[u8],
+        request_key: &[u8],
         answer: Payload,
         mut read: impl FnMut(&[u8]) -> Result<Option<T>, Error>,
     ) -> Result<T, Error> {
         let read = |datagram: &[u8]| packet::parse_plain(datagram, answer).map_or(Ok(None), &mut read);
-        self.wire.ask(self.pause, self.until, || question.to_vec(), read).await
+        self.wire.round_trip(self.pause, self.until, || request_key.to_vec(), read).await
     }
 
     /// Frees the slot of a half-open session at once, on BMCs that support it.
-    fn give_back(&self, theirs: u32) {
+    fn release_slot(&self, theirs: u32) {
         let refusal = packet::plain(Payload::Rakp3, &self.attempt.rakp3_refusing(theirs));
-        if let Err(error) = self.wire.tell(&refusal) {
+        if let Err(error) = self.wire.send_once(&refusal) {
             tracing::debug!(device = %self.access.address, %error, "ipmi: the half-open session was not given back");
         }
     }

@@ -6,15 +6,15 @@ use quorumfence_machine::{Doubt, Power, Refusal};
 use zeroize::Zeroizing;
 
 use super::commands::{BecomeOperator, ChassisControl, ChassisStatus, CloseSession, SystemGuid};
-use super::error::{AccessError, Error, Stage, Verdict};
-use super::message::{self, Question};
-use super::packet::{self, Opened, Payload, Seal, Window};
+use super::error::{AccessError, Error, ErrorClass, Stage};
+use super::message::{self, RequestKey};
+use super::packet::{self, Opened, Payload, ReplayWindow, SessionKeys};
 use super::{Bmc, Suite};
 use crate::order::DeviceAccess;
 use crate::secret::Secret;
 
-fn seal(suite: Suite) -> Seal {
-    Seal {
+fn seal(suite: Suite) -> SessionKeys {
+    SessionKeys {
         suite,
         integrity_key: Zeroizing::new(vec![0x11; suite.code_bytes()]),
         encryption_key: Zeroizing::new([0x22; 16]),
@@ -41,7 +41,7 @@ fn access() -> DeviceAccess {
 fn commands_are_the_bytes_of_the_specification() {
     let bytes = |command: Message| {
         let request = request(command);
-        message::encode(&request, Question::of(&request, 1))
+        message::encode(&request, RequestKey::of(&request, 1))
     };
     assert_eq!(bytes(ChassisStatus.into()), [0x20, 0x00, 0xe0, 0x81, 0x04, 0x01, 0x7a]);
     assert_eq!(bytes(ChassisControl::PowerDown.into()), [0x20, 0x00, 0xe0, 0x81, 0x04, 0x02, 0x00, 0x79]);
@@ -102,14 +102,14 @@ fn a_packet_of_another_kind_is_not_read_as_this_one() {
 
 #[test]
 fn a_response_must_answer_this_question() {
-    let question = Question { netfn: 0x00, command: 0x01, sequence: 5 };
-    let bytes = message::encode_response(question, &[0x00, 0x01, 0x00, 0x00]);
-    let response = message::parse(&bytes, question).expect("it answers");
+    let request_key = RequestKey { netfn: 0x00, command: 0x01, sequence: 5 };
+    let bytes = message::encode_response(request_key, &[0x00, 0x01, 0x00, 0x00]);
+    let response = message::parse(&bytes, request_key).expect("it answers");
     assert_eq!((response.cc(), response.data()), (0x00, &[0x01, 0x00, 0x00][..]));
     let others = [
-        Question { sequence: 4, ..question },
-        Question { command: 0x02, ..question },
-        Question { netfn: 0x06, ..question },
+        RequestKey { sequence: 4, ..request_key },
+        RequestKey { command: 0x02, ..request_key },
+        RequestKey { netfn: 0x06, ..request_key },
     ];
     for other in others {
         assert_eq!(message::parse(&bytes, other), None, "{other:?}");
@@ -117,23 +117,23 @@ fn a_response_must_answer_this_question() {
     for position in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[position] ^= 0x10;
-        assert_eq!(message::parse(&changed, question), None, "byte {position}");
+        assert_eq!(message::parse(&changed, request_key), None, "byte {position}");
     }
     for length in 0..bytes.len() {
-        assert_eq!(message::parse(&bytes[..length], question), None, "{length} bytes");
+        assert_eq!(message::parse(&bytes[..length], request_key), None, "{length} bytes");
     }
 }
 
 #[test]
 fn a_request_is_no_response() {
     let request = request(ChassisStatus);
-    let question = Question::of(&request, 1);
-    assert_eq!(message::parse(&message::encode(&request, question), question), None);
+    let request_key = RequestKey::of(&request, 1);
+    assert_eq!(message::parse(&message::encode(&request, request_key), request_key), None);
 }
 
 #[test]
 fn each_sequence_number_is_admitted_once_and_none_from_behind_the_window() {
-    let mut window = Window::default();
+    let mut window = ReplayWindow::default();
     let admitted: Vec<bool> =
         [100, 100, 98, 98, 101, 99, 37, 38, 38, 200, 101, 137, 136, 200].map(|number| window.admit(number)).into();
     let expected = [true, false, true, false, true, true, false, true, false, true, false, true, false, false];
@@ -142,35 +142,35 @@ fn each_sequence_number_is_admitted_once_and_none_from_behind_the_window() {
 
 #[test]
 fn the_window_starts_and_ends_anywhere() {
-    let mut window = Window::default();
+    let mut window = ReplayWindow::default();
     assert_eq!([0, 0, u32::MAX, 0, u32::MAX].map(|number| window.admit(number)), [true, false, true, false, false]);
 }
 
 #[test]
 fn each_error_is_a_refusal_or_a_doubt() {
     let cases = [
-        (Error::Timeout, Verdict::Unknown(Doubt::Timeout)),
-        (Error::Over, Verdict::Unknown(Doubt::Timeout)),
-        (Error::Network(std::io::Error::other("no route")), Verdict::Unknown(Doubt::Unreachable)),
-        (Error::Setup { stage: Stage::OpenSession, status: 0x01 }, Verdict::Unknown(Doubt::Busy)),
-        (Error::Setup { stage: Stage::Rakp2, status: 0x0b }, Verdict::Unknown(Doubt::Busy)),
-        (Error::Setup { stage: Stage::Rakp2, status: 0x0a }, Verdict::Refused(Refusal::Privilege)),
-        (Error::Setup { stage: Stage::Rakp2, status: 0x0d }, Verdict::Refused(Refusal::Credentials)),
-        (Error::Setup { stage: Stage::Rakp4, status: 0x0f }, Verdict::Unknown(Doubt::Garbled)),
-        (Error::SuiteRefused { suite: Suite::Three, status: 0x11 }, Verdict::Refused(Refusal::Insecure)),
-        (Error::Downgraded { suite: Suite::Three }, Verdict::Refused(Refusal::Insecure)),
-        (Error::Password, Verdict::Refused(Refusal::Credentials)),
-        (Error::BmcKey, Verdict::Refused(Refusal::Credentials)),
-        (Error::Privilege { granted: 2 }, Verdict::Refused(Refusal::Privilege)),
-        (Error::Completion { code: 0xc0 }, Verdict::Unknown(Doubt::Busy)),
-        (Error::Completion { code: 0xc1 }, Verdict::Refused(Refusal::Unsupported)),
-        (Error::Completion { code: 0xd4 }, Verdict::Refused(Refusal::Privilege)),
-        (Error::Completion { code: 0xd5 }, Verdict::Unknown(Doubt::Ambiguous)),
-        (Error::Completion { code: 0xff }, Verdict::Unknown(Doubt::Garbled)),
-        (Error::Truncated, Verdict::Unknown(Doubt::Garbled)),
+        (Error::Timeout, ErrorClass::Unknown(Doubt::Timeout)),
+        (Error::Over, ErrorClass::Unknown(Doubt::Timeout)),
+        (Error::Network(std::io::Error::other("no route")), ErrorClass::Unknown(Doubt::Unreachable)),
+        (Error::Setup { stage: Stage::OpenSession, status: 0x01 }, ErrorClass::Unknown(Doubt::Busy)),
+        (Error::Setup { stage: Stage::Rakp2, status: 0x0b }, ErrorClass::Unknown(Doubt::Busy)),
+        (Error::Setup { stage: Stage::Rakp2, status: 0x0a }, ErrorClass::Refused(Refusal::Privilege)),
+        (Error::Setup { stage: Stage::Rakp2, status: 0x0d }, ErrorClass::Refused(Refusal::Credentials)),
+        (Error::Setup { stage: Stage::Rakp4, status: 0x0f }, ErrorClass::Unknown(Doubt::Garbled)),
+        (Error::SuiteRefused { suite: Suite::Three, status: 0x11 }, ErrorClass::Refused(Refusal::Insecure)),
+        (Error::Downgraded { suite: Suite::Three }, ErrorClass::Refused(Refusal::Insecure)),
+        (Error::Password, ErrorClass::Refused(Refusal::Credentials)),
+        (Error::BmcKey, ErrorClass::Refused(Refusal::Credentials)),
+        (Error::Privilege { granted: 2 }, ErrorClass::Refused(Refusal::Privilege)),
+        (Error::Completion { code: 0xc0 }, ErrorClass::Unknown(Doubt::Busy)),
+        (Error::Completion { code: 0xc1 }, ErrorClass::Refused(Refusal::Unsupported)),
+        (Error::Completion { code: 0xd4 }, ErrorClass::Refused(Refusal::Privilege)),
+        (Error::Completion { code: 0xd5 }, ErrorClass::Unknown(Doubt::Ambiguous)),
+        (Error::Completion { code: 0xff }, ErrorClass::Unknown(Doubt::Garbled)),
+        (Error::Truncated, ErrorClass::Unknown(Doubt::Garbled)),
     ];
     for (error, expected) in cases {
-        assert_eq!(error.verdict(), expected, "{error}");
+        assert_eq!(error.classify(), expected, "{error}");
     }
 }
 
@@ -204,8 +204,8 @@ proptest! {
             prop_assert_eq!(seal(suite).open(&datagram), None);
         }
         prop_assert!(packet::parse_plain(&datagram, Payload::Rakp4).is_none_or(|body| body.len() <= 240));
-        let question = Question { netfn: 0x00, command: 0x01, sequence: 1 };
-        prop_assert!(message::parse(&datagram, question).is_none_or(|_| datagram.len() >= 8));
+        let request_key = RequestKey { netfn: 0x00, command: 0x01, sequence: 1 };
+        prop_assert!(message::parse(&datagram, request_key).is_none_or(|_| datagram.len() >= 8));
     }
 
     #[test]
@@ -243,7 +243,7 @@ proptest! {
 
     #[test]
     fn the_window_admits_what_a_list_of_seen_numbers_admits(numbers in proptest::collection::vec(0u32..300, 1..200)) {
-        let mut window = Window::default();
+        let mut window = ReplayWindow::default();
         let mut seen = Vec::new();
         for number in numbers {
             let highest = seen.iter().max().copied();

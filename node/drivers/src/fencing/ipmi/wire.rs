@@ -17,11 +17,11 @@ const RESEND_MAX: Duration = Duration::from_secs(4);
 
 /// A UDP socket connected to one BMC.
 #[derive(Debug)]
-pub(super) struct Wire {
+pub(super) struct Transport {
     socket: UdpSocket,
 }
 
-impl Wire {
+impl Transport {
     pub(super) async fn connect(address: SocketAddr) -> Result<Self, Error> {
         let any = match address {
             SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
@@ -34,7 +34,7 @@ impl Wire {
 
     /// Resends until `read` accepts a response. Each datagram is encoded anew, since it has its own sequence number.
     /// The interval starts at `resend_after` and doubles.
-    pub(super) async fn ask<T>(
+    pub(super) async fn round_trip<T>(
         &self,
         resend_after: Duration,
         until: Instant,
@@ -45,7 +45,7 @@ impl Wire {
         while Instant::now() < until {
             self.socket.send(&write()).await.map_err(Error::Network)?;
             let resend_at = until.min(Instant::now() + pause);
-            if let Some(answer) = self.hear(resend_at, &mut read).await? {
+            if let Some(answer) = self.receive(resend_at, &mut read).await? {
                 return Ok(answer);
             }
             pause = RESEND_MAX.min(pause * 2);
@@ -54,12 +54,12 @@ impl Wire {
     }
 
     /// Sends once, without waiting, and does not care whether it arrives.
-    pub(super) fn tell(&self, datagram: &[u8]) -> io::Result<usize> {
+    pub(super) fn send_once(&self, datagram: &[u8]) -> io::Result<usize> {
         self.socket.try_send(datagram)
     }
 
     /// The clock is read before each datagram, so a flood of them does not outlast the deadline.
-    async fn hear<T>(
+    async fn receive<T>(
         &self,
         until: Instant,
         read: &mut impl FnMut(&[u8]) -> Result<Option<T>, Error>,

@@ -17,7 +17,7 @@ const OTHER: SystemUuid = SystemUuid([0xa5; 16]);
 const CALL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Line {
+enum ScriptStep {
     Open,
     NoSlot,
     Names(Option<SystemUuid>),
@@ -30,19 +30,19 @@ enum Line {
 }
 
 #[derive(Clone)]
-struct Scripted(Arc<Mutex<VecDeque<Line>>>);
+struct Scripted(Arc<Mutex<VecDeque<ScriptStep>>>);
 
 impl Scripted {
-    fn new(script: &[Line]) -> Self {
+    fn new(script: &[ScriptStep]) -> Self {
         Self(Arc::new(Mutex::new(script.iter().cloned().collect())))
     }
 
-    async fn next(&self) -> Line {
+    async fn next(&self) -> ScriptStep {
         let line = self.0.lock().expect("no test panics with it").pop_front();
         match line {
             None => panic!("the script has ended"),
-            Some(Line::Hangs) => std::future::pending().await,
-            Some(Line::Closes) => Line::Closes,
+            Some(ScriptStep::Hangs) => std::future::pending().await,
+            Some(ScriptStep::Closes) => ScriptStep::Closes,
             Some(line) => {
                 sleep(CALL).await;
                 line
@@ -50,7 +50,7 @@ impl Scripted {
         }
     }
 
-    fn left(&self) -> Vec<Line> {
+    fn left(&self) -> Vec<ScriptStep> {
         self.0.lock().expect("no test panics with it").iter().cloned().collect()
     }
 }
@@ -61,8 +61,8 @@ impl FenceDevice for Scripted {
 
     async fn open(&self, _: Duration) -> Outcome<Self> {
         match self.next().await {
-            Line::Open => Outcome::Observed(self.clone()),
-            Line::NoSlot => Outcome::Unknown(Doubt::Busy),
+            ScriptStep::Open => Outcome::Observed(self.clone()),
+            ScriptStep::NoSlot => Outcome::Unknown(Doubt::Busy),
             line => panic!("opened where the script has {line:?}"),
         }
     }
@@ -72,29 +72,29 @@ impl FenceDevice for Scripted {
 impl FenceSession for Scripted {
     async fn identity(&mut self, _: Duration) -> Outcome<Option<SystemUuid>> {
         match self.next().await {
-            Line::Names(identity) => Outcome::Observed(identity),
+            ScriptStep::Names(identity) => Outcome::Observed(identity),
             line => panic!("asked for the identity where the script has {line:?}"),
         }
     }
 
     async fn power(&mut self, _: Duration) -> Outcome<Power> {
         match self.next().await {
-            Line::Reads(power) => Outcome::Observed(power),
-            Line::Garbles => Outcome::Unknown(Doubt::Garbled),
+            ScriptStep::Reads(power) => Outcome::Observed(power),
+            ScriptStep::Garbles => Outcome::Unknown(Doubt::Garbled),
             line => panic!("read the power where the script has {line:?}"),
         }
     }
 
     async fn power_off(&mut self, _: Duration) -> Outcome<()> {
         match self.next().await {
-            Line::TakesOff => Outcome::Observed(()),
-            Line::RefusesOff => Outcome::Refused(Refusal::Privilege),
+            ScriptStep::TakesOff => Outcome::Observed(()),
+            ScriptStep::RefusesOff => Outcome::Refused(Refusal::Privilege),
             line => panic!("ordered off where the script has {line:?}"),
         }
     }
 
     async fn close(self) {
-        assert_eq!(self.next().await, Line::Closes);
+        assert_eq!(self.next().await, ScriptStep::Closes);
     }
 }
 
@@ -104,7 +104,7 @@ fn order() -> OffOrder {
 }
 
 /// Runs the whole script, and returns the outcome and the reported steps.
-async fn run(script: &[Line], permit: bool) -> (Outcome<OffProof>, Vec<(Moment, Duration)>) {
+async fn run(script: &[ScriptStep], permit: bool) -> (Outcome<OffProof>, Vec<(Moment, Duration)>) {
     let device = Scripted::new(script);
     let mut moments = Vec::new();
     let outcome =
@@ -115,7 +115,7 @@ async fn run(script: &[Line], permit: bool) -> (Outcome<OffProof>, Vec<(Moment, 
 
 #[tokio::test(start_paused = true)]
 async fn a_running_host_is_ordered_off_polled_and_confirmed_in_a_second_session() {
-    use Line::{Closes, Names, Open, Reads, TakesOff};
+    use ScriptStep::{Closes, Names, Open, Reads, TakesOff};
     let (outcome, moments) = run(
         &[
             Open,
@@ -160,7 +160,7 @@ async fn a_running_host_is_ordered_off_polled_and_confirmed_in_a_second_session(
 
 #[tokio::test(start_paused = true)]
 async fn a_host_found_off_is_proven_without_an_order_or_a_permit() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let half = [Open, Names(None), Reads(Power::Off), Closes];
     let (outcome, moments) = run(&[half.clone(), half].concat(), false).await;
     let proof = OffProof {
@@ -176,14 +176,14 @@ async fn a_host_found_off_is_proven_without_an_order_or_a_permit() {
 
 #[tokio::test(start_paused = true)]
 async fn another_machine_is_refused_before_its_power_is_read() {
-    use Line::{Closes, Names, Open};
+    use ScriptStep::{Closes, Names, Open};
     let (outcome, moments) = run(&[Open, Names(Some(OTHER)), Closes], true).await;
     assert_eq!((outcome, moments), (Outcome::Refused(Refusal::WrongMachine), vec![]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn an_address_that_moved_to_another_machine_proves_nothing() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let (outcome, _) =
         run(&[Open, Names(Some(MACHINE)), Reads(Power::Off), Closes, Open, Names(Some(OTHER)), Closes], true).await;
     assert_eq!(outcome, Outcome::Refused(Refusal::WrongMachine));
@@ -191,14 +191,14 @@ async fn an_address_that_moved_to_another_machine_proves_nothing() {
 
 #[tokio::test(start_paused = true)]
 async fn without_a_permit_nothing_is_ordered() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let (outcome, moments) = run(&[Open, Names(Some(MACHINE)), Reads(Power::On), Closes], false).await;
     assert_eq!((outcome, moments), (Outcome::Refused(Refusal::PermitEnded), vec![]));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_is_on_again_in_the_second_session_is_ambiguous() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let (outcome, _) = run(
         &[Open, Names(Some(MACHINE)), Reads(Power::Off), Closes, Open, Names(Some(MACHINE)), Reads(Power::On), Closes],
         true,
@@ -209,7 +209,7 @@ async fn a_host_that_is_on_again_in_the_second_session_is_ambiguous() {
 
 #[tokio::test(start_paused = true)]
 async fn refusals_and_doubts_end_the_sequence_and_close_the_session() {
-    use Line::{Closes, Garbles, Names, NoSlot, Open, Reads, RefusesOff, TakesOff};
+    use ScriptStep::{Closes, Garbles, Names, NoSlot, Open, Reads, RefusesOff, TakesOff};
     let begun = [Open, Names(Some(MACHINE))];
     let cases = [
         (vec![NoSlot], Outcome::Unknown(Doubt::Busy)),
@@ -225,7 +225,7 @@ async fn refusals_and_doubts_end_the_sequence_and_close_the_session() {
 
 #[tokio::test(start_paused = true)]
 async fn a_driver_that_overruns_is_held_to_the_deadline() {
-    use Line::{Closes, Hangs, Names, Open, Reads};
+    use ScriptStep::{Closes, Hangs, Names, Open, Reads};
     for script in [
         vec![Hangs],
         vec![Open, Hangs, Closes],
@@ -239,7 +239,7 @@ async fn a_driver_that_overruns_is_held_to_the_deadline() {
 }
 
 /// Runs the whole script with ten seconds for an answer; `permits` are the results of the permit checks.
-async fn run_with_silence(script: &[Line], permits: &[bool]) -> (Outcome<OffProof>, Vec<(Moment, u64)>) {
+async fn run_with_silence(script: &[ScriptStep], permits: &[bool]) -> (Outcome<OffProof>, Vec<(Moment, u64)>) {
     let device = Scripted::new(script);
     let (mut moments, mut permits) = (Vec::new(), permits.iter().copied());
     let order = OffOrder { answer: CALL * 10, ..order() };
@@ -255,7 +255,7 @@ async fn run_with_silence(script: &[Line], permits: &[bool]) -> (Outcome<OffProo
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_answer_to_the_order_costs_one_answers_time_and_no_second_order() {
-    use Line::{Closes, Hangs, Names, Open, Reads};
+    use ScriptStep::{Closes, Hangs, Names, Open, Reads};
     let off = [Open, Names(Some(MACHINE)), Reads(Power::Off), Closes];
     let script = [&[Open, Names(Some(MACHINE)), Reads(Power::On), Hangs, Closes][..], &off, &off].concat();
     let proof = OffProof {
@@ -271,7 +271,7 @@ async fn a_lost_answer_to_the_order_costs_one_answers_time_and_no_second_order()
 
 #[tokio::test(start_paused = true)]
 async fn off_is_sent_again_only_after_on_was_read_again_and_under_a_permit_that_still_lives() {
-    use Line::{Closes, Hangs, Names, Open, Reads, TakesOff};
+    use ScriptStep::{Closes, Hangs, Names, Open, Reads, TakesOff};
     let silent = [Open, Names(Some(MACHINE)), Reads(Power::On), Hangs, Closes];
     let taken = [Open, Names(Some(MACHINE)), Reads(Power::On), TakesOff, Reads(Power::Off), Closes];
     let off = [Open, Names(Some(MACHINE)), Reads(Power::Off), Closes];
@@ -287,7 +287,7 @@ async fn off_is_sent_again_only_after_on_was_read_again_and_under_a_permit_that_
 
 #[tokio::test(start_paused = true)]
 async fn silence_is_asked_again_a_few_times_and_not_beyond_the_deadline() {
-    use Line::Hangs;
+    use ScriptStep::Hangs;
     let started = tokio::time::Instant::now();
     // Half of what is left each time, at least ten seconds, and at last the rest: 30, 15, 10 and 5.
     assert_eq!(run_with_silence(&vec![Hangs; 4], &[]).await, (Outcome::Unknown(Doubt::Timeout), Vec::new()));
@@ -296,7 +296,7 @@ async fn silence_is_asked_again_a_few_times_and_not_beyond_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn a_host_that_never_goes_off_is_polled_until_the_deadline() {
-    use Line::{Closes, Names, Open, Reads, TakesOff};
+    use ScriptStep::{Closes, Names, Open, Reads, TakesOff};
     let opening = [Open, Names(Some(MACHINE)), Reads(Power::On), TakesOff];
     let device = Scripted::new(&[&opening[..], &vec![Reads(Power::On); 40], &[Closes]].concat());
     let outcome = ensure_off(&device, order(), || async { true }, |_, _| {}).await;
@@ -307,14 +307,14 @@ async fn a_host_that_never_goes_off_is_polled_until_the_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn evidence_of_off_needs_two_sessions_and_evidence_of_on_one() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let off = [Open, Names(Some(MACHINE)), Reads(Power::Off), Closes];
     let on = [Open, Names(Some(MACHINE)), Reads(Power::On), Closes];
     for (script, expected) in [
         ([off.clone(), off.clone()].concat(), Outcome::Observed(Power::Off)),
         (on.to_vec(), Outcome::Observed(Power::On)),
         ([off.clone(), on].concat(), Outcome::Observed(Power::On)),
-        ([&off[..], &[Line::NoSlot]].concat(), Outcome::Unknown(Doubt::Busy)),
+        ([&off[..], &[ScriptStep::NoSlot]].concat(), Outcome::Unknown(Doubt::Busy)),
     ] {
         let device = Scripted::new(&script);
         assert_eq!(read_off_twice(&device, order()).await, expected, "{script:?}");
@@ -324,7 +324,7 @@ async fn evidence_of_off_needs_two_sessions_and_evidence_of_on_one() {
 
 #[tokio::test(start_paused = true)]
 async fn a_device_that_names_no_machine_any_more_is_another_device() {
-    use Line::{Closes, Names, Open};
+    use ScriptStep::{Closes, Names, Open};
     let device = Scripted::new(&[Open, Names(None), Closes]);
     let order = OffOrder { expected: Expected::of(Some(MACHINE), None), ..order() };
     let outcome = ensure_off(&device, order, || async { true }, |_, _| {}).await;
@@ -376,7 +376,7 @@ async fn a_host_in_another_chassis_than_enrolled_is_neither_switched_nor_read_by
 
 #[tokio::test(start_paused = true)]
 async fn one_reading_shows_the_name_also_of_the_wrong_machine() {
-    use Line::{Closes, Names, NoSlot, Open, Reads};
+    use ScriptStep::{Closes, Names, NoSlot, Open, Reads};
     let contradiction = Expected::of(Some(MACHINE), Some(OTHER));
     let refused = Outcome::Refused(Refusal::WrongMachine);
     for (expected, script, named, power) in [
@@ -401,7 +401,7 @@ async fn one_reading_shows_the_name_also_of_the_wrong_machine() {
 
 #[tokio::test(start_paused = true)]
 async fn one_reading_has_one_deadline_for_the_whole_conversation() {
-    use Line::{Closes, Names, Open, Reads};
+    use ScriptStep::{Closes, Names, Open, Reads};
     let timeout = Outcome::Unknown(Doubt::Timeout);
     // Each line takes a second: no call is late by itself, and the third ends after three.
     for (deadline, script, named, power) in [

@@ -21,7 +21,7 @@ const MIGRATED_MAX: usize = 1024;
 
 /// State that the event callbacks update.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct EventState {
     /// Something changed.
     pub(super) change: Notify,
     migrated: Mutex<VecDeque<Migrated>>,
@@ -35,7 +35,7 @@ struct Migrated {
     comes_back: bool,
 }
 
-impl News {
+impl EventState {
     /// Returns the domains that a live migration took away, and that did not come back since.
     pub(super) fn migrated(&self) -> BTreeSet<InstanceId> {
         self.lock().iter().map(|row| row.instance).collect()
@@ -100,22 +100,22 @@ pub(super) fn run_loop() -> Result<(), Error> {
 
 /// An open connection with its event registrations. Dropping it may block as long as libvirt does.
 #[derive(Debug)]
-pub(super) struct Watched {
+pub(super) struct Connection {
     connect: Connect,
     callbacks: Vec<c_int>,
     pub(super) cpus: OnceLock<HostDetails>,
 }
 
-impl Watched {
+impl Connection {
     /// Subscribes to lifecycle, metadata, device, block job and connection close events.
-    pub(super) fn register(connect: Connect, news: &Arc<News>) -> Result<Self, Error> {
+    pub(super) fn register(connect: Connect, event_state: &Arc<EventState>) -> Result<Self, Error> {
         let mut watch = Self { connect, callbacks: Vec::new(), cpus: OnceLock::new() };
-        watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), news)?;
-        watch.add(sys::VIR_DOMAIN_EVENT_ID_METADATA_CHANGE, generic_metadata(), news)?;
-        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_ADDED, generic_device(), news)?;
-        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic_device(), news)?;
-        watch.add(sys::VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic_block_job(), news)?;
-        watch.add_close(news)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_LIFECYCLE, generic_lifecycle(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_METADATA_CHANGE, generic_metadata(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_ADDED, generic_device(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_DEVICE_REMOVED, generic_device(), event_state)?;
+        watch.add(sys::VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2, generic_block_job(), event_state)?;
+        watch.add_close(event_state)?;
         Ok(watch)
     }
 
@@ -128,10 +128,10 @@ impl Watched {
         &mut self,
         event: sys::virDomainEventID,
         callback: sys::virConnectDomainEventGenericCallback,
-        news: &Arc<News>,
+        event_state: &Arc<EventState>,
     ) -> Result<(), Error> {
         let event = c_int::try_from(event).expect("libvirt has fewer than 2^31 kinds of events");
-        let opaque = opaque(news);
+        let opaque = opaque(event_state);
         // SAFETY: the connection is open and referenced by `self`; a null domain means all domains; `callback` has the
         // signature that belongs to `event`; `opaque` is an Arc<News> that `release` gives back exactly once, when
         // libvirt drops the registration.
@@ -156,8 +156,8 @@ impl Watched {
     }
 
     #[expect(unsafe_code, reason = "virt 0.5 does not wrap virConnectRegisterCloseCallback")]
-    fn add_close(&mut self, news: &Arc<News>) -> Result<(), Error> {
-        let opaque = opaque(news);
+    fn add_close(&mut self, event_state: &Arc<EventState>) -> Result<(), Error> {
+        let opaque = opaque(event_state);
         // SAFETY: as in `add`; `on_close` has the signature of a close function.
         let answer = unsafe {
             sys::virConnectRegisterCloseCallback(self.connect.as_ptr(), Some(on_close), opaque, Some(release))
@@ -172,7 +172,7 @@ impl Watched {
     }
 }
 
-impl Drop for Watched {
+impl Drop for Connection {
     #[expect(unsafe_code, reason = "virt 0.5 does not wrap the removal of callbacks")]
     fn drop(&mut self) {
         for callback in &self.callbacks {
@@ -185,8 +185,8 @@ impl Drop for Watched {
     }
 }
 
-fn opaque(news: &Arc<News>) -> *mut c_void {
-    Arc::into_raw(Arc::clone(news)).cast_mut().cast()
+fn opaque(event_state: &Arc<EventState>) -> *mut c_void {
+    Arc::into_raw(Arc::clone(event_state)).cast_mut().cast()
 }
 
 #[expect(unsafe_code, reason = "libvirt takes every callback as a generic one")]
@@ -210,7 +210,7 @@ fn generic_device() -> sys::virConnectDomainEventGenericCallback {
     type Device = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, *mut c_void);
     unsafe extern "C" fn on_device(_: sys::virConnectPtr, _: sys::virDomainPtr, _: *const c_char, opaque: *mut c_void) {
         // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
-        unsafe { news(opaque) }.change.notify_one();
+        unsafe { event_state(opaque) }.change.notify_one();
     }
     // SAFETY: libvirt casts it back to this type before it calls it for a device that was added or removed.
     Some(unsafe { std::mem::transmute::<Device, GenericCallback>(on_device) })
@@ -229,7 +229,7 @@ fn generic_block_job() -> sys::virConnectDomainEventGenericCallback {
         opaque: *mut c_void,
     ) {
         // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
-        unsafe { news(opaque) }.change.notify_one();
+        unsafe { event_state(opaque) }.change.notify_one();
     }
     // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2.
     Some(unsafe { std::mem::transmute::<BlockJob, GenericCallback>(on_block_job) })
@@ -250,11 +250,11 @@ unsafe extern "C" fn on_lifecycle(
     // reads them from the local handle, without a remote call.
     let is_known = unsafe { sys::virDomainGetUUID(domain, uuid.0.as_mut_ptr().cast::<c_uchar>()) } == 0;
     // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
-    let news = unsafe { news(opaque) };
+    let event_state = unsafe { event_state(opaque) };
     if is_known {
-        news.lifecycle(uuid, event, detail);
+        event_state.lifecycle(uuid, event, detail);
     }
-    news.change.notify_one();
+    event_state.change.notify_one();
     0
 }
 
@@ -267,25 +267,25 @@ unsafe extern "C" fn on_metadata(
     opaque: *mut c_void,
 ) {
     // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
-    unsafe { news(opaque) }.change.notify_one();
+    unsafe { event_state(opaque) }.change.notify_one();
 }
 
 #[expect(unsafe_code, reason = "called by libvirt")]
 unsafe extern "C" fn on_close(_: sys::virConnectPtr, _: c_int, opaque: *mut c_void) {
     // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
-    unsafe { news(opaque) }.change.notify_one();
+    unsafe { event_state(opaque) }.change.notify_one();
 }
 
 #[expect(unsafe_code, reason = "reads the pointer that libvirt hands back")]
-unsafe fn news<'a>(opaque: *mut c_void) -> &'a News {
+unsafe fn event_state<'a>(opaque: *mut c_void) -> &'a EventState {
     // SAFETY: the caller guarantees a live Arc<News>; it is borrowed, not consumed.
-    unsafe { &*opaque.cast::<News>() }
+    unsafe { &*opaque.cast::<EventState>() }
 }
 
 #[expect(unsafe_code, reason = "called by libvirt when it drops a registration")]
 unsafe extern "C" fn release(opaque: *mut c_void) {
     // SAFETY: `opaque` came from Arc::into_raw and is given back once.
-    drop(unsafe { Arc::from_raw(opaque.cast::<News>()) });
+    drop(unsafe { Arc::from_raw(opaque.cast::<EventState>()) });
 }
 
 #[cfg(test)]
@@ -295,16 +295,16 @@ mod tests {
     use quorumfence_machine::InstanceId;
     use virt::sys;
 
-    use super::{MIGRATED_MAX, News};
+    use super::{EventState, MIGRATED_MAX};
 
     const VM: InstanceId = InstanceId([1; 16]);
 
     fn after(events: &[(u32, u32)]) -> bool {
-        let news = News::default();
+        let event_state = EventState::default();
         for (event, detail) in events {
-            news.lifecycle(VM, c_int::try_from(*event).unwrap(), c_int::try_from(*detail).unwrap());
+            event_state.lifecycle(VM, c_int::try_from(*event).unwrap(), c_int::try_from(*detail).unwrap());
         }
-        news.migrated().contains(&VM)
+        event_state.migrated().contains(&VM)
     }
 
     #[test]
@@ -340,14 +340,14 @@ mod tests {
 
     #[test]
     fn what_is_remembered_is_bounded() {
-        let news = News::default();
+        let event_state = EventState::default();
         let [event, detail] = [sys::VIR_DOMAIN_EVENT_STOPPED, sys::VIR_DOMAIN_EVENT_STOPPED_MIGRATED]
             .map(|number| c_int::try_from(number).unwrap());
         for number in 0..=MIGRATED_MAX {
-            news.lifecycle(InstanceId((number as u128).to_be_bytes()), event, detail);
+            event_state.lifecycle(InstanceId((number as u128).to_be_bytes()), event, detail);
         }
         let [oldest, last] = [0, MIGRATED_MAX].map(|number| InstanceId((number as u128).to_be_bytes()));
-        let migrated = news.migrated();
+        let migrated = event_state.migrated();
         assert_eq!((migrated.len(), migrated.contains(&oldest), migrated.contains(&last)), (MIGRATED_MAX, false, true));
     }
 }

@@ -12,17 +12,17 @@ const LISTS_MAX: u32 = 8;
 
 /// The last inventory, and what vanished from it lately.
 #[derive(Debug, Default)]
-pub(super) struct Memory(Mutex<BTreeMap<InstanceId, Last>>);
+pub(super) struct InventoryCache(Mutex<BTreeMap<InstanceId, CachedDomain>>);
 
 /// A domain as it was listed last.
 #[derive(Debug, Clone)]
-struct Last {
+struct CachedDomain {
     domain: Domain,
     /// Inventories taken since then.
     lists: u32,
 }
 
-impl Memory {
+impl InventoryCache {
     /// Returns the inventory with what migrated: a transient domain vanishes when it does, and libvirt forgets why a persistent
     /// one is shut off when it is started again.
     pub(super) fn with_migrated(&self, listed: Vec<Domain>, migrated: &BTreeSet<InstanceId>) -> Vec<Domain> {
@@ -41,7 +41,7 @@ impl Memory {
         }
         last.values_mut().for_each(|row| row.lists += 1);
         last.retain(|_, row| row.lists < LISTS_MAX);
-        last.extend(rows.iter().map(|(id, domain)| (*id, Last { domain: domain.clone(), lists: 0 })));
+        last.extend(rows.iter().map(|(id, domain)| (*id, CachedDomain { domain: domain.clone(), lists: 0 })));
         rows.into_values().collect()
     }
 }
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn what_migrated_is_listed_as_such_for_as_long_as_it_is_away() {
-        let memory = Memory::default();
+        let memory = InventoryCache::default();
         let (here, away) = (domain(VM, InstanceState::Running), domain(VM, InstanceState::Migrated));
         let migrated = BTreeSet::from([VM]);
         assert_eq!(memory.with_migrated(vec![here.clone()], &BTreeSet::new()), vec![here.clone()]);
@@ -86,7 +86,7 @@ mod tests {
     #[test]
     fn what_is_told_late_to_have_migrated_is_listed_so_all_the_same() {
         for (lists, is_known) in [(1, true), (LISTS_MAX - 1, true), (LISTS_MAX, false)] {
-            let memory = Memory::default();
+            let memory = InventoryCache::default();
             drop(memory.with_migrated(vec![domain(VM, InstanceState::Running)], &BTreeSet::new()));
             for _ in 0..lists {
                 assert_eq!(memory.with_migrated(Vec::new(), &BTreeSet::new()), []);
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn what_failed_to_come_back_has_not_crashed_here() {
-        let memory = Memory::default();
+        let memory = InventoryCache::default();
         let left = memory.with_migrated(vec![domain(VM, InstanceState::Crashed)], &BTreeSet::from([VM]));
         assert_eq!(left, [domain(VM, InstanceState::Migrated)]);
         let crashed = memory.with_migrated(vec![domain(VM, InstanceState::Crashed)], &BTreeSet::new());
@@ -107,7 +107,7 @@ mod tests {
 
     #[test]
     fn what_was_never_listed_is_left_out_and_the_rest_stays_in_order() {
-        let memory = Memory::default();
+        let memory = InventoryCache::default();
         assert_eq!(memory.with_migrated(Vec::new(), &BTreeSet::from([VM])), []);
         let both = [domain(VM, InstanceState::Running), domain(OTHER, InstanceState::Running)];
         assert_eq!(memory.with_migrated(both.to_vec(), &BTreeSet::new()), both);

@@ -12,7 +12,7 @@ use virt::connect::Connect;
 use virt::domain::{Domain as Guest, MigrateParameters};
 use virt::sys;
 
-use super::session::{Call, Link, Session};
+use super::session::{Call, ConnectionManager, Session};
 use super::state::{find, state};
 use super::{Failure, Libvirt, host, operations};
 use crate::hypervisor::needs;
@@ -27,14 +27,14 @@ impl Libvirt {
     /// Migrates on a thread and a connection of its own, so that no other call waits for it.
     pub(super) async fn migrate(&self, instance: InstanceId, plan: MigrationPlan, deadline: Duration) -> Outcome<()> {
         let Ok(permit) = Arc::clone(&self.migrating).try_acquire_owned() else { return Outcome::Unknown(Doubt::Busy) };
-        let (link, remember) = (Link::new(self.link.uri(), Arc::default()), self.failure_recorder(instance));
+        let (link, remember) =
+            (ConnectionManager::new(self.link.uri(), Arc::default()), self.failure_recorder(instance));
         let until = Instant::now() + deadline.min(plan.migration.timeout.into());
         let (sender, receiver) = oneshot::channel();
         let started = thread::Builder::new().name("libvirt-migrate".into()).spawn(move || {
             let is_over = || sender.is_closed() || Instant::now() >= until;
-            let outcome = link.carry_out(Call::Change, until, |session| {
-                run(session, instance, &plan, &is_over).inspect_err(remember)
-            });
+            let outcome = link
+                .execute(Call::Change, until, |session| run(session, instance, &plan, &is_over).inspect_err(remember));
             drop(permit);
             if let Err(outcome) = sender.send(outcome) {
                 tracing::info!(%instance, ?outcome, "a migration ended after its request was closed");
@@ -101,7 +101,7 @@ fn send(
     let Migration { uri, tls, allow_unsafe, .. } = &plan.migration;
     Migration::check_uri(uri).map_err(Failure::Refused)?;
     let migrate_disks = disks_to_copy(session.connect(), guest, plan)?;
-    operations::keep_state(session.still_wanted()?, guest)?;
+    operations::keep_state(session.before_deadline()?, guest)?;
     let options = [
         (guest.is_persistent()?, sys::VIR_MIGRATE_PERSIST_DEST),
         // With an empty list this flag would copy every disk, the shared ones onto themselves.

@@ -15,7 +15,7 @@ use crate::hypervisor::needs::{HostView, has_managed_state};
 /// Stops a guest at once, and reads back that it has stopped.
 pub(super) fn destroy(session: &Session, instance: InstanceId) -> Result<InstanceState, Failure> {
     let Some(guest) = running(session.connect(), instance)? else { return Ok(InstanceState::Stopped) };
-    keep_state(session.still_wanted()?, &guest)?;
+    keep_state(session.before_deadline()?, &guest)?;
     let destroyed = guest.destroy();
     match running(session.connect(), instance)? {
         Some(_) => Err(destroyed.map_or_else(Failure::Libvirt, |()| Failure::Ambiguous)),
@@ -26,7 +26,7 @@ pub(super) fn destroy(session: &Session, instance: InstanceId) -> Result<Instanc
 /// Asks a guest's operating system to shut down.
 pub(super) fn shutdown(session: &Session, instance: InstanceId) -> Result<(), Failure> {
     let Some(guest) = running(session.connect(), instance)? else { return Ok(()) };
-    keep_state(session.still_wanted()?, &guest)?;
+    keep_state(session.before_deadline()?, &guest)?;
     Ok(guest.shutdown()?)
 }
 
@@ -85,5 +85,6 @@ fn running(connect: &Connect, instance: InstanceId) -> Result<Option<Guest>, Fai
 }
 
 fn defined(session: &Session, instance: InstanceId) -> Result<Guest, Failure> {
-    find(session.still_wanted()?, instance)?.ok_or_else(|| Failure::Refused("its host has no definition of it".into()))
+    find(session.before_deadline()?, instance)?
+        .ok_or_else(|| Failure::Refused("its host has no definition of it".into()))
 }

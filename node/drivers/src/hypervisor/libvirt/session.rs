@@ -9,7 +9,7 @@ use virt::connect::Connect;
 use virt::error::{ErrorDomain, ErrorDomainEnum, ErrorNumber, ErrorNumberEnum};
 
 use super::Failure;
-use super::events::{self, News, Watched};
+use super::events::{self, Connection, EventState};
 
 /// Idle seconds before a keepalive probe.
 const KEEPALIVE_SECONDS: i32 = 5;
@@ -43,16 +43,16 @@ pub(super) enum Fault {
 
 /// The current connection, opened when it is needed.
 #[derive(Debug)]
-pub(super) struct Link {
+pub(super) struct ConnectionManager {
     uri: String,
-    news: Arc<News>,
-    current: Mutex<Option<Arc<Watched>>>,
+    event_state: Arc<EventState>,
+    current: Mutex<Option<Arc<Connection>>>,
 }
 
 /// One order's view of the connection.
 #[derive(Debug)]
 pub(super) struct Session {
-    connection: Arc<Watched>,
+    connection: Arc<Connection>,
     send_until: Instant,
 }
 
@@ -71,14 +71,14 @@ impl Session {
     ///
     /// A thread can queue, or hang while connecting, long before it sends anything. By then its caller may have
     /// reported `Unknown`, or the instance may be elsewhere, so the order must not be sent.
-    pub(super) fn still_wanted(&self) -> Result<&Connect, Failure> {
+    pub(super) fn before_deadline(&self) -> Result<&Connect, Failure> {
         if Instant::now() < self.send_until { Ok(self.connect()) } else { Err(Failure::Late) }
     }
 }
 
-impl Link {
-    pub(super) fn new(uri: &str, news: Arc<News>) -> Self {
-        Self { uri: uri.into(), news, current: Mutex::new(None) }
+impl ConnectionManager {
+    pub(super) fn new(uri: &str, event_state: Arc<EventState>) -> Self {
+        Self { uri: uri.into(), event_state, current: Mutex::new(None) }
     }
 
     pub(super) fn uri(&self) -> &str {
@@ -86,7 +86,7 @@ impl Link {
     }
 
     /// Connects if need be and carries out one order. Blocks as long as libvirt does.
-    pub(super) fn carry_out<T>(
+    pub(super) fn execute<T>(
         &self,
         call: Call,
         send_until: Instant,
@@ -132,7 +132,7 @@ impl Link {
         }
     }
 
-    fn connection(&self) -> Result<Arc<Watched>, virt::error::Error> {
+    fn connection(&self) -> Result<Arc<Connection>, virt::error::Error> {
         let found = self.lock().clone();
         if let Some(connection) = found {
             if connection.connect().is_alive().unwrap_or(false) {
@@ -140,18 +140,18 @@ impl Link {
             }
             self.discard();
         }
-        let opened = Arc::new(open(&self.uri, &self.news)?);
+        let opened = Arc::new(open(&self.uri, &self.event_state)?);
         let replaced = self.lock().replace(Arc::clone(&opened));
         drop(replaced);
         Ok(opened)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Option<Arc<Watched>>> {
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Connection>>> {
         self.current.lock().expect("nobody panics while holding the connection")
     }
 }
 
-fn open(uri: &str, news: &Arc<News>) -> Result<Watched, virt::error::Error> {
+fn open(uri: &str, event_state: &Arc<EventState>) -> Result<Connection, virt::error::Error> {
     events::run_loop()?;
     let connect = Connect::open(Some(uri))?;
     match connect.set_keep_alive(KEEPALIVE_SECONDS, KEEPALIVE_COUNT) {
@@ -159,7 +159,7 @@ fn open(uri: &str, news: &Arc<News>) -> Result<Watched, virt::error::Error> {
         Err(error) if error.code() != ErrorNumber::NoSupport.into() => return Err(error),
         Ok(()) | Err(_) => {}
     }
-    Watched::register(connect, news)
+    Connection::register(connect, event_state)
 }
 
 impl Fault {

@@ -13,9 +13,9 @@ const DIRECTORIES: [&str; 4] =
 
 /// When each of the directories was changed last.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Stamp([Option<SystemTime>; 4]);
+pub(super) struct DirectoryTimes([Option<SystemTime>; 4]);
 
-impl Stamp {
+impl DirectoryTimes {
     pub(super) fn read() -> Self {
         Self(DIRECTORIES.map(|path| std::fs::metadata(path).and_then(|directory| directory.modified()).ok()))
     }

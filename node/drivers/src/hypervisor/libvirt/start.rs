@@ -10,7 +10,7 @@ use virt::sys;
 
 use super::inventory::inactive_definition;
 use super::session::{Fault, Session};
-use super::state::{Presence, find, presence};
+use super::state::{ProcessState, find, process_state};
 use super::{Failure, host};
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::guard::GuardFiles;
@@ -65,10 +65,10 @@ impl Start {
     }
 
     fn runs(&self, connect: &Connect) -> Result<bool, Failure> {
-        match find(connect, self.instance)?.as_ref().map(presence).transpose()? {
-            Some(Presence::Settled) => Ok(true),
-            Some(Presence::Unsettled) => Err(Failure::Ambiguous),
-            Some(Presence::Absent) | None => Ok(false),
+        match find(connect, self.instance)?.as_ref().map(process_state).transpose()? {
+            Some(ProcessState::Settled) => Ok(true),
+            Some(ProcessState::Unsettled) => Err(Failure::Ambiguous),
+            Some(ProcessState::Absent) | None => Ok(false),
         }
     }
 
@@ -81,7 +81,7 @@ impl Start {
         self.check(session.connect())?;
         let before = match &present {
             None if !self.plan.persistent && !needs::has_managed_state(&self.definition) => {
-                return Ok(session.still_wanted()?.create_domain_xml(&self.definition, 0).map(drop)?);
+                return Ok(session.before_deadline()?.create_domain_xml(&self.definition, 0).map(drop)?);
             }
             None => Undo::Undefine,
             Some(guest) => {
@@ -96,7 +96,7 @@ impl Start {
                 Undo::Define(old)
             }
         };
-        let guest = session.still_wanted()?.define_domain_xml(&self.definition)?;
+        let guest = session.before_deadline()?.define_domain_xml(&self.definition)?;
         *undo = before;
         self.boot(session, &guest)
     }
@@ -123,7 +123,7 @@ impl Start {
 
     fn boot(&self, session: &Session, guest: &Guest) -> Result<(), Failure> {
         let has_stale_image = !self.plan.resumes && guest.has_managed_save(0)?;
-        session.still_wanted()?;
+        session.before_deadline()?;
         if has_stale_image {
             // The agent may not move the image. The start guard does so when a start is tried, and fails that start. It is
             // tried paused, so that the stale memory writes to no disk even if the guard lets it through.

@@ -30,7 +30,7 @@ pub(super) fn runs(guest: &Guest) -> Result<bool, Failure> {
 
 /// The state of an instance's process, as a start order sees it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Presence {
+pub(super) enum ProcessState {
     /// It has no process.
     Absent,
     /// It has a process that may exit before the instance ever runs, so it must be checked again.
@@ -39,18 +39,18 @@ pub(super) enum Presence {
     Settled,
 }
 
-pub(super) fn presence(guest: &Guest) -> Result<Presence, Failure> {
+pub(super) fn process_state(guest: &Guest) -> Result<ProcessState, Failure> {
     if !runs(guest)? {
-        return Ok(Presence::Absent);
+        return Ok(ProcessState::Absent);
     }
     match guest.state() {
-        Ok((_, reason)) => Ok(Presence::of_active(reason)),
-        Err(error) if error.code() == ErrorNumber::NoDomain.into() => Ok(Presence::Absent),
+        Ok((_, reason)) => Ok(ProcessState::of_active(reason)),
+        Err(error) if error.code() == ErrorNumber::NoDomain.into() => Ok(ProcessState::Absent),
         Err(error) => Err(error.into()),
     }
 }
 
-impl Presence {
+impl ProcessState {
     /// Classifies the state of a domain that has a process.
     ///
     /// A copy that a live migration brings is paused, or runs on memory that is still elsewhere, until its source lets
@@ -115,9 +115,9 @@ pub(super) fn state(guest: &Guest) -> Result<InstanceState, Failure> {
         | DomainState::Blocked
         | DomainState::Paused
         | DomainState::Shutdown
-        | DomainState::PMSuspended => match presence(guest)? {
-            Presence::Unsettled => InstanceState::Moving,
-            Presence::Settled | Presence::Absent => InstanceState::Running,
+        | DomainState::PMSuspended => match process_state(guest)? {
+            ProcessState::Unsettled => InstanceState::Moving,
+            ProcessState::Settled | ProcessState::Absent => InstanceState::Running,
         },
         DomainState::Shutoff if failed => InstanceState::Crashed,
         DomainState::Shutoff if reason == migrated.into() => InstanceState::Migrated,
@@ -135,32 +135,32 @@ mod tests {
     };
     use virt::enumutil::Enum;
 
-    use super::Presence;
+    use super::ProcessState;
 
     #[test]
     fn a_copy_that_a_migration_brings_is_not_there_yet() {
         let paused = |reason: DomainPausedReason| DomainStateReason::Paused(reason.into());
         let running = |reason: DomainRunningReason| DomainStateReason::Running(reason.into());
-        for (reason, presence) in [
-            (paused(DomainPausedReason::Migration), Presence::Unsettled),
-            (paused(DomainPausedReason::PostCopy), Presence::Unsettled),
-            (paused(DomainPausedReason::PostCopyFailed), Presence::Unsettled),
-            (paused(DomainPausedReason::StartingUp), Presence::Unsettled),
-            (paused(DomainPausedReason::ShuttingDown), Presence::Unsettled),
-            (paused(DomainPausedReason::User), Presence::Settled),
-            (paused(DomainPausedReason::IOError), Presence::Settled),
-            (paused(DomainPausedReason::Unknown), Presence::Settled),
-            (DomainStateReason::Paused(Enum::Unknown(99)), Presence::Unsettled),
-            (running(DomainRunningReason::PostCopy), Presence::Unsettled),
-            (running(DomainRunningReason::PostCopyFailed), Presence::Unsettled),
-            (running(DomainRunningReason::Booted), Presence::Settled),
-            (running(DomainRunningReason::Migrated), Presence::Settled),
-            (DomainStateReason::Running(Enum::Unknown(99)), Presence::Settled),
-            (DomainStateReason::Shutdown(DomainShutdownReason::User.into()), Presence::Unsettled),
-            (DomainStateReason::Shutoff(DomainShutoffReason::Destroyed.into()), Presence::Unsettled),
+        for (reason, process_state) in [
+            (paused(DomainPausedReason::Migration), ProcessState::Unsettled),
+            (paused(DomainPausedReason::PostCopy), ProcessState::Unsettled),
+            (paused(DomainPausedReason::PostCopyFailed), ProcessState::Unsettled),
+            (paused(DomainPausedReason::StartingUp), ProcessState::Unsettled),
+            (paused(DomainPausedReason::ShuttingDown), ProcessState::Unsettled),
+            (paused(DomainPausedReason::User), ProcessState::Settled),
+            (paused(DomainPausedReason::IOError), ProcessState::Settled),
+            (paused(DomainPausedReason::Unknown), ProcessState::Settled),
+            (DomainStateReason::Paused(Enum::Unknown(99)), ProcessState::Unsettled),
+            (running(DomainRunningReason::PostCopy), ProcessState::Unsettled),
+            (running(DomainRunningReason::PostCopyFailed), ProcessState::Unsettled),
+            (running(DomainRunningReason::Booted), ProcessState::Settled),
+            (running(DomainRunningReason::Migrated), ProcessState::Settled),
+            (DomainStateReason::Running(Enum::Unknown(99)), ProcessState::Settled),
+            (DomainStateReason::Shutdown(DomainShutdownReason::User.into()), ProcessState::Unsettled),
+            (DomainStateReason::Shutoff(DomainShutoffReason::Destroyed.into()), ProcessState::Unsettled),
         ] {
-            assert_eq!(Presence::of_active(reason.into()), presence, "{reason:?}");
+            assert_eq!(ProcessState::of_active(reason.into()), process_state, "{reason:?}");
         }
-        assert_eq!(Presence::of_active(Enum::Unknown(99)), Presence::Unsettled);
+        assert_eq!(ProcessState::of_active(Enum::Unknown(99)), ProcessState::Unsettled);
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::credential::Credential;
-use super::http::Wire;
+use super::http::HttpClient;
 use crate::secret::Secret;
 
 /// How to reach one cloud.
@@ -152,7 +152,7 @@ impl Cloud {
 
     /// Loads the CA file, as a login does.
     pub fn check_authorities(&self) -> io::Result<()> {
-        Wire::new(self.authorities.as_deref()).map(drop)
+        HttpClient::new(self.authorities.as_deref()).map(drop)
     }
 }
 

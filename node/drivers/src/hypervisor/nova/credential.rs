@@ -36,10 +36,10 @@ pub struct Credential {
 /// Why the credential could not be created.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct NotMade(#[from] Error);
+pub struct CredentialError(#[from] Error);
 
 #[derive(Serialize)]
-pub(super) struct Wanted<'a> {
+pub(super) struct CredentialRequest<'a> {
     application_credential: Description<'a>,
 }
 
@@ -64,12 +64,12 @@ struct Rule {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Made {
-    application_credential: MadeCredential,
+pub(super) struct CredentialResponse {
+    application_credential: CreatedCredential,
 }
 
 #[derive(Deserialize)]
-struct MadeCredential {
+struct CreatedCredential {
     id: String,
     secret: String,
 }
@@ -79,11 +79,11 @@ impl Nova {
     ///
     /// # Errors
     /// Keystone refuses: it has one of that name, or the login is itself a credential, which may not make others.
-    pub async fn make_credential(&self, name: &str) -> Result<Credential, NotMade> {
+    pub async fn make_credential(&self, name: &str) -> Result<Credential, CredentialError> {
         let root = self.session.path_of_nova().await?;
         let rule =
             |(method, path): (&'static str, &str)| Rule { service: "compute", method, path: format!("{root}{path}") };
-        let wanted = Wanted {
+        let wanted = CredentialRequest {
             application_credential: Description {
                 name,
                 description: "Quorumfence controllers: recovery from dead hosts",
@@ -91,7 +91,7 @@ impl Nova {
                 access_rules: RULES.map(rule).into(),
             },
         };
-        let Made { application_credential: made } = self.session.make_credential(&wanted).await?;
+        let CredentialResponse { application_credential: made } = self.session.make_credential(&wanted).await?;
         Ok(Credential { id: made.id, secret: Secret::new(made.secret) })
     }
 }

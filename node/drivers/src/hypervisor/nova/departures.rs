@@ -18,25 +18,25 @@ use super::session::Error;
 const POLL: Duration = Duration::from_secs(2);
 
 /// How long a caller waits for the others whose intents were committed with its own.
-const GATHER: Duration = Duration::from_millis(2);
+const BATCH_WINDOW: Duration = Duration::from_millis(2);
 
 /// After this wait a caller polls its own instance, and batching is suspended for a while. The oldest caller requests
 /// the list and drops it at its own deadline, so with a slow Nova none would ever arrive.
-const PATIENCE: Duration = Duration::from_secs(2);
-const ALONE: Duration = Duration::from_secs(60);
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
+const BATCHING_BACKOFF: Duration = Duration::from_secs(60);
 
 /// Entries that are unused for this long are dropped.
-const KEPT: Duration = Duration::from_secs(600);
+const RETENTION: Duration = Duration::from_secs(600);
 
 /// The last list for each fence.
 #[derive(Default)]
-pub(super) struct Departures(Mutex<BTreeMap<(HostId, Token), Kept>>);
+pub(super) struct EvacuationLists(Mutex<BTreeMap<(HostId, Token), CacheEntry>>);
 
 /// A shared list and when it was last used.
-type Kept = (Instant, Arc<Board>);
+type CacheEntry = (Instant, Arc<SharedList>);
 
 #[derive(Default)]
-struct Board {
+struct SharedList {
     /// Number of lists requested.
     asked: AtomicU64,
     /// Held during the request.
@@ -44,7 +44,7 @@ struct Board {
     slow_until: Mutex<Option<Instant>>,
 }
 
-impl Board {
+impl SharedList {
     fn slow_until(&self) -> MutexGuard<'_, Option<Instant>> {
         self.slow_until.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -64,51 +64,52 @@ impl List {
     }
 }
 
-impl Departures {
-    fn board(&self, work: &EvacuateWork) -> Arc<Board> {
-        let mut boards = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        boards.retain(|_, (used, _)| used.elapsed() < KEPT);
-        let (used, board) =
-            boards.entry((work.host.clone(), work.token)).or_insert_with(|| (Instant::now(), Arc::default()));
+impl EvacuationLists {
+    fn shared_list(&self, work: &EvacuateWork) -> Arc<SharedList> {
+        let mut shared_lists = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        shared_lists.retain(|_, (used, _)| used.elapsed() < RETENTION);
+        let (used, shared_list) =
+            shared_lists.entry((work.host.clone(), work.token)).or_insert_with(|| (Instant::now(), Arc::default()));
         *used = Instant::now();
-        Arc::clone(board)
+        Arc::clone(shared_list)
     }
 }
 
 impl Nova {
     /// Returns the evacuations of an instance, as Nova had them at some moment during this call: at least those away from its
     /// fenced host.
-    pub(super) async fn departures_of(&self, work: &EvacuateWork) -> Result<Vec<Migration>, Error> {
-        let (board, instance) = (self.departures.board(work), work.instance.to_string());
-        if board.slow_until().is_none_or(|until| until <= Instant::now()) {
+    pub(super) async fn evacuations_of(&self, work: &EvacuateWork) -> Result<Vec<Migration>, Error> {
+        let (shared_list, instance) = (self.departures.shared_list(work), work.instance.to_string());
+        if shared_list.slow_until().is_none_or(|until| until <= Instant::now()) {
             let is_under_way = |list: &&List| list.of(&instance).any(|row| !row.has_ended());
             // While the lock is held a list is being fetched, which is no reason to wait longer.
-            let due = board.last.try_lock().ok().and_then(|last| Some(last.as_ref().filter(is_under_way)?.at + POLL));
+            let due =
+                shared_list.last.try_lock().ok().and_then(|last| Some(last.as_ref().filter(is_under_way)?.at + POLL));
             if let Some(due) = due {
                 sleep_until(due).await;
             }
-            let why = match timeout(PATIENCE, self.shared(&board, &work.host, &instance)).await {
+            let why = match timeout(LIST_TIMEOUT, self.shared(&shared_list, &work.host, &instance)).await {
                 Ok(Ok(rows)) => return Ok(rows),
                 // The error may concern only the host, such as a deleted service. If not, the next request fails too.
                 Ok(Err(error)) => error.in_full(),
-                Err(_) => format!("none came within {} s", PATIENCE.as_secs()),
+                Err(_) => format!("none came within {} s", LIST_TIMEOUT.as_secs()),
             };
             tracing::warn!(host = %work.host, why, "no list of the host's evacuations; each instance is asked for alone");
-            *board.slow_until() = Some(Instant::now() + ALONE);
+            *shared_list.slow_until() = Some(Instant::now() + BATCHING_BACKOFF);
         }
         self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&instance_uuid={instance}")).await
     }
 
-    async fn shared(&self, board: &Board, host: &HostId, instance: &str) -> Result<Vec<Migration>, Error> {
-        let too_early = board.asked.load(Ordering::SeqCst);
-        let mut last = board.last.lock().await;
+    async fn shared(&self, shared_list: &SharedList, host: &HostId, instance: &str) -> Result<Vec<Migration>, Error> {
+        let too_early = shared_list.asked.load(Ordering::SeqCst);
+        let mut last = shared_list.last.lock().await;
         let host = match &*last {
             Some(list) if list.number > too_early => return Ok(list.of(instance).cloned().collect()),
             Some(list) => list.host.clone(),
             None => self.compute_host(host).await?.host,
         };
-        sleep(GATHER).await;
-        let (number, at) = (board.asked.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
+        sleep(BATCH_WINDOW).await;
+        let (number, at) = (shared_list.asked.fetch_add(1, Ordering::SeqCst) + 1, Instant::now());
         let rows = self.evacuations_from(&host).await?;
         Ok(last.insert(List { host, number, at, rows }).of(instance).cloned().collect())
     }

@@ -15,10 +15,10 @@ use super::{Nova, User, instance, tags};
 use crate::order::Leave;
 
 /// The id of no service or server. Nova authorizes a request before it looks the resource up.
-const NOBODY: &str = "00000000-0000-0000-0000-000000000000";
+const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
 /// A list of a large cloud takes seconds.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Why a server with an emulated TPM stays.
 pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
@@ -98,11 +98,11 @@ pub struct Explanation {
 /// Why a server could not be read.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
-pub struct NotTold(#[from] Error);
+pub struct LookupError(#[from] Error);
 
 impl Nova {
     /// Reads one server; `None` where Nova has no such one.
-    pub async fn find(&self, id: InstanceId) -> Result<Option<Found>, NotTold> {
+    pub async fn find(&self, id: InstanceId) -> Result<Option<Found>, LookupError> {
         match self.session.get::<OneServer>(&format!("/servers/{id}")).await {
             Ok(OneServer { server }) => Ok(Some(Found(server))),
             Err(error) if error.is_not_found() => Ok(None),
@@ -111,9 +111,9 @@ impl Nova {
     }
 
     /// Returns what a survey under these rules would say of a server.
-    pub async fn explain(&self, Found(server): &Found, rules: &Rules) -> Result<Explanation, NotTold> {
+    pub async fn explain(&self, Found(server): &Found, rules: &Rules) -> Result<Explanation, LookupError> {
         let mut alone = [server.clone()];
-        self.ask_surroundings(&mut alone, rules).await;
+        self.read_inherited_tags(&mut alone, rules).await;
         let [server] = &alone;
         let neighbours = match server.host.as_ref().filter(|_| tags::group(&server.metadata).is_some()) {
             Some(host) => self.servers_on(host).await?,
@@ -123,7 +123,7 @@ impl Nova {
         let instance = instance(server, rules, None, std::iter::empty()).ok_or(Error::CellDown)?;
         let instance = NovaInstance { priority: priority.value, ..instance };
         Ok(Explanation {
-            instance: self.with_its_past(instance, server, rules).await?,
+            instance: self.with_migration_history(instance, server, rules).await?,
             part_by: tags::exclusion(server, rules).by,
             priority_by: priority.by,
         })
@@ -133,29 +133,29 @@ impl Nova {
     pub async fn examine(&self, rules: &Rules) -> Examination {
         let mut trials = Vec::new();
         let login = self.session.own();
-        let Some(user) = judged(&mut trials, "log in", login).await.map(User::from) else {
+        let Some(user) = run_check(&mut trials, "log in", login).await.map(User::from) else {
             return Examination { trials, ..Examination::default() };
         };
         let services = self.session.get::<Services>("/os-services?binary=nova-compute");
-        let services = judged(&mut trials, "list the compute services", services).await;
+        let services = run_check(&mut trials, "list the compute services", services).await;
         let servers = self.list::<Servers>("/servers/detail?all_tenants=1");
-        let mut servers = judged(&mut trials, "list the servers of all projects", servers).await.unwrap_or_default();
-        let server = async { about_nobody(self.session.get::<OneServer>(&format!("/servers/{NOBODY}")).await) };
-        judged(&mut trials, "read a server", server).await;
+        let mut servers = run_check(&mut trials, "list the servers of all projects", servers).await.unwrap_or_default();
+        let server = async { ignore_not_found(self.session.get::<OneServer>(&format!("/servers/{NIL_UUID}")).await) };
+        run_check(&mut trials, "read a server", server).await;
         let evacuations = self.session.get::<Migrations>("/os-migrations?migration_type=evacuation&limit=1");
-        judged(&mut trials, "list evacuations", evacuations).await;
+        run_check(&mut trials, "list evacuations", evacuations).await;
         let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
-        judged(&mut trials, "list server groups", groups).await;
-        judged(&mut trials, "take a compute service for down", self.take_nobody_down()).await;
-        judged(&mut trials, "evacuate a server", self.evacuate_nobody()).await;
-        trials.extend(self.trials_of_rules().await);
+        run_check(&mut trials, "list server groups", groups).await;
+        run_check(&mut trials, "take a compute service for down", self.check_force_down()).await;
+        run_check(&mut trials, "evacuate a server", self.check_evacuate()).await;
+        trials.extend(self.optional_checks().await);
 
         servers.sort_by(|one, other| one.host.cmp(&other.host));
         if rules.ask_images_and_aggregates {
             // Host by host, as in a recovery: each has its own timeout for images.
             let mut why_not = None;
             for of_host in servers.chunk_by_mut(|one, other| one.host == other.host) {
-                why_not = why_not.or(self.ask_surroundings(of_host, rules).await);
+                why_not = why_not.or(self.read_inherited_tags(of_host, rules).await);
             }
             let (what, only_for) = ("read the tags of images and aggregates", Some("ask_images_and_aggregates"));
             trials.push(Trial { what, why_not, only_for });
@@ -165,7 +165,7 @@ impl Nova {
             let known = server.host.as_ref().zip(instance(server, rules, None, std::iter::empty()));
             if let Some((host, instance)) = known {
                 // If its migrations cannot be read it stays broken, and the checks show why.
-                let looked = timeout(PATIENCE, self.with_its_past(instance.clone(), server, rules)).await;
+                let looked = timeout(TIMEOUT, self.with_migration_history(instance.clone(), server, rules)).await;
                 on.entry(host.clone()).or_default().push(looked.ok().and_then(Result::ok).unwrap_or(instance));
             }
         }
@@ -183,19 +183,19 @@ impl Nova {
     }
 
     /// Tries the requests that only some segment rules need.
-    async fn trials_of_rules(&self) -> Vec<Trial> {
+    async fn optional_checks(&self) -> Vec<Trial> {
         let (mut of_aggregates, mut of_restarts) = (Vec::new(), Vec::new());
-        judged(&mut of_aggregates, "list aggregates", self.session.get::<IgnoredAny>("/os-aggregates")).await;
+        run_check(&mut of_aggregates, "list aggregates", self.session.get::<IgnoredAny>("/os-aggregates")).await;
         // Their numbers begin with 1.
         let (to, order) =
-            ((&Method::POST, "/os-aggregates/0/action"), AddHost { add_host: Target { host: Some(NOBODY.into()) } });
-        let added = async { about_nobody(self.session.change(to, None, &order, &Leave::new(|| true)).await) };
-        judged(&mut of_aggregates, "add a host to an aggregate", added).await;
-        let path = format!("/servers/{NOBODY}/os-instance-actions");
-        let actions = async { about_nobody(self.session.get::<IgnoredAny>(&path).await) };
-        judged(&mut of_restarts, "read what was done to a server", actions).await;
+            ((&Method::POST, "/os-aggregates/0/action"), AddHost { add_host: Target { host: Some(NIL_UUID.into()) } });
+        let added = async { ignore_not_found(self.session.change(to, None, &order, &Leave::new(|| true)).await) };
+        run_check(&mut of_aggregates, "add a host to an aggregate", added).await;
+        let path = format!("/servers/{NIL_UUID}/os-instance-actions");
+        let actions = async { ignore_not_found(self.session.get::<IgnoredAny>(&path).await) };
+        run_check(&mut of_restarts, "read what was done to a server", actions).await;
         let mut of_tags = Vec::new();
-        judged(&mut of_tags, "read an image", self.image(NOBODY)).await;
+        run_check(&mut of_tags, "read an image", self.image(NIL_UUID)).await;
         let only_for =
             |rule, trials: Vec<Trial>| trials.into_iter().map(move |trial| Trial { only_for: Some(rule), ..trial });
         only_for("add_reserved_host_to_aggregate", of_aggregates)
@@ -204,20 +204,20 @@ impl Nova {
             .collect()
     }
 
-    async fn take_nobody_down(&self) -> Result<(), Error> {
+    async fn check_force_down(&self) -> Result<(), Error> {
         let mark = MarkDown { status: None, disabled_reason: None, forced_down: true };
-        let path = format!("/os-services/{NOBODY}");
-        about_nobody(self.session.change((&Method::PUT, &path), None, &mark, &Leave::new(|| true)).await)
+        let path = format!("/os-services/{NIL_UUID}");
+        ignore_not_found(self.session.change((&Method::PUT, &path), None, &mark, &Leave::new(|| true)).await)
     }
 
-    async fn evacuate_nobody(&self) -> Result<(), Error> {
-        let (path, order) = (format!("/servers/{NOBODY}/action"), Evacuate { evacuate: Target { host: None } });
-        about_nobody(self.session.change((&Method::POST, &path), None, &order, &Leave::new(|| true)).await)
+    async fn check_evacuate(&self) -> Result<(), Error> {
+        let (path, order) = (format!("/servers/{NIL_UUID}/action"), Evacuate { evacuate: Target { host: None } });
+        ignore_not_found(self.session.change((&Method::POST, &path), None, &order, &Leave::new(|| true)).await)
     }
 }
 
 /// Treats "not found" as success.
-fn about_nobody<T>(answer: Result<T, Error>) -> Result<(), Error> {
+fn ignore_not_found<T>(answer: Result<T, Error>) -> Result<(), Error> {
     match answer {
         Ok(_) => Ok(()),
         Err(error) if error.is_not_found() => Ok(()),
@@ -226,15 +226,15 @@ fn about_nobody<T>(answer: Result<T, Error>) -> Result<(), Error> {
 }
 
 /// Awaits a request and records its result as a check.
-async fn judged<T>(
+async fn run_check<T>(
     trials: &mut Vec<Trial>,
     what: &'static str,
     answer: impl Future<Output = Result<T, Error>>,
 ) -> Option<T> {
-    let (answer, why_not) = match timeout(PATIENCE, answer).await {
+    let (answer, why_not) = match timeout(TIMEOUT, answer).await {
         Ok(Ok(answer)) => (Some(answer), None),
         Ok(Err(error)) => (None, Some(error.in_full())),
-        Err(_) => (None, Some(format!("no answer within {} s", PATIENCE.as_secs()))),
+        Err(_) => (None, Some(format!("no answer within {} s", TIMEOUT.as_secs()))),
     };
     trials.push(Trial { what, why_not, only_for: None });
     answer

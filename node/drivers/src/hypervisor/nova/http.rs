@@ -27,7 +27,7 @@ const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/
 
 /// Reaches servers over HTTP and HTTPS.
 #[derive(Clone)]
-pub(super) struct Wire {
+pub(super) struct HttpClient {
     tls: TlsConnector,
 }
 
@@ -46,7 +46,7 @@ pub(super) enum Error {
     Body(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
-impl Wire {
+impl HttpClient {
     /// Trusts the authorities in a file, or those of the system. Where there are none, no server is trusted.
     pub(super) fn new(authorities: Option<&Path>) -> io::Result<Self> {
         let mut roots = RootCertStore::empty();
@@ -120,7 +120,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
         let request = Request::post(url).extension(Leave::new(|| false)).body(Full::default()).expect("a request");
-        let wire = Wire::new(None).expect("its authorities");
+        let wire = HttpClient::new(None).expect("its authorities");
         let (sent, accepted) = tokio::join!(wire.send(request), listener.accept());
         assert!(matches!(sent, Err(Error::Late)), "{sent:?}");
         let mut read = Vec::new();

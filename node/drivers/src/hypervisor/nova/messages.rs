@@ -101,13 +101,13 @@ impl From<&Named> for Reference {
 }
 
 #[derive(Deserialize)]
-pub(super) struct Tokened<T> {
+pub(super) struct TokenEnvelope<T> {
     pub(super) token: T,
 }
 
 /// The owner, roles and expiry of a token.
 #[derive(Deserialize)]
-pub(super) struct Whose {
+pub(super) struct TokenInfo {
     pub(super) user: NamedOnly,
     #[serde(default)]
     pub(super) roles: Vec<NamedOnly>,
@@ -121,22 +121,22 @@ pub(super) struct NamedOnly {
     pub(super) id: String,
     pub(super) name: String,
     #[serde(default)]
-    pub(super) domain: Option<Domained>,
+    pub(super) domain: Option<DomainName>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Domained {
+pub(super) struct DomainName {
     pub(super) name: String,
 }
 
 #[derive(Deserialize)]
 pub(super) struct TokenBody {
     #[serde(default)]
-    pub(super) catalog: Vec<Catalogued>,
+    pub(super) catalog: Vec<CatalogEntry>,
 }
 
 #[derive(Deserialize)]
-pub(super) struct Catalogued {
+pub(super) struct CatalogEntry {
     #[serde(rename = "type")]
     pub(super) kind: String,
     pub(super) endpoints: Vec<Endpoint>,
@@ -169,7 +169,7 @@ impl VersionBody {
 
 /// An error body of Nova or Keystone. Its top-level key differs from error to error.
 #[derive(Debug, Default)]
-pub(super) struct Explained {
+pub(super) struct ErrorBody {
     pub(super) name: String,
     pub(super) message: String,
 }
@@ -179,7 +179,7 @@ struct Explanation {
     message: String,
 }
 
-impl Explained {
+impl ErrorBody {
     pub(super) fn of(body: &[u8]) -> Self {
         let explained = serde_json::from_slice::<BTreeMap<String, Explanation>>(body);
         let first = explained.ok().and_then(|named| named.into_iter().next());
@@ -188,7 +188,7 @@ impl Explained {
 }
 
 /// A page of a list. Each resource uses its own key.
-pub(super) trait Listed: for<'de> Deserialize<'de> {
+pub(super) trait Page: for<'de> Deserialize<'de> {
     type Row;
     /// Returns whether there is another page behind this one.
     fn has_next(&self) -> bool;
@@ -308,7 +308,7 @@ impl Default for Image {
     }
 }
 
-impl Listed for Servers {
+impl Page for Servers {
     type Row = Server;
     fn has_next(&self) -> bool {
         !self.next.is_empty()
@@ -343,7 +343,7 @@ pub(super) struct Migration {
     pub(super) dest_compute: Option<String>,
 }
 
-impl Listed for Migrations {
+impl Page for Migrations {
     type Row = Migration;
     fn has_next(&self) -> bool {
         !self.next.is_empty()

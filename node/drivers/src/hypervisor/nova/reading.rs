@@ -23,7 +23,7 @@ pub(super) fn instance<'a>(
         id: server.id.parse::<InstanceId>().ok()?,
         name: server.name.clone(),
         // No tag hides that it may run elsewhere: the return of its host depends on that.
-        state: excluded.filter(|_| !server.is_on_its_way()).unwrap_or_else(|| state(server)),
+        state: excluded.filter(|_| !server.is_migrating()).unwrap_or_else(|| state(server)),
         has_local_disk: server.has_local_disk() && !tags::gives_up_disks(server),
         group: group.cloned(),
         last_migration: before.max().unwrap_or(0),
@@ -37,7 +37,7 @@ pub(super) fn instance<'a>(
 /// preserved.
 pub(super) fn state(server: &Server) -> NovaState {
     match server.vm_state.as_deref() {
-        _ if server.is_on_its_way() => NovaState::Moving,
+        _ if server.is_migrating() => NovaState::Moving,
         _ if server.is_being_deleted() => NovaState::Other,
         Some("active") => NovaState::Running,
         Some("stopped") => NovaState::Stopped,
@@ -84,7 +84,7 @@ impl Migration {
 
 impl Server {
     /// Returns whether a live migration or a resize was under way. Whether its guest runs on the other host, only that one knows.
-    pub(super) fn is_on_its_way(&self) -> bool {
+    pub(super) fn is_migrating(&self) -> bool {
         self.task_state.as_deref().is_some_and(|task| task == "migrating" || task.starts_with("resize_"))
     }
 

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::messages::{OneServer, Server};
 use super::session::Error;
-use super::{Nova, called, tags, told};
+use super::{Nova, called, tags, to_outcome};
 use crate::calendar::moment;
 use crate::order::{Called, Condition, Leave, Restarter};
 
@@ -53,7 +53,7 @@ impl Restarter for Nova {
                 seen @ (Ok(_) | Err(_)) => seen,
             }
         };
-        told("look", &work.host, timeout(deadline, condition).await)
+        to_outcome("look", &work.host, timeout(deadline, condition).await)
     }
 
     async fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> Called {

@@ -9,7 +9,7 @@ use tokio::time::timeout;
 
 use super::messages::{Aggregates, ComputeHost, MarkDown, Migrations, Target};
 use super::session::Error;
-use super::{Nova, OUR_REASON, told};
+use super::{Nova, REASON_PREFIX, to_outcome};
 use crate::order::{ComputeServices, Leave};
 
 /// Omits `forced_down`, so that a late request cannot mark a fenced host up.
@@ -27,7 +27,7 @@ pub(super) struct AddHost {
 
 impl ComputeServices for Nova {
     async fn tend(&self, work: &ServiceWork, leave: &Leave, deadline: Duration) -> Outcome<ServiceState> {
-        told("tend", &work.host, timeout(deadline, self.try_tend(work, leave)).await)
+        to_outcome("tend", &work.host, timeout(deadline, self.try_tend(work, leave)).await)
     }
 }
 
@@ -56,8 +56,8 @@ impl Nova {
         }
         let disabled_reason = match work.duty {
             Duty::Works | Duty::StandsIn { .. } => None,
-            Duty::Reserved => Some(format!("{OUR_REASON}{} is reserved", work.host)),
-            Duty::Stopped => Some(format!("{OUR_REASON}a monitor says that nova-compute has stopped")),
+            Duty::Reserved => Some(format!("{REASON_PREFIX}{} is reserved", work.host)),
+            Duty::Stopped => Some(format!("{REASON_PREFIX}a monitor says that nova-compute has stopped")),
         };
         let (status, state) = if disabled_reason.is_some() {
             ("disabled", ServiceState::Disabled)
@@ -85,7 +85,7 @@ impl Nova {
 
 fn is_others(service: &ComputeHost) -> bool {
     service.status == "disabled"
-        && !service.disabled_reason.as_ref().is_some_and(|reason| reason.starts_with(OUR_REASON))
+        && !service.disabled_reason.as_ref().is_some_and(|reason| reason.starts_with(REASON_PREFIX))
 }
 
 /// Returns the state of a service that must not be changed. Operators' settings are kept, except the marks of a spare:

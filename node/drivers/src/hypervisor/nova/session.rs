@@ -17,17 +17,17 @@ use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
 use super::clouds::Cloud;
-use super::credential::{Made, Wanted};
-use super::http::{self, Wire};
-use super::messages::{Catalogued, Explained, LoginRequest, TokenBody, Tokened, Versioned, Whose};
+use super::credential::{CredentialRequest, CredentialResponse};
+use super::http::{self, HttpClient};
+use super::messages::{CatalogEntry, ErrorBody, LoginRequest, TokenBody, TokenEnvelope, TokenInfo, Versioned};
 use super::traffic::Meter;
 use crate::order::Leave;
 
 /// The preferred microversion. From 2.95 on an evacuated instance stays stopped.
-const SPOKEN: (u32, u32) = (2, 94);
+const PREFERRED_VERSION: (u32, u32) = (2, 94);
 
 /// The first microversion that paginates migrations.
-const OLDEST: (u32, u32) = (2, 59);
+const VERSION_MIN: (u32, u32) = (2, 59);
 
 /// A refused login is not tried again for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ pub(super) enum Error {
     #[error("{0} does not answer")]
     Unreachable(String, #[source] http::Error),
     #[error("{url} answers {status}: {}", why.message)]
-    Status { url: String, status: StatusCode, why: Explained },
+    Status { url: String, status: StatusCode, why: ErrorBody },
     #[error("the answer of {url} cannot be understood")]
     Garbled { url: String, source: serde_json::Error },
     #[error("Keystone refused the login a moment ago; it is tried again in a minute")]
@@ -124,19 +124,19 @@ impl Error {
 /// An authenticated client of Nova.
 pub(super) struct Session {
     source: Source,
-    desk: Mutex<Desk>,
+    login_state: Mutex<LoginState>,
     pub(super) meter: Meter,
 }
 
 #[derive(Default)]
-struct Desk {
-    pass: Option<Arc<Pass>>,
+struct LoginState {
+    pass: Option<Arc<Authenticated>>,
     refused: Option<Instant>,
 }
 
 /// The token and endpoints from one login.
-struct Pass {
-    wire: Wire,
+struct Authenticated {
+    wire: HttpClient,
     token: HeaderValue,
     keystone: String,
     endpoint: String,
@@ -150,18 +150,18 @@ struct Pass {
 
 /// The recipient of a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Asked {
+enum Recipient {
     Keystone,
     Nova,
 }
 
-impl Pass {
+impl Authenticated {
     fn has_answered(&self) -> bool {
         self.is_known || self.version.initialized()
     }
 
     /// Records a request to Nova. Returns true periodically while none is answered: the endpoint may be wrong.
-    fn leads_nowhere(&self) -> bool {
+    fn needs_endpoint_lookup(&self) -> bool {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.get_or_insert_with(Instant::now);
         let patience = if self.has_answered() { MOVED_AFTER } else { WRONG_AFTER };
@@ -169,10 +169,15 @@ impl Pass {
     }
 
     /// Sends a request, and notes whether Nova is still there. A server's error may be that of a proxy with nothing behind it.
-    async fn send(&self, asked: Asked, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+    async fn send(
+        &self,
+        recipient: Recipient,
+        meter: &Meter,
+        request: Request<Full<Bytes>>,
+    ) -> Result<Response<Bytes>, Error> {
         let answer = send(&self.wire, meter, request).await;
         let is_refusal = matches!(&answer, Err(Error::Status { status, .. }) if status.is_client_error());
-        if asked == Asked::Nova && (answer.is_ok() || is_refusal) {
+        if recipient == Recipient::Nova && (answer.is_ok() || is_refusal) {
             *self.sought.lock().unwrap_or_else(PoisonError::into_inner) = None;
         }
         answer
@@ -194,7 +199,7 @@ impl Pass {
     }
 
     /// Builds Keystone's token validation request.
-    fn question(&self, token: &HeaderValue) -> Result<Request<Full<Bytes>>, Error> {
+    fn validation_request(&self, token: &HeaderValue) -> Result<Request<Full<Bytes>>, Error> {
         let request = Request::get(format!("{}/auth/tokens?nocatalog", self.keystone));
         let request = request.header("X-Auth-Token", &self.token).header("X-Subject-Token", token);
         request.body(Full::default()).map_err(|_| Error::Catalog)
@@ -210,7 +215,7 @@ fn request_id(token: Token) -> HeaderValue {
 
 impl Session {
     pub(super) fn new(source: Source) -> Self {
-        Self { source, desk: Mutex::default(), meter: Meter::default() }
+        Self { source, login_state: Mutex::default(), meter: Meter::default() }
     }
 
     /// Sends a GET request.
@@ -224,7 +229,9 @@ impl Session {
         version: Option<&'static str>,
         path: &str,
     ) -> Result<T, Error> {
-        let answer = self.ask(Asked::Nova, |pass| pass.request(&Method::GET, path, version, Bytes::new())).await?;
+        let answer = self
+            .send_authenticated(Recipient::Nova, |pass| pass.request(&Method::GET, path, version, Bytes::new()))
+            .await?;
         parse(path, answer.body())
     }
 
@@ -237,7 +244,7 @@ impl Session {
         leave: &Leave,
     ) -> Result<(), Error> {
         let body = encode(body);
-        let request = |pass: &Pass| {
+        let request = |pass: &Authenticated| {
             let mut request = pass.request(method, path, version, body.clone())?;
             request.extensions_mut().insert(leave.clone());
             if let Some(token) = leave.token {
@@ -245,36 +252,36 @@ impl Session {
             }
             Ok(request)
         };
-        self.ask(Asked::Nova, request).await.map(drop)
+        self.send_authenticated(Recipient::Nova, request).await.map(drop)
     }
 
     /// Asks Keystone whose token this is; `None` where it knows none.
-    pub(super) async fn whose(&self, token: &str) -> Result<Option<Whose>, Error> {
+    pub(super) async fn whose(&self, token: &str) -> Result<Option<TokenInfo>, Error> {
         let Ok(mut shown) = HeaderValue::try_from(token) else { return Ok(None) };
         shown.set_sensitive(true);
-        match self.ask(Asked::Keystone, |pass| pass.question(&shown)).await {
-            Ok(answer) => parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| Some(body.token)),
+        match self.send_authenticated(Recipient::Keystone, |pass| pass.validation_request(&shown)).await {
+            Ok(answer) => parse::<TokenEnvelope<TokenInfo>>("/auth/tokens", answer.body()).map(|body| Some(body.token)),
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
         }
     }
 
     /// Asks Keystone who is logged in.
-    pub(super) async fn own(&self) -> Result<Whose, Error> {
-        let question = |pass: &Pass| {
-            let mut question = pass.question(&pass.token)?;
+    pub(super) async fn own(&self) -> Result<TokenInfo, Error> {
+        let validation_request = |pass: &Authenticated| {
+            let mut validation_request = pass.validation_request(&pass.token)?;
             // Keystone validates a token with access rules only if the caller declares support for them. It is our own.
-            question.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
-            Ok(question)
+            validation_request.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
+            Ok(validation_request)
         };
-        let answer = self.ask(Asked::Keystone, question).await?;
-        parse::<Tokened<Whose>>("/auth/tokens", answer.body()).map(|body| body.token)
+        let answer = self.send_authenticated(Recipient::Keystone, validation_request).await?;
+        parse::<TokenEnvelope<TokenInfo>>("/auth/tokens", answer.body()).map(|body| body.token)
     }
 
     /// Creates an application credential for the logged-in user.
-    pub(super) async fn make_credential(&self, wanted: &Wanted<'_>) -> Result<Made, Error> {
+    pub(super) async fn make_credential(&self, wanted: &CredentialRequest<'_>) -> Result<CredentialResponse, Error> {
         let (user, body) = (self.own().await?.user.id, encode(wanted));
-        let answer = self.ask(Asked::Keystone, |pass| {
+        let answer = self.send_authenticated(Recipient::Keystone, |pass| {
             let request = Request::post(format!("{}/users/{user}/application_credentials", pass.keystone));
             let request = request.header("X-Auth-Token", &pass.token).header(CONTENT_TYPE, "application/json");
             request.body(Full::new(body.clone())).map_err(|_| Error::Catalog)
@@ -284,32 +291,36 @@ impl Session {
 
     /// Returns the path of Nova's URL.
     pub(super) async fn path_of_nova(&self) -> Result<String, Error> {
-        let pass = self.pass_for(Asked::Nova, None).await?;
+        let pass = self.authenticated_for(Recipient::Nova, None).await?;
         let url: Uri = pass.endpoint.parse().map_err(|_| Error::Catalog)?;
         Ok(url.path().trim_end_matches('/').into())
     }
 
     /// A request with a rejected token had no effect, so it is retried once with a new token.
-    async fn ask(
+    async fn send_authenticated(
         &self,
-        asked: Asked,
-        request: impl Fn(&Pass) -> Result<Request<Full<Bytes>>, Error>,
+        recipient: Recipient,
+        request: impl Fn(&Authenticated) -> Result<Request<Full<Bytes>>, Error>,
     ) -> Result<Response<Bytes>, Error> {
-        let pass = self.pass_for(asked, None).await?;
-        let answer = pass.send(asked, &self.meter, request(&pass)?).await;
+        let pass = self.authenticated_for(recipient, None).await?;
+        let answer = pass.send(recipient, &self.meter, request(&pass)?).await;
         if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
             return answer;
         }
-        let pass = self.pass_for(asked, Some(&pass)).await?;
-        pass.send(asked, &self.meter, request(&pass)?).await
+        let pass = self.authenticated_for(recipient, Some(&pass)).await?;
+        pass.send(recipient, &self.meter, request(&pass)?).await
     }
 
-    async fn pass_for(&self, asked: Asked, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
+    async fn authenticated_for(
+        &self,
+        recipient: Recipient,
+        stale: Option<&Arc<Authenticated>>,
+    ) -> Result<Arc<Authenticated>, Error> {
         let unsent = |error| Error::Login(Box::new(error));
-        let mut pass = self.pass(worn).await.map_err(unsent)?;
-        if asked == Asked::Nova {
+        let mut pass = self.pass(stale).await.map_err(unsent)?;
+        if recipient == Recipient::Nova {
             // Only a login reads an address that was corrected. Before asking, as the old one may hang until the caller gives up.
-            if pass.leads_nowhere() {
+            if pass.needs_endpoint_lookup() {
                 match self.pass(Some(&pass)).await {
                     Ok(new) => pass = new,
                     Err(error) => tracing::warn!(
@@ -324,25 +335,26 @@ impl Session {
     }
 
     /// Returns the current login, or a new one if that is `stale`. Concurrent callers share one login.
-    async fn pass(&self, worn: Option<&Arc<Pass>>) -> Result<Arc<Pass>, Error> {
-        let mut desk = self.desk.lock().await;
-        if let Some(pass) = desk.pass.as_ref().filter(|pass| worn.is_none_or(|worn| !Arc::ptr_eq(pass, worn))) {
+    async fn pass(&self, stale: Option<&Arc<Authenticated>>) -> Result<Arc<Authenticated>, Error> {
+        let mut login_state = self.login_state.lock().await;
+        if let Some(pass) = login_state.pass.as_ref().filter(|pass| stale.is_none_or(|stale| !Arc::ptr_eq(pass, stale)))
+        {
             return Ok(Arc::clone(pass));
         }
-        if desk.refused.is_some_and(|at| at.elapsed() < LOGIN_PAUSE) {
+        if login_state.refused.is_some_and(|at| at.elapsed() < LOGIN_PAUSE) {
             return Err(Error::LoginPause);
         }
-        let made = self.login(desk.pass.as_deref()).await;
+        let made = self.login(login_state.pass.as_deref()).await;
         let is_refused =
             matches!(&made, Err(Error::Status { status, .. }) if status.is_client_error() && !BUSY.contains(status));
-        desk.refused = is_refused.then(Instant::now);
-        desk.pass = Some(Arc::new(made?));
-        desk.pass.clone().ok_or(Error::LoginPause)
+        login_state.refused = is_refused.then(Instant::now);
+        login_state.pass = Some(Arc::new(made?));
+        login_state.pass.clone().ok_or(Error::LoginPause)
     }
 
-    async fn login(&self, old: Option<&Pass>) -> Result<Pass, Error> {
+    async fn login(&self, old: Option<&Authenticated>) -> Result<Authenticated, Error> {
         let cloud = (self.source)().map_err(Error::Source)?;
-        let wire = Wire::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
+        let wire = HttpClient::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
         let url = format!("{}/auth/tokens", cloud.auth_url);
         let request = Request::post(&url).header(CONTENT_TYPE, "application/json");
         let request = request.body(Full::new(encode(&LoginRequest::of(&cloud.login))));
@@ -352,7 +364,7 @@ impl Session {
         let endpoint = match cloud.compute {
             Some(endpoint) => endpoint,
             None => {
-                let Tokened::<TokenBody> { token } = parse(&url, answer.body())?;
+                let TokenEnvelope::<TokenBody> { token } = parse(&url, answer.body())?;
                 let (region, interface) = (cloud.region.as_deref(), cloud.interface.as_deref());
                 compute_endpoint(&token.catalog, region, interface).ok_or(Error::Catalog)?
             }
@@ -360,11 +372,11 @@ impl Session {
         let endpoint = endpoint.trim_end_matches('/').to_string();
         let is_known = old.is_some_and(|old| old.endpoint == endpoint && old.has_answered());
         let (version, sought) = Default::default();
-        Ok(Pass { wire, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
+        Ok(Authenticated { wire, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
     }
 }
 
-async fn send(wire: &Wire, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+async fn send(wire: &HttpClient, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
     let url = request.uri().to_string();
     let under_way = meter.begin(&request);
     let answer = wire.send(request).await.map_err(|error| Error::Unreachable(url.clone(), error))?;
@@ -372,23 +384,23 @@ async fn send(wire: &Wire, meter: &Meter, request: Request<Full<Bytes>>) -> Resu
     if answer.status().is_success() {
         return Ok(answer);
     }
-    let mut why = Explained::of(answer.body());
+    let mut why = ErrorBody::of(answer.body());
     why.message = why.message.chars().take(EXPLANATION_MAX).collect();
     Err(Error::Status { url, status: answer.status(), why })
 }
 
 /// Negotiates the microversion, which needs no token.
-async fn version(wire: &Wire, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
+async fn version(wire: &HttpClient, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
     // Older catalogs name the project behind the version.
     let root = endpoint.find("/v2.1").map_or(endpoint, |at| &endpoint[..at + 5]);
     let url = format!("{root}/");
     let request = Request::get(&url).body(Full::default()).map_err(|_| Error::Catalog)?;
     let Versioned { version } = parse(&url, send(wire, meter, request).await?.body())?;
     let newest = version.newest().ok_or_else(|| Error::TooOld(version.version.clone()))?;
-    if newest < OLDEST {
+    if newest < VERSION_MIN {
         return Err(Error::TooOld(version.version));
     }
-    let (major, minor) = newest.min(SPOKEN);
+    let (major, minor) = newest.min(PREFERRED_VERSION);
     HeaderValue::try_from(format!("compute {major}.{minor}")).map_err(|_| Error::Catalog)
 }
 
@@ -401,7 +413,7 @@ fn parse<T: DeserializeOwned>(url: &str, body: &Bytes) -> Result<T, Error> {
 }
 
 /// Returns Nova's URL: the wanted interface's, or the internal one's before the public one's. Of several regions one must be named.
-fn compute_endpoint(catalog: &[Catalogued], region: Option<&str>, interface: Option<&str>) -> Option<String> {
+fn compute_endpoint(catalog: &[CatalogEntry], region: Option<&str>, interface: Option<&str>) -> Option<String> {
     let endpoints = catalog.iter().filter(|entry| entry.kind == "compute").flat_map(|entry| &entry.endpoints);
     let endpoints: Vec<_> =
         endpoints.filter(|endpoint| region.is_none_or(|region| endpoint.region.as_deref() == Some(region))).collect();
@@ -419,14 +431,14 @@ mod tests {
     use super::super::messages::Endpoint;
     use super::*;
 
-    fn catalog(endpoints: &[(&str, &str, &str)]) -> Vec<Catalogued> {
+    fn catalog(endpoints: &[(&str, &str, &str)]) -> Vec<CatalogEntry> {
         let endpoint = |(region, interface, url): &(&str, &str, &str)| Endpoint {
             region: Some((*region).into()),
             interface: (*interface).into(),
             url: (*url).into(),
         };
-        let other = Catalogued { kind: "image".into(), endpoints: vec![endpoint(&("one", "internal", "glance"))] };
-        vec![other, Catalogued { kind: "compute".into(), endpoints: endpoints.iter().map(endpoint).collect() }]
+        let other = CatalogEntry { kind: "image".into(), endpoints: vec![endpoint(&("one", "internal", "glance"))] };
+        vec![other, CatalogEntry { kind: "compute".into(), endpoints: endpoints.iter().map(endpoint).collect() }]
     }
 
     #[test]
@@ -442,7 +454,7 @@ mod tests {
 
     #[test]
     fn only_an_answer_that_says_no_is_a_refusal() {
-        let outcome = |status| Error::Status { url: String::new(), status, why: Explained::default() }.outcome::<()>();
+        let outcome = |status| Error::Status { url: String::new(), status, why: ErrorBody::default() }.outcome::<()>();
         assert_eq!(outcome(StatusCode::UNAUTHORIZED), Outcome::Refused(Refusal::Credentials));
         assert_eq!(outcome(StatusCode::CONFLICT), Outcome::Refused(Refusal::Hypervisor));
         for unclear in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::GATEWAY_TIMEOUT, StatusCode::TOO_MANY_REQUESTS] {

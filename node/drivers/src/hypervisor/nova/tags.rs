@@ -8,24 +8,24 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::messages::{Aggregate, Aggregates, Evacuable, Image, OneImage, OneServer, Server};
 use super::session::Error;
-use super::{Nova, told};
+use super::{Nova, to_outcome};
 use crate::order::Consent;
 
 /// The last microversion that proxies Glance's images. A server shows only the properties that Nova understands.
 const WITH_IMAGES: &str = "compute 2.35";
 
 /// Time for the list of aggregates, and for all images of one host together; the rest of a survey needs its own.
-const AGGREGATES_PATIENCE: Duration = Duration::from_secs(10);
-const IMAGES_PATIENCE: Duration = Duration::from_secs(15);
+const AGGREGATES_TIMEOUT: Duration = Duration::from_secs(10);
+const IMAGES_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Priority of an untagged server.
-const USUAL: u16 = 500;
+const PRIORITY_DEFAULT: u16 = 500;
 
 /// Priority of a server with Masakari's key.
-const WITH_HA: u16 = 750;
+const PRIORITY_HA: u16 = 750;
 
 /// The highest priority.
-const MOST: u16 = 1000;
+const PRIORITY_MAX: u16 = 1000;
 
 /// A server's metadata, or its flavor's extra specs.
 type Tags = BTreeMap<String, String>;
@@ -49,11 +49,11 @@ impl Consent for Nova {
                 Err(error) if error.is_not_found() => return Ok(Some(true)),
                 Err(error) => return Err(error),
             };
-            self.ask_surroundings(&mut alone, rules).await;
+            self.read_inherited_tags(&mut alone, rules).await;
             let [server] = &alone;
             Ok((!server.tags_unread).then(|| exclusion(server, rules).value.is_none()))
         };
-        match told("read tags", &work.host, timeout(deadline, read).await) {
+        match to_outcome("read tags", &work.host, timeout(deadline, read).await) {
             Outcome::Observed(said) => said.map_or(Outcome::Unknown(Doubt::Unreachable), Outcome::Observed),
             Outcome::Refused(refusal) => Outcome::Refused(refusal),
             Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
@@ -67,21 +67,22 @@ impl Nova {
     ///
     /// What cannot be read fails no survey: Nova answers 500 for an image with certain properties, so one tenant could stop the
     /// recovery of all. Aggregates have their own time for the same reason.
-    pub(super) async fn ask_surroundings(&self, servers: &mut [Server], rules: &Rules) -> Option<String> {
-        let is_open = |server: &&mut Server| nearer(&server.metadata, &server.flavor.extra_specs, rules).is_none();
+    pub(super) async fn read_inherited_tags(&self, servers: &mut [Server], rules: &Rules) -> Option<String> {
+        let is_open =
+            |server: &&mut Server| direct_decision(&server.metadata, &server.flavor.extra_specs, rules).is_none();
         let open: Vec<&mut Server> = servers.iter_mut().filter(is_open).collect();
         if open.is_empty() || !rules.ask_images_and_aggregates {
             return None;
         }
-        let (listed, mut trouble) = (self.session.get::<Aggregates>("/os-aggregates"), None);
+        let (listed, mut read_error) = (self.session.get::<Aggregates>("/os-aggregates"), None);
         let aggregates =
-            in_time("the list of aggregates", listed, Instant::now() + AGGREGATES_PATIENCE, &mut trouble).await;
-        let (until, mut images) = (Instant::now() + IMAGES_PATIENCE, BTreeMap::new());
+            in_time("the list of aggregates", listed, Instant::now() + AGGREGATES_TIMEOUT, &mut read_error).await;
+        let (until, mut images) = (Instant::now() + IMAGES_TIMEOUT, BTreeMap::new());
         for server in open {
             let mut said = Ok(None);
             if let Image::Some { id } = &server.image {
                 if !images.contains_key(id) {
-                    let tags = in_time(&format!("image {id}"), self.image(id), until, &mut trouble).await;
+                    let tags = in_time(&format!("image {id}"), self.image(id), until, &mut read_error).await;
                     images.insert(id.clone(), tags);
                 }
                 said = images[id].as_ref().map(|tags| evacuable("the image's property", tags)).ok_or("its image");
@@ -94,7 +95,7 @@ impl Nova {
             server.surroundings =
                 said.unwrap_or_else(|what| Some(Decided { value: None, by: format!("{what}, which cannot be read") }));
         }
-        trouble
+        read_error
     }
 
     /// A deleted image has no tags.
@@ -112,7 +113,7 @@ async fn in_time<T>(
     what: &str,
     read: impl Future<Output = Result<T, Error>>,
     until: Instant,
-    trouble: &mut Option<String>,
+    read_error: &mut Option<String>,
 ) -> Option<T> {
     let why = match timeout_at(until, read).await {
         Ok(Ok(read)) => return Some(read),
@@ -120,7 +121,7 @@ async fn in_time<T>(
         Err(_) => "no answer came in time".into(),
     };
     tracing::warn!(what, why, "tags cannot be read, so nobody knows whether the servers that they decide on take part");
-    trouble.get_or_insert_with(|| format!("{what}: {why}"));
+    read_error.get_or_insert_with(|| format!("{what}: {why}"));
     None
 }
 
@@ -154,26 +155,26 @@ pub(super) fn group(metadata: &Tags) -> Option<Decided<String>> {
 ///
 /// `quorumfence:priority` and instanceha's `instanceha:restart_priority` are numbers up to 1000, and Masakari's key is a yes.
 pub(super) fn priority(metadata: &Tags, rules: &Rules) -> Decided<u16> {
-    let number = |text: &str| text.parse::<u16>().ok().map(|number| number.min(MOST));
+    let number = |text: &str| text.parse::<u16>().ok().map(|number| number.min(PRIORITY_MAX));
     let metadata = ("metadata", metadata);
     read(metadata, "quorumfence:priority", number)
         .or_else(|| read(metadata, "instanceha:restart_priority", number))
-        .or_else(|| read(metadata, &rules.metadata_key, |text| is_yes(text).then_some(WITH_HA)))
-        .unwrap_or_else(|| Decided { value: USUAL, by: "no tag".into() })
+        .or_else(|| read(metadata, &rules.metadata_key, |text| is_yes(text).then_some(PRIORITY_HA)))
+        .unwrap_or_else(|| Decided { value: PRIORITY_DEFAULT, by: "no tag".into() })
 }
 
 /// Returns why a server is excluded from recovery, if it is. The first match wins: our tag, the segment's rule,
 /// Masakari's key, then instanceha's on the flavor, the image and an aggregate.
 pub(super) fn exclusion(server: &Server, rules: &Rules) -> Decided<Option<NovaState>> {
     let further = || server.surroundings.clone();
-    nearer(&server.metadata, &server.flavor.extra_specs, rules).or_else(further).unwrap_or_else(|| Decided {
+    direct_decision(&server.metadata, &server.flavor.extra_specs, rules).or_else(further).unwrap_or_else(|| Decided {
         value: Some(NovaState::NotOptedIn),
         by: format!("the segment's evacuate_all_instances=false, and no metadata {}", rules.metadata_key),
     })
 }
 
 /// Returns the decision, if it needs no further request to Nova.
-fn nearer(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option<Decided<Option<NovaState>>> {
+fn direct_decision(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option<Decided<Option<NovaState>>> {
     let policy = |text: &str| match text {
         "ignore" => Some(Some(NovaState::OptedOut)),
         "restart" => Some(None),
@@ -182,16 +183,16 @@ fn nearer(metadata: &Tags, extra_specs: &Tags, rules: &Rules) -> Option<Decided<
     let all = || Decided { value: None, by: "the segment's evacuate_all_instances=true".into() };
     read(("metadata", metadata), "quorumfence:policy", policy)
         .or_else(|| rules.evacuate_all_instances.then(all))
-        .or_else(|| read(("metadata", metadata), &rules.metadata_key, asks))
-        .or_else(|| read(("the flavor's extra spec", extra_specs), "evacuable", asks))
+        .or_else(|| read(("metadata", metadata), &rules.metadata_key, parse_opt_in))
+        .or_else(|| read(("the flavor's extra spec", extra_specs), "evacuable", parse_opt_in))
 }
 
 fn evacuable(place: &str, tags: &Evacuable) -> Option<Decided<Option<NovaState>>> {
-    read((place, &[("evacuable".into(), tags.evacuable.clone()?)].into()), "evacuable", asks)
+    read((place, &[("evacuable".into(), tags.evacuable.clone()?)].into()), "evacuable", parse_opt_in)
 }
 
 /// Any value that is not true counts as false.
-fn asks(text: &str) -> Option<Option<NovaState>> {
+fn parse_opt_in(text: &str) -> Option<Option<NovaState>> {
     Some((!is_yes(text)).then_some(NovaState::NotOptedIn))
 }
 
@@ -199,7 +200,7 @@ fn asks(text: &str) -> Option<Option<NovaState>> {
 pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
     let (evacuate_all_instances, metadata_key) = (rules.process_all_instances, rules.restart_metadata_key.clone());
     let rules = Rules { evacuate_all_instances, metadata_key, ..Rules::default() };
-    nearer(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
+    direct_decision(metadata, &Tags::new(), &rules).is_some_and(|decided| decided.value.is_none())
 }
 
 /// Returns whether a server has a local disk that its owner would rather lose than have the server stay off (rule 33 in
@@ -246,7 +247,10 @@ mod tests {
             tagged(&[], &[]),
         ];
         let decided = servers.each_ref().map(|server| priority_among(server, &servers, &Rules::default()));
-        assert_eq!(decided.each_ref().map(|decided| decided.value), [900, 900, USUAL, USUAL, USUAL]);
+        assert_eq!(
+            decided.each_ref().map(|decided| decided.value),
+            [900, 900, PRIORITY_DEFAULT, PRIORITY_DEFAULT, PRIORITY_DEFAULT]
+        );
         assert_eq!(decided[1].by, "another server with metadata instanceha:restart_group=shop");
     }
 
@@ -272,9 +276,13 @@ mod tests {
             (("quorumfence:priority", "10"), ("instanceha:restart_priority", "900"), ("HA_Enabled", "True"));
         assert_eq!(priority(&[ours, instanceha, masakari]), 10);
         assert_eq!(priority(&[instanceha, masakari]), 900);
-        assert_eq!(priority(&[masakari]), WITH_HA);
-        assert_eq!(priority(&[("HA_Enabled", "no"), ("quorumfence:priority", "soon")]), USUAL, "a typo says nothing");
-        assert_eq!(priority(&[("quorumfence:priority", "9999")]), MOST);
+        assert_eq!(priority(&[masakari]), PRIORITY_HA);
+        assert_eq!(
+            priority(&[("HA_Enabled", "no"), ("quorumfence:priority", "soon")]),
+            PRIORITY_DEFAULT,
+            "a typo says nothing"
+        );
+        assert_eq!(priority(&[("quorumfence:priority", "9999")]), PRIORITY_MAX);
     }
 
     #[test]
@@ -296,6 +304,9 @@ mod tests {
         check(&[("keep", "n\no")], &evacuable, out, "metadata keep=n\\no");
         check(&[], &evacuable, None, "the flavor's extra spec evacuable=true");
         check(&[("HA_Enabled", "True")], &[], out, "the segment's evacuate_all_instances=false, and no metadata keep");
-        assert_eq!(priority(&tags(&[("keep", "1")]), &rules), Decided { value: WITH_HA, by: "metadata keep=1".into() });
+        assert_eq!(
+            priority(&tags(&[("keep", "1")]), &rules),
+            Decided { value: PRIORITY_HA, by: "metadata keep=1".into() }
+        );
     }
 }

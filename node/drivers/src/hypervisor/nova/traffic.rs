@@ -33,7 +33,7 @@ pub struct Requests {
 pub(super) struct Meter(Arc<Mutex<Traffic>>);
 
 /// One request. It is counted when it is dropped, and so also when its deadline ends it.
-pub(super) struct UnderWay<'a> {
+pub(super) struct RequestTimer<'a> {
     meter: &'a Meter,
     asked: String,
     began: Instant,
@@ -41,10 +41,10 @@ pub(super) struct UnderWay<'a> {
 }
 
 impl Meter {
-    pub(super) fn begin<T>(&self, request: &Request<T>) -> UnderWay<'_> {
+    pub(super) fn begin<T>(&self, request: &Request<T>) -> RequestTimer<'_> {
         let subject = request.uri().path().rsplit('/').find(|word| SUBJECTS.contains(word));
         let asked = format!("{} {}", request.method(), subject.unwrap_or("other"));
-        UnderWay { meter: self, asked, began: Instant::now(), status: None }
+        RequestTimer { meter: self, asked, began: Instant::now(), status: None }
     }
 
     pub(super) fn read(&self) -> Traffic {
@@ -52,13 +52,13 @@ impl Meter {
     }
 }
 
-impl UnderWay<'_> {
+impl RequestTimer<'_> {
     pub(super) fn answered(mut self, status: u16) {
         self.status = Some(status);
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for RequestTimer<'_> {
     fn drop(&mut self) {
         let took = self.began.elapsed();
         let mut traffic = self.meter.0.lock().unwrap_or_else(PoisonError::into_inner);

@@ -4,9 +4,9 @@
 
 use proptest::prelude::*;
 
-use super::{Attempt, Counterpart};
+use super::{Attempt, BmcChallenge};
 use crate::fencing::ipmi::error::{Error, Stage};
-use crate::fencing::ipmi::packet::Seal;
+use crate::fencing::ipmi::packet::SessionKeys;
 use crate::fencing::ipmi::suite::Suite;
 use crate::order::DeviceAccess;
 use crate::secret::Secret;
@@ -63,8 +63,8 @@ fn attempt(suite: Suite) -> Attempt {
     Attempt { suite, tag: 0x5a, ours: 0x1122_3344, challenge: counted_from(0x10) }
 }
 
-fn counterpart() -> Counterpart {
-    Counterpart { theirs: THEIRS, challenge: counted_from(0x80), guid: counted_from(0xe0) }
+fn bmc_challenge() -> BmcChallenge {
+    BmcChallenge { theirs: THEIRS, challenge: counted_from(0x80), guid: counted_from(0xe0) }
 }
 
 fn access(kg: Option<&str>) -> DeviceAccess {
@@ -95,16 +95,16 @@ fn check(suite: Suite, kg: Option<&str>, vectors: &Vectors) {
     assert_eq!(hex(&attempt.open_session()), vectors.open_session);
     assert_eq!(hex(&attempt.rakp1(THEIRS, "fence")), vectors.rakp1);
     let read = attempt.read_rakp2(&bytes(vectors.rakp2), THEIRS, &access).expect("the proof is right");
-    assert_eq!(read, Some(counterpart()));
-    assert_eq!(hex(&attempt.rakp3(&counterpart(), &access)), vectors.rakp3);
+    assert_eq!(read, Some(bmc_challenge()));
+    assert_eq!(hex(&attempt.rakp3(&bmc_challenge(), &access)), vectors.rakp3);
     let seal = seal(suite, kg, vectors);
     let message = [0x20, 0x00, 0xe0, 0x81, 0x04, 0x01, 0x7a];
     assert_eq!(hex(&seal.close(9, counted_from(0x40), &message)), vectors.sealed);
 }
 
-fn seal(suite: Suite, kg: Option<&str>, vectors: &Vectors) -> Seal {
+fn seal(suite: Suite, kg: Option<&str>, vectors: &Vectors) -> SessionKeys {
     attempt(suite)
-        .read_rakp4(&bytes(vectors.rakp4), &counterpart(), &access(kg))
+        .read_rakp4(&bytes(vectors.rakp4), &bmc_challenge(), &access(kg))
         .expect("the proof is right")
         .expect("it is the answer")
 }
@@ -152,7 +152,9 @@ fn other_algorithms_than_asked_for_are_a_downgrade() {
 fn a_refused_suite_is_told_from_a_full_device() {
     for status in [0x04, 0x05, 0x06, 0x07, 0x10, 0x11] {
         let answer = attempt(Suite::Seventeen).read_open_session(&[0x5a, status, 0, 0]);
-        assert!(matches!(answer, Err(Error::SuiteRefused { suite: Suite::Seventeen, status: told }) if told == status));
+        assert!(
+            matches!(answer, Err(Error::SuiteRefused { suite: Suite::Seventeen, status: to_outcome }) if to_outcome == status)
+        );
     }
     let answer = attempt(Suite::Three).read_open_session(&[0x5a, 0x01, 0, 0]);
     assert!(matches!(answer, Err(Error::Setup { stage: Stage::OpenSession, status: 0x01 })), "{answer:?}");
@@ -180,14 +182,14 @@ fn a_changed_byte_in_a_proof_is_refused() {
     for position in 8..bytes(SUITE_17.rakp4).len() {
         let mut body = bytes(SUITE_17.rakp4);
         body[position] ^= 0x80;
-        let answer = attempt(Suite::Seventeen).read_rakp4(&body, &counterpart(), &access(None));
+        let answer = attempt(Suite::Seventeen).read_rakp4(&body, &bmc_challenge(), &access(None));
         assert!(matches!(answer, Err(Error::BmcKey)), "byte {position}: {answer:?}");
     }
 }
 
 #[test]
 fn another_kg_is_refused() {
-    let answer = attempt(Suite::Three).read_rakp4(&bytes(SUITE_3.rakp4), &counterpart(), &access(Some("bmc key")));
+    let answer = attempt(Suite::Three).read_rakp4(&bytes(SUITE_3.rakp4), &bmc_challenge(), &access(Some("bmc key")));
     assert!(matches!(answer, Err(Error::BmcKey)), "{answer:?}");
 }
 
@@ -204,7 +206,7 @@ fn truncated_answers_are_not_answers() {
         assert_eq!(attempt.read_rakp2(&rakp2[..length], THEIRS, &access(None)).expect("ignored"), None);
     }
     for length in 0..rakp4.len() {
-        assert!(attempt.read_rakp4(&rakp4[..length], &counterpart(), &access(None)).expect("ignored").is_none());
+        assert!(attempt.read_rakp4(&rakp4[..length], &bmc_challenge(), &access(None)).expect("ignored").is_none());
     }
     for length in 0..open.len() {
         assert_eq!(attempt.read_open_session(&open[..length]).expect("ignored"), None);
@@ -221,7 +223,7 @@ proptest! {
         for suite in [Suite::Three, Suite::Seventeen] {
             let attempt = attempt(suite);
             prop_assert!(!matches!(attempt.read_rakp2(&body, THEIRS, &access(None)), Ok(Some(_))));
-            prop_assert!(!matches!(attempt.read_rakp4(&body, &counterpart(), &access(None)), Ok(Some(_))));
+            prop_assert!(!matches!(attempt.read_rakp4(&body, &bmc_challenge(), &access(None)), Ok(Some(_))));
             prop_assert!(!matches!(attempt.read_open_session(&body), Ok(Some(_))));
         }
     }

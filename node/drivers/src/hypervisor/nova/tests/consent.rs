@@ -10,13 +10,13 @@ use super::{ID, work};
 use crate::order::Consent;
 
 /// What a tag says; `None` where Nova answers 500.
-type Said = Option<&'static str>;
+type TagResponse = Option<&'static str>;
 
-const SILENT: Said = Some("");
-const YES: Said = Some(r#""evacuable": "yes""#);
-const NO: Said = Some(r#""evacuable": "no""#);
+const SILENT: TagResponse = Some("");
+const YES: TagResponse = Some(r#""evacuable": "yes""#);
+const NO: TagResponse = Some(r#""evacuable": "no""#);
 
-async fn takes_part(host: &str, image: Said, aggregate: Said) -> Outcome<bool> {
+async fn takes_part(host: &str, image: TagResponse, aggregate: TagResponse) -> Outcome<bool> {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let server = format!(

@@ -85,8 +85,8 @@ async fn where_the_list_does_not_come_each_asks_for_its_own_instance() {
     bench.look();
     let _unanswered = bench.asks(OF_HOST).await;
     for to in ["first", "next"] {
-        let told = says_done(&mut bench.asks(&format!("instance_uuid={ID}")).await, to).await;
-        assert_eq!(bench.looks.join_next().await.unwrap().unwrap(), told);
+        let to_outcome = says_done(&mut bench.asks(&format!("instance_uuid={ID}")).await, to).await;
+        assert_eq!(bench.looks.join_next().await.unwrap().unwrap(), to_outcome);
         bench.look();
     }
 }

@@ -72,7 +72,7 @@ async fn serve(listener: &TcpListener, keystone: Keystone, logins: &mut usize) {
 /// Calls a Nova that supports versions up to `newest` and rejects the first `stale` tokens, numbered from 1.
 ///
 /// Returns the result, and each login and request with its token and version.
-async fn talk<T>(newest: &str, worn: usize, ask: impl AsyncFnOnce(&Nova) -> T) -> (T, Vec<String>) {
+async fn talk<T>(newest: &str, stale: usize, ask: impl AsyncFnOnce(&Nova) -> T) -> (T, Vec<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     let (nova, catalog) = (nova_at(&address), login(&address, "compute"));
@@ -92,7 +92,7 @@ async fn talk<T>(newest: &str, worn: usize, ask: impl AsyncFnOnce(&Nova) -> T) -
                 _ => {
                     let token: usize = header("x-auth-token: ").parse().unwrap();
                     asked.push(format!("token {token}, {}", header("openstack-api-version: ")));
-                    if token <= worn { (401, "{}") } else { (200, SERVICES) }
+                    if token <= stale { (401, "{}") } else { (200, SERVICES) }
                 }
             };
             answer_with_token(&mut stream, status, body, &logins.to_string()).await;
