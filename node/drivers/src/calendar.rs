@@ -1,22 +1,22 @@
 //! ISO 8601 timestamps: formatting and parsing.
 
+use std::time::Duration;
+
 use quorumfence_machine::WallMillis;
+use time::macros::format_description;
+use time::{Date, OffsetDateTime, Time};
+
+/// The Gregorian calendar repeats after 400 years, which have 146,097 days.
+const CYCLE_YEARS: u64 = 400;
+const CYCLE_MILLIS: u64 = 146_097 * 86_400_000;
 
 /// Formats a wall-clock time as ISO 8601 in UTC.
 pub fn instant(wall: WallMillis) -> String {
-    let (seconds, millis) = (wall.0 / 1000, wall.0 % 1000);
-    let (days, second) = (seconds / 86_400, seconds % 86_400);
-    // Days to a date: Howard Hinnant's civil_from_days, with the year beginning in March.
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era = (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let month_from_march = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * month_from_march + 2) / 5 + 1;
-    let month = if month_from_march < 10 { month_from_march + 3 } else { month_from_march - 9 };
-    let year = era * 400 + year_of_era + u64::from(month <= 2);
-    let (hour, minute) = (second / 3600, second / 60 % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{:02}.{millis:03}Z", second % 60)
+    // `time` ends at the year 9999, but a peer's clock may hold any value.
+    let at = OffsetDateTime::UNIX_EPOCH + Duration::from_millis(wall.0 % CYCLE_MILLIS);
+    let year = u64::from(at.year().unsigned_abs()) + wall.0 / CYCLE_MILLIS * CYCLE_YEARS;
+    let (hour, minute, second, millis) = at.to_hms_milli();
+    format!("{year:04}-{:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{millis:03}Z", u8::from(at.month()), at.day())
 }
 
 /// Parses an ISO 8601 timestamp, with a space or a 'T' in the middle. Without an offset it is in UTC.
@@ -29,31 +29,15 @@ pub fn moment(text: &str) -> Option<WallMillis> {
         None => (time, 0),
     };
     let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
-    let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
-    let [hour, minute, second] = numbers(time, ':', [2, 2, 2])?;
-    let is_a_date = (1..=12).contains(&month) && (1..=days_of(year, month)).contains(&day);
-    if !is_a_date || hour > 23 || minute > 59 || second > 59 {
+    if date.starts_with(['+', '-']) {
         return None;
     }
+    let date = Date::parse(date, format_description!("[year]-[month]-[day]")).ok()?;
+    let time = Time::parse(time, format_description!("[hour]:[minute]:[second]")).ok()?;
     let is_a_fraction = !fraction.is_empty() && fraction.bytes().all(|byte| byte.is_ascii_digit());
     let millis: i64 = format!("{fraction:0<3}").get(..3).filter(|_| is_a_fraction)?.parse().ok()?;
-    // A date to days: Howard Hinnant's days_from_civil.
-    let (year, month_from_march) = if month > 2 { (year, month - 3) } else { (year - 1, month + 9) };
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let day_of_year = (153 * month_from_march + 2) / 5 + day - 1;
-    let days = era * 146_097 + year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year - 719_468;
-    let seconds = days * 86_400 + hour * 3600 + (minute - offset) * 60 + second;
+    let seconds = date.with_time(time).assume_utc().unix_timestamp() - offset * 60;
     u64::try_from(seconds * 1000 + millis).ok().map(WallMillis)
-}
-
-fn days_of(year: i64, month: i64) -> i64 {
-    let is_leap_year = year % 4 == 0 && (year % 100 != 0 || year % 400 == 0);
-    match month {
-        2 if is_leap_year => 29,
-        2 => 28,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
 }
 
 /// Returns how far east of Greenwich `Z`, `+01:00`, `-0530` or `+01` is, in minutes.
@@ -67,18 +51,6 @@ fn minutes_east(offset: &str) -> Option<i64> {
     let number: i64 = format!("{digits:0<4}").parse().ok().filter(|_| is_one)?;
     let minutes = number / 100 * 60 + number % 100;
     Some(if sign == "-" { -minutes } else { minutes })
-}
-
-fn numbers(text: &str, between: char, digits: [usize; 3]) -> Option<[i64; 3]> {
-    let parts: Vec<&str> = text.split(between).collect();
-    let parts: [&str; 3] = parts.try_into().ok()?;
-    let is_one =
-        |(part, digits): (&&str, usize)| part.len() == digits && part.bytes().all(|byte| byte.is_ascii_digit());
-    if !parts.iter().zip(digits).all(is_one) {
-        return None;
-    }
-    let [first, second, third] = parts.map(|part| part.parse().ok());
-    Some([first?, second?, third?])
 }
 
 #[cfg(test)]
@@ -115,6 +87,12 @@ mod tests {
     }
 
     #[test]
+    fn years_after_9999_are_formatted() {
+        assert_eq!(instant(WallMillis(253_402_300_800_000)), "10000-01-01T00:00:00.000Z");
+        assert_eq!(instant(WallMillis(u64::MAX)), "584556019-04-03T14:25:51.615Z");
+    }
+
+    #[test]
     fn what_is_no_moment_is_none() {
         let texts = [
             "",
@@ -133,6 +111,7 @@ mod tests {
             "2025-11-21T05:30:01+1",
             "2025-11-21T05:30:01+x1",
             "+025-11-21T05:30:01",
+            "+2025-11-21T05:30:01",
             "1969-12-31T23:59:59",
         ];
         for text in texts {
