@@ -52,7 +52,7 @@ fn a_changed_byte_anywhere_keeps_it_closed() {
 fn the_sealed_form_is_frozen() {
     let host = host("host1");
     let sealed = key(1).seal(&password_of(&host, "10.0.0.1:623"), &Secret::new("s3cret"), NONCE).expect("short enough");
-    let hex: String = sealed.0.iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = hex::encode(&sealed.0);
     assert_eq!(hex, format!("01{}ee1feb9ad8bebf9ca161f682d6987f6480fa2aa3dd66", "07".repeat(24)));
 }
 

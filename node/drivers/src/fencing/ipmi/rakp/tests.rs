@@ -81,25 +81,20 @@ fn counted_from(first: u8) -> [u8; 16] {
     std::array::from_fn(|position| first + u8::try_from(position).expect("below 16"))
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-fn bytes(hex: &str) -> Vec<u8> {
-    let digit = |text: &[u8]| u8::from_str_radix(std::str::from_utf8(text).expect("ASCII"), 16).expect("hex");
-    hex.as_bytes().chunks(2).map(digit).collect()
+fn bytes(text: &str) -> Vec<u8> {
+    hex::decode(text).expect("hex")
 }
 
 fn check(suite: Suite, kg: Option<&str>, vectors: &Vectors) {
     let (attempt, access) = (attempt(suite), access(kg));
-    assert_eq!(hex(&attempt.open_session()), vectors.open_session);
-    assert_eq!(hex(&attempt.rakp1(THEIRS, "fence")), vectors.rakp1);
+    assert_eq!(hex::encode(attempt.open_session()), vectors.open_session);
+    assert_eq!(hex::encode(attempt.rakp1(THEIRS, "fence")), vectors.rakp1);
     let read = attempt.read_rakp2(&bytes(vectors.rakp2), THEIRS, &access).expect("the proof is right");
     assert_eq!(read, Some(bmc_challenge()));
-    assert_eq!(hex(&attempt.rakp3(&bmc_challenge(), &access)), vectors.rakp3);
+    assert_eq!(hex::encode(attempt.rakp3(&bmc_challenge(), &access)), vectors.rakp3);
     let seal = seal(suite, kg, vectors);
     let message = [0x20, 0x00, 0xe0, 0x81, 0x04, 0x01, 0x7a];
-    assert_eq!(hex(&seal.close(9, counted_from(0x40), &message)), vectors.sealed);
+    assert_eq!(hex::encode(seal.close(9, counted_from(0x40), &message)), vectors.sealed);
 }
 
 fn seal(suite: Suite, kg: Option<&str>, vectors: &Vectors) -> SessionKeys {
@@ -195,7 +190,7 @@ fn another_kg_is_refused() {
 
 #[test]
 fn a_refusing_rakp_3_carries_no_proof() {
-    assert_eq!(hex(&attempt(Suite::Three).rakp3_refusing(THEIRS)), "5a0f0000d4c3b2a1");
+    assert_eq!(hex::encode(attempt(Suite::Three).rakp3_refusing(THEIRS)), "5a0f0000d4c3b2a1");
 }
 
 #[test]
