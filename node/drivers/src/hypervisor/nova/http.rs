@@ -17,10 +17,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::input;
 use crate::order::Leave;
 
 /// A page of a thousand servers is a few megabytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
+
+/// A system's whole CA bundle has a few hundred kilobytes.
+const CA_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Locations of the system's CA bundle.
 const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
@@ -49,16 +53,8 @@ pub(super) enum Error {
 impl HttpClient {
     /// Trusts the authorities in a file, or those of the system. Where there are none, no server is trusted.
     pub(super) fn new(authorities: Option<&Path>) -> io::Result<Self> {
-        let mut roots = RootCertStore::empty();
         let file = authorities.or_else(|| BUNDLES.map(Path::new).into_iter().find(|bundle| bundle.exists()));
-        if let Some(file) = file {
-            let certificates = CertificateDer::pem_file_iter(file).map_err(io::Error::other)?;
-            let certificates: Result<Vec<_>, _> = certificates.collect();
-            let (added, _) = roots.add_parsable_certificates(certificates.map_err(io::Error::other)?);
-            if added == 0 {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, "no certificate is in it"));
-            }
-        }
+        let roots = file.map(read_roots).transpose()?.unwrap_or_else(RootCertStore::empty);
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
         let config = config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
@@ -85,6 +81,22 @@ impl HttpClient {
         let name = ServerName::try_from(host.to_string()).map_err(|_| Error::Address)?;
         exchange(self.tls.connect(name, stream).await.map_err(Error::Connect)?, request).await
     }
+}
+
+fn read_roots(file: &Path) -> io::Result<RootCertStore> {
+    let bytes = input::file_bytes(file, CA_FILE_BYTES_MAX)?;
+    // Comments between certificates may be in any encoding, and each concatenated file may bring a byte order mark.
+    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    let pem = Vec::from_iter(text.split(['\r', '\n']).map(str::trim_end)).join("\n");
+    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
+    let mut roots = RootCertStore::empty();
+    let (added, _) = roots.add_parsable_certificates(certificates.map_err(io::Error::other)?);
+    if added == 0 {
+        let encoding = input::text(bytes.as_slice(), CA_FILE_BYTES_MAX).err();
+        let cause = encoding.map(|error| format!(": {error}")).unwrap_or_default();
+        return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it holds no PEM certificate{cause}")));
+    }
+    Ok(roots)
 }
 
 async fn exchange<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error>
@@ -126,5 +138,39 @@ mod tests {
         let mut read = Vec::new();
         accepted.expect("a connection").0.read_to_end(&mut read).await.expect("it ends");
         assert!(read.is_empty(), "{read:?}");
+    }
+
+    const CA: &str = "-----BEGIN CERTIFICATE-----
+MIIBMjCB5aADAgECAhQ/sgGf2xkHG43uNgNObbD155P+WjAFBgMrZXAwDzENMAsG
+A1UEAwwEdGVzdDAeFw0yNjEyMjkwNzA0NDJaFw0yNzAxMjgwNzA0NDJaMA8xDTAL
+BgNVBAMMBHRlc3QwKjAFBgMrZXADIQBKBMS8mDGSFcE8AeseZ86GbYUiYL68kiO5
+Jm6vwZ8wDKNTMFEwHQYDVR0OBBYEFBXrczq0I9hBogyIKG1k1h2XpBmeMB8GA1Ud
+IwQYMBaAFBXrczq0I9hBogyIKG1k1h2XpBmeMA8GA1UdEwEB/wQFMAMBAf8wBQYD
+K2VwA0EArfKlSDVuiMlMzlV5YGEPJgy1sxrCur0PWO+go+8OgrNYhCc5IEbK3Qlg
+1cEQJVtiuSi/VagqFc0P3CXiHgdaAA==
+-----END CERTIFICATE-----
+";
+
+    fn count_roots(saved: &[u8]) -> io::Result<usize> {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(file.path(), saved).unwrap();
+        read_roots(file.path()).map(|roots| roots.len())
+    }
+
+    #[test]
+    fn a_ca_file_is_read_however_an_editor_saved_it() {
+        for saved in [CA.into(), format!("\u{feff}{CA}"), CA.replace('\n', " \t\r\n"), CA.replace('\n', "\r")] {
+            assert_eq!(count_roots(saved.as_bytes()).unwrap(), 1, "{saved:?}");
+        }
+        assert_eq!(count_roots(&[&b"# caf\xe9\n"[..], CA.as_bytes()].concat()).unwrap(), 1);
+    }
+
+    #[test]
+    fn an_unusable_ca_file_is_refused_with_its_cause() {
+        assert_eq!(count_roots(b"").unwrap_err().to_string(), "it holds no PEM certificate");
+        assert!(count_roots(b"\xff\xfe-\0").unwrap_err().to_string().contains("UTF-16"));
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_len(CA_FILE_BYTES_MAX + 1).unwrap();
+        assert_eq!(read_roots(file.path()).unwrap_err().kind(), io::ErrorKind::FileTooLarge);
     }
 }
