@@ -99,7 +99,7 @@ pub enum Error {
     Format,
     /// Authentication failed.
     #[error(
-        "the sealed secret does not open: it belongs to another cluster key, host, address or part, or it was changed"
+        "the sealed secret cannot be decrypted: it belongs to another cluster key, host, address or part, or it was changed"
     )]
     Closed,
     /// The secret is longer than the cipher can take, which is 256 GiB.

@@ -167,7 +167,7 @@ fn to_outcome<T>(device: impl std::fmt::Display, answer: Result<T, Error>) -> Ou
     match answer {
         Ok(seen) => Outcome::Observed(seen),
         Err(error) => {
-            tracing::debug!(%device, %error, "ipmi: no answer to build on");
+            tracing::debug!(%device, %error, "ipmi: request failed");
             match error.classify() {
                 error::ErrorClass::Refused(refusal) => Outcome::Refused(refusal),
                 error::ErrorClass::Unknown(doubt) => Outcome::Unknown(doubt),

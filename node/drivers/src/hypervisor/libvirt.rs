@@ -190,11 +190,11 @@ impl Libvirt {
             let outcome = link.execute(call, send_until, order);
             drop(slot);
             if tell.send(outcome).is_err() {
-                tracing::warn!(uri = link.uri(), "a libvirt call came back after it was given up");
+                tracing::warn!(uri = link.uri(), "a libvirt call returned after its timeout");
             }
         });
         if let Err(error) = started {
-            tracing::error!(uri = self.link.uri(), %error, "no thread for a libvirt call");
+            tracing::error!(uri = self.link.uri(), %error, "cannot start a thread for a libvirt call");
             return Outcome::Unknown(Doubt::Internal);
         }
         match timeout_at(until, told).await {
@@ -203,7 +203,7 @@ impl Libvirt {
             Err(_) => {
                 tracing::warn!(
                     uri = self.link.uri(),
-                    "a libvirt call did not answer in time; its connection is given up"
+                    "a libvirt call did not answer in time; its connection is dropped"
                 );
                 self.link.discard();
                 Outcome::Unknown(Doubt::Timeout)

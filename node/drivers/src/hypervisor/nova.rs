@@ -139,11 +139,11 @@ impl Nova {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
-                tracing::warn!(%error, cause, "Keystone did not say whose token a client showed");
+                tracing::warn!(%error, cause, "Keystone could not validate a client's token");
                 return error.outcome();
             }
             Err(_) => {
-                tracing::warn!(?deadline, "Keystone did not say in time whose token a client showed");
+                tracing::warn!(?deadline, "Keystone timed out validating a client's token");
                 return Outcome::Unknown(Doubt::Timeout);
             }
         };
@@ -320,7 +320,7 @@ fn to_outcome<T>(
         Ok(Ok(seen)) => Outcome::Observed(seen),
         Ok(Err(error)) => {
             let cause = std::error::Error::source(&error).map(ToString::to_string);
-            tracing::warn!(order, %host, %error, cause, "Nova did not do what it was asked");
+            tracing::warn!(order, %host, %error, cause, "a request to Nova failed");
             error.outcome()
         }
         Err(_) => Outcome::Unknown(Doubt::Timeout),

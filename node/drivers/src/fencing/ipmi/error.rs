@@ -18,7 +18,7 @@ pub enum AccessError {
     #[error("the password or the Kg is longer than the {} bytes that IPMI 2.0 has room for", super::KEY_BYTES_MAX)]
     KeyLength,
     /// Not one of the two suites that authenticate, protect and encrypt.
-    #[error("cipher suite {number} is not used; only 17 and 3 are")]
+    #[error("cipher suite {number} is not supported; use 17 or 3")]
     Suite {
         /// What was given.
         number: u8,
@@ -30,7 +30,7 @@ pub enum AccessError {
 pub(super) enum Error {
     #[error("no answer before the deadline")]
     Timeout,
-    #[error("the network gave the datagram back")]
+    #[error("the BMC is unreachable")]
     Network(#[source] io::Error),
     #[error("RMCP+ {stage} was answered with status {status:#04x}")]
     Setup { stage: Stage, status: u8 },
@@ -38,9 +38,9 @@ pub(super) enum Error {
     SuiteRefused { suite: super::Suite, status: u8 },
     #[error("asked for cipher suite {}, the BMC chose other algorithms", suite.number())]
     Downgraded { suite: super::Suite },
-    #[error("the BMC does not know the password")]
+    #[error("the password does not match the BMC's")]
     Password,
-    #[error("the BMC has another Kg")]
+    #[error("the Kg does not match the BMC's")]
     BmcKey,
     #[error("the BMC granted privilege {granted}")]
     Privilege { granted: u8 },
@@ -48,7 +48,7 @@ pub(super) enum Error {
     Completion { code: u8 },
     #[error("the answer is too short")]
     Truncated,
-    #[error("an earlier question in this session went unanswered; it is over")]
+    #[error("the session ended after an unanswered request")]
     Over,
 }
 

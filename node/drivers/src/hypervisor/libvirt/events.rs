@@ -87,7 +87,7 @@ pub(super) fn run_loop() -> Result<(), Error> {
             .spawn(|| {
                 loop {
                     if let Err(error) = virt::event::event_run_default_impl() {
-                        tracing::error!(%error, "libvirt's event loop failed one turn");
+                        tracing::error!(%error, "an iteration of libvirt's event loop failed");
                         thread::yield_now();
                     }
                 }

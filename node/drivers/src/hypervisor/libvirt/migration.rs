@@ -41,7 +41,7 @@ impl Libvirt {
             }
         });
         if let Err(error) = started {
-            tracing::error!(%error, "no thread for a migration");
+            tracing::error!(%error, "cannot start a thread for a migration");
         }
         match timeout(deadline, receiver).await {
             Ok(outcome) => outcome.unwrap_or(Outcome::Unknown(Doubt::Internal)),

@@ -128,7 +128,7 @@ impl ConnectionManager {
     pub(super) fn discard(&self) {
         let Some(connection) = self.lock().take() else { return };
         if let Err(error) = thread::Builder::new().name("libvirt-close".into()).spawn(move || drop(connection)) {
-            tracing::error!(uri = self.uri, %error, "no thread to close a libvirt connection");
+            tracing::error!(uri = self.uri, %error, "cannot start a thread to close a libvirt connection");
         }
     }
 

@@ -70,7 +70,7 @@ pub enum Error {
     #[error("it is not YAML: {0}")]
     Yaml(String),
     /// No such cloud.
-    #[error("it has no cloud '{cloud}'; those that it has are {}", if known.is_empty() { "none".into() } else { known.join(", ") })]
+    #[error("it has no cloud '{cloud}'; available clouds: {}", if known.is_empty() { "none".into() } else { known.join(", ") })]
     Unknown {
         /// The name.
         cloud: String,
@@ -87,7 +87,7 @@ pub enum Error {
     },
     /// Certificate verification is off, so the endpoints could be impersonated.
     #[error(
-        "cloud '{cloud}' says 'verify: false', and whoever answered then would get the password; name the authority with cacert"
+        "cloud '{cloud}' says 'verify: false', which exposes the password; remove it and set cacert to the CA file"
     )]
     NotVerified {
         /// The cloud.
@@ -234,8 +234,8 @@ mod tests {
     #[test]
     fn a_mistake_is_named_and_no_secret_is() {
         let refusal = |text: &str, cloud: &str| Cloud::parse(text, cloud).expect_err("it is refused").to_string();
-        assert_eq!(refusal(CLOUDS, "nroth"), "it has no cloud 'nroth'; those that it has are north, south");
-        assert_eq!(refusal("", "north"), "it has no cloud 'north'; those that it has are none");
+        assert_eq!(refusal(CLOUDS, "nroth"), "it has no cloud 'nroth'; available clouds: north, south");
+        assert_eq!(refusal("", "north"), "it has no cloud 'north'; available clouds: none");
         assert_eq!(refusal(&CLOUDS.replace("password: 12345", ""), "north"), "cloud 'north' has no auth.password");
         assert!(refusal(&CLOUDS.replace("cacert: /etc/ca.pem", "verify: false"), "north").contains("verify: false"));
         let broken = refusal("clouds:\n  north:\n   password: s3cret\n  \t- x: [s3cret", "north");

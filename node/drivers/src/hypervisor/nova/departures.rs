@@ -94,7 +94,7 @@ impl Nova {
                 Ok(Err(error)) => error.in_full(),
                 Err(_) => format!("none came within {} s", LIST_TIMEOUT.as_secs()),
             };
-            tracing::warn!(host = %work.host, why, "no list of the host's evacuations; each instance is asked for alone");
+            tracing::warn!(host = %work.host, why, "no list of the host's evacuations; polling each instance separately");
             *shared_list.slow_until() = Some(Instant::now() + BATCHING_BACKOFF);
         }
         self.list::<Migrations>(&format!("/os-migrations?migration_type=evacuation&instance_uuid={instance}")).await

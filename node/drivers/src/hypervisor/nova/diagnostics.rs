@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
 
 /// What a server loses whose owner gave up its disks.
-pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach begins anew and its data is lost, by metadata quorumfence:local-disk=rebuild";
+pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach is recreated and its data is lost, by metadata quorumfence:local-disk=rebuild";
 
 /// The result of the diagnostics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -146,7 +146,7 @@ impl Nova {
         run_check(&mut trials, "list evacuations", evacuations).await;
         let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
         run_check(&mut trials, "list server groups", groups).await;
-        run_check(&mut trials, "take a compute service for down", self.check_force_down()).await;
+        run_check(&mut trials, "force a compute service down", self.check_force_down()).await;
         run_check(&mut trials, "evacuate a server", self.check_evacuate()).await;
         trials.extend(self.optional_checks().await);
 

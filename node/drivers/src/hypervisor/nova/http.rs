@@ -42,7 +42,7 @@ pub(super) enum Error {
     Address,
     #[error("no connection")]
     Connect(#[source] io::Error),
-    #[error("the leave to send it ended before the connection stood")]
+    #[error("the send deadline passed while connecting")]
     Late,
     #[error("the connection broke")]
     Broken(#[source] hyper::Error),
@@ -115,7 +115,7 @@ where
     // The connection ends when the response future drops the sender.
     let (answer, ended) = tokio::join!(answer, connection);
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to OpenStack did not end in order");
+        tracing::debug!(%error, "a connection to OpenStack did not close cleanly");
     }
     answer
 }

@@ -50,17 +50,17 @@ pub type Source = Box<dyn Fn() -> Result<Cloud, Box<dyn std::error::Error + Send
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("nobody could log in, so nothing was asked")]
+    #[error("the Keystone login failed, so the request was not sent")]
     Login(#[source] Box<Error>),
-    #[error("it is not known how to reach the cloud")]
+    #[error("the cloud's configuration cannot be loaded")]
     Source(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("the authorities of the cloud (cacert) cannot be read")]
+    #[error("the cloud's CA file (cacert) cannot be read")]
     Authorities(#[source] std::io::Error),
     #[error("{0} does not answer")]
     Unreachable(String, #[source] http::Error),
     #[error("{url} answers {status}: {}", why.message)]
     Status { url: String, status: StatusCode, why: ErrorBody },
-    #[error("the answer of {url} cannot be understood")]
+    #[error("the response from {url} cannot be parsed")]
     Garbled { url: String, source: serde_json::Error },
     #[error("Keystone refused the login a moment ago; it is tried again in a minute")]
     LoginPause,
@@ -70,13 +70,13 @@ pub(super) enum Error {
     Catalog,
     #[error("Nova speaks API versions up to {0}, and 2.59 is needed")]
     TooOld(String),
-    #[error("Nova's list has no end")]
+    #[error("Nova's list exceeds the page limit")]
     Endless,
     #[error("the cell of the host is down")]
     CellDown,
     #[error("two lists of the host's servers differ")]
     Unsteady,
-    #[error("Nova has {0} compute services of that name; the host's name must be one's")]
+    #[error("Nova has {0} compute services of that name; the host's name must match exactly one")]
     NoSuchHost(usize),
 }
 

@@ -120,7 +120,7 @@ async fn in_time<T>(
         Ok(Err(error)) => error.in_full(),
         Err(_) => "no answer came in time".into(),
     };
-    tracing::warn!(what, why, "tags cannot be read, so nobody knows whether the servers that they decide on take part");
+    tracing::warn!(what, why, "tags cannot be read, so it is unknown whether their servers opted in to recovery");
     read_error.get_or_insert_with(|| format!("{what}: {why}"));
     None
 }
