@@ -9,15 +9,15 @@ use quorumfence_node::cli::Cli;
 
 const SOURCES: [&str; 10] = [
     "../deploy/monitoring/alerts.yaml",
-    "src/api/problems.rs",
+    "server/src/service/problems.rs",
     "src/cli/commands/arm",
     "src/cli/commands/arm.rs",
     "src/cli/commands/disarm.rs",
     "src/cli/commands/doctor",
     "src/cli/commands/doctor.rs",
     "src/cli/commands/status.rs",
-    "src/cli/view/fence.rs",
-    "src/cli/view/host.rs",
+    "client/src/view/fence.rs",
+    "client/src/view/host.rs",
 ];
 
 fn read(path: &Path) -> String {
