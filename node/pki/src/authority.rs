@@ -17,7 +17,7 @@ use rustls::pki_types::{CertificateDer, DnsName};
 use sha2::{Digest, Sha256};
 
 use super::identity::{self, Identity, Peer, PendingIdentity, SignedCertificate};
-use super::{NoEntropy, decode_hex, unguessable};
+use super::{NoEntropy, decode_hex, random_bytes};
 
 /// How long the authority's own certificate is valid: changing it touches every member, so it is rare.
 pub const AUTHORITY_LIFE: Duration = days(3650);
@@ -91,7 +91,7 @@ pub enum Error {
     #[error(
         "the present authority cannot vouch for this one, so members would be shut out; bring one with a plain name"
     )]
-    NoBridge,
+    CrossSignFailed,
     /// No random bytes.
     #[error(transparent)]
     Entropy(#[from] NoEntropy),
@@ -268,7 +268,7 @@ fn params(common_name: &str, now: SystemTime, life: Duration, serial: Vec<u8>) -
 
 /// Generates a serial number: a byte that makes it positive and of full length, the log index, and random bytes.
 fn serial(as_of: LogIndex) -> Result<Vec<u8>, NoEntropy> {
-    let mut serial: [u8; SERIAL_BYTES] = unguessable()?;
+    let mut serial: [u8; SERIAL_BYTES] = random_bytes()?;
     serial[0] = serial[0] & 0x7f | 0x40;
     serial[1..9].copy_from_slice(&as_of.0.to_be_bytes());
     Ok(serial.to_vec())

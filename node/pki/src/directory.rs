@@ -28,11 +28,11 @@ use quorumfence_machine::{BootId, ClusterId, ControllerId, HostId, LogIndex, Ref
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use self::refusals::Refusals;
+use self::refusals::RefusalJournal;
 use super::authority::{self, Authority};
 use super::file::{self, Readers};
 use super::identity::{self, Identity, IdentityFiles, Peer};
-use super::{NoEntropy, decode_hex, unguessable};
+use super::{NoEntropy, decode_hex, random_bytes};
 
 const AUTHORITY_CERTIFICATE: &str = "ca.pem";
 const AUTHORITY_KEY: &str = "ca.key";
@@ -106,7 +106,7 @@ pub enum Error {
     },
     /// The refusal journal cannot be read.
     #[error(transparent)]
-    Refusals(#[from] refusals::Error),
+    RefusalJournal(#[from] refusals::Error),
     /// Another process holds the directory's lock.
     #[error("another agent runs in {}; stop it first, or join another host in a directory of its own", path.display())]
     InUse {
@@ -207,7 +207,7 @@ pub struct ControllerFiles<'a> {
 
 /// Generates a cluster key.
 pub fn draw_cluster_key() -> Result<ClusterKey, NoEntropy> {
-    let bytes: [u8; quorumfence_drivers::secret::KEY_BYTES] = unguessable()?;
+    let bytes: [u8; quorumfence_drivers::secret::KEY_BYTES] = random_bytes()?;
     Ok(ClusterKey::from_bytes(&bytes).expect("it has the length of a key"))
 }
 
@@ -347,8 +347,8 @@ impl AgentDirectory {
     }
 
     /// Opens the refusal journal, and returns the refusals already recorded in this boot.
-    pub fn refusals(&self, boot: BootId) -> Result<(Refusals, Vec<Refused>), Error> {
-        Ok(Refusals::open(self.root.join(REFUSALS), boot)?)
+    pub fn refusals(&self, boot: BootId) -> Result<(RefusalJournal, Vec<Refused>), Error> {
+        Ok(RefusalJournal::open(self.root.join(REFUSALS), boot)?)
     }
 
     /// Returns its key and certificate; refuses those of another member.

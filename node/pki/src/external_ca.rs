@@ -15,8 +15,8 @@ use super::file;
 use super::identity::{self, Peer};
 use super::validity::Validity;
 
-const BEGINS: &str = "-----BEGIN CERTIFICATE-----";
-const ENDS: &str = "-----END CERTIFICATE-----";
+const PEM_BEGIN: &str = "-----BEGIN CERTIFICATE-----";
+const PEM_END: &str = "-----END CERTIFICATE-----";
 
 /// Why an external CA was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -46,7 +46,7 @@ pub enum Error {
     },
     /// The CA expires too soon.
     #[error("the authority in {} ends on {ends}, which is before some of the first certificates that it signs; bring one that lasts longer", path.display())]
-    EndsSoon {
+    ExpiresSoon {
         /// The file.
         path: PathBuf,
         /// Its expiry date.
@@ -66,7 +66,7 @@ pub enum Error {
     Authority(#[from] authority::Error),
     /// A trial certificate signed by the CA is invalid.
     #[error("the authority in {} cannot vouch for members, whose names are such as 'controller-1'; bring one that may sign any name", path.display())]
-    CannotVouch {
+    CannotSign {
         /// The file.
         path: PathBuf,
         /// Why.
@@ -84,26 +84,26 @@ pub fn read(certificate: &Path, key: &Path, now: SystemTime) -> Result<Authority
     let pair = pair.map_err(|source| Error::Key { path: key.into(), source })?;
     let authority = Authority::from_pem(&pem, &Secret::new(pair.serialize_pem()))?;
     let issued = authority.issue(&Peer::Controller(ControllerId(1)), now, LogIndex(0));
-    issued.map_err(|source| Error::CannotVouch { path: certificate.into(), source })?;
+    issued.map_err(|source| Error::CannotSign { path: certificate.into(), source })?;
     Ok(authority)
 }
 
 /// Returns the authority's certificate in a text, and nothing else of it. Errors say that the text came from `path`.
 pub fn checked_certificate(path: &Path, text: &str, now: SystemTime) -> Result<String, Error> {
     let pem = only_certificate(path, text)?;
-    look_at(path, &pem, now)?;
+    validate(path, &pem, now)?;
     Ok(pem)
 }
 
 fn only_certificate(path: &Path, text: &str) -> Result<String, Error> {
-    let count = text.matches(BEGINS).count();
-    let found = text.find(BEGINS).filter(|_| count == 1).ok_or_else(|| Error::Count { path: path.into(), count })?;
+    let count = text.matches(PEM_BEGIN).count();
+    let found = text.find(PEM_BEGIN).filter(|_| count == 1).ok_or_else(|| Error::Count { path: path.into(), count })?;
     let (certificate, _) =
-        text[found..].split_once(ENDS).ok_or_else(|| Error::NotACertificate { path: path.into() })?;
-    Ok(format!("{certificate}{ENDS}\n"))
+        text[found..].split_once(PEM_END).ok_or_else(|| Error::NotACertificate { path: path.into() })?;
+    Ok(format!("{certificate}{PEM_END}\n"))
 }
 
-fn look_at(path: &Path, pem: &str, now: SystemTime) -> Result<(), Error> {
+fn validate(path: &Path, pem: &str, now: SystemTime) -> Result<(), Error> {
     let unreadable = || Error::NotACertificate { path: path.into() };
     let der = CertificateDer::from_pem_slice(pem.as_bytes()).map_err(|_| unreadable())?;
     let (_, certificate) = x509_parser::parse_x509_certificate(&der).map_err(|_| unreadable())?;
@@ -112,7 +112,7 @@ fn look_at(path: &Path, pem: &str, now: SystemTime) -> Result<(), Error> {
     }
     let validity = Validity::of_certificate(&certificate).map_err(|_| unreadable())?;
     if validity.ends <= now + PERSON_LIFE {
-        return Err(Error::EndsSoon { path: path.into(), ends: validity.until() });
+        return Err(Error::ExpiresSoon { path: path.into(), ends: validity.until() });
     }
     Ok(())
 }

@@ -57,11 +57,15 @@ pub enum Readers {
 
 /// Writes a file that MUST NOT exist; after a crash it is there whole or not at all.
 pub fn create(path: &Path, contents: &[u8], readers: Readers) -> Result<(), Error> {
-    let aside = write_aside(path, contents, readers)?;
-    match renameat_with(CWD, &aside, CWD, path, RenameFlags::NOREPLACE) {
+    let temporary = write_temporary(path, contents, readers)?;
+    match renameat_with(CWD, &temporary, CWD, path, RenameFlags::NOREPLACE) {
         Ok(()) => sync_parent(path),
         Err(error) => {
-            std::fs::remove_file(&aside).map_err(|source| Error::Io { action: "remove", path: aside, source })?;
+            std::fs::remove_file(&temporary).map_err(|source| Error::Io {
+                action: "remove",
+                path: temporary,
+                source,
+            })?;
             if error == rustix::io::Errno::EXIST {
                 return Err(Error::Exists { path: path.into() });
             }
@@ -72,7 +76,7 @@ pub fn create(path: &Path, contents: &[u8], readers: Readers) -> Result<(), Erro
 
 /// Writes a file over the one that may exist; after a crash the old or the whole new one is there.
 pub fn replace(path: &Path, contents: &[u8], readers: Readers) -> Result<(), Error> {
-    rename(&write_aside(path, contents, readers)?, path)
+    rename(&write_temporary(path, contents, readers)?, path)
 }
 
 /// Gives a file the name of another, which it replaces; after a crash the old or the new one is there.
@@ -176,26 +180,26 @@ fn read_error(path: &Path, source: io::Error) -> Error {
     Error::Io { action: "read", path: path.into(), source }
 }
 
-fn write_aside(path: &Path, contents: &[u8], readers: Readers) -> Result<PathBuf, Error> {
+fn write_temporary(path: &Path, contents: &[u8], readers: Readers) -> Result<PathBuf, Error> {
     let mut name = path.file_name().expect("every path here ends in a file name").to_os_string();
     name.push(format!(".{}.aside", std::process::id()));
-    let aside = path.with_file_name(name);
+    let temporary = path.with_file_name(name);
     let mode = match readers {
         Readers::Owner => 0o600,
         Readers::Everyone => 0o644,
     };
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&aside)?;
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(mode).open(&temporary)?;
         file.set_permissions(Permissions::from_mode(mode))?;
         file.write_all(contents)?;
         file.sync_all()
     };
     if let Err(source) = write() {
         // A partial file would waste space on a full disk. Removing it is best effort.
-        drop(std::fs::remove_file(&aside));
-        return Err(Error::Io { action: "write", path: aside, source });
+        drop(std::fs::remove_file(&temporary));
+        return Err(Error::Io { action: "write", path: temporary, source });
     }
-    Ok(aside)
+    Ok(temporary)
 }
 
 /// Makes the file's name durable: a rename lives in the directory, which has its own fsync.

@@ -24,7 +24,7 @@ use super::authority::{self, Fingerprint};
 use super::file::{self, Readers};
 use super::grace::GraceVerifier;
 use super::install_crypto;
-use super::validity::{Ended, Validity};
+use super::validity::{Expired, Validity};
 use crate::claims::Bearer;
 
 /// The name of the agent protocol in the handshake of TLS (ALPN, RFC 7301).
@@ -107,7 +107,7 @@ pub enum Error {
     Clock,
     /// The certificate had expired when the connection was opened.
     #[error(transparent)]
-    Expired(Ended),
+    Expired(Expired),
 }
 
 /// A member of the cluster, as its certificate names it.

@@ -53,7 +53,7 @@ fn decode_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 /// Returns cryptographically secure random bytes from the operating system.
 ///
 /// Keys and secrets are the only randomness that does not come from the environment's seed.
-fn unguessable<const N: usize>() -> Result<[u8; N], NoEntropy> {
+fn random_bytes<const N: usize>() -> Result<[u8; N], NoEntropy> {
     let mut bytes = [0; N];
     rustls::crypto::ring::default_provider().secure_random.fill(&mut bytes).map_err(|_| NoEntropy)?;
     Ok(bytes)

@@ -15,7 +15,7 @@ use super::identity::{self, Identity};
 /// The environment variable that names another context file.
 pub const CONTEXT_VARIABLE: &str = "QUORUMFENCE_CONTEXT";
 
-const DEFAULT_PLACE: &str = ".config/quorumfence/operator.toml";
+const DEFAULT_PATH: &str = ".config/quorumfence/operator.toml";
 
 /// Why a context was not found, read or written.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum Error {
     #[error(
         "neither {CONTEXT_VARIABLE} nor HOME is set, so there is no operator context; set {CONTEXT_VARIABLE} to its file"
     )]
-    NoPlace,
+    NoPath,
     /// The file was not read or written.
     #[error(
         "the operator context cannot be used; get one with 'quorumfence cluster init', or name it in {CONTEXT_VARIABLE}"
@@ -124,12 +124,12 @@ impl Context {
 
 /// Returns where the context is: `$QUORUMFENCE_CONTEXT`, or below the home directory.
 pub fn default_path() -> Result<PathBuf, Error> {
-    place(std::env::var_os(CONTEXT_VARIABLE), std::env::var_os("HOME"))
+    resolve_path(std::env::var_os(CONTEXT_VARIABLE), std::env::var_os("HOME"))
 }
 
-fn place(context: Option<OsString>, home: Option<OsString>) -> Result<PathBuf, Error> {
+fn resolve_path(context: Option<OsString>, home: Option<OsString>) -> Result<PathBuf, Error> {
     let set = |value: Option<OsString>| value.filter(|value| !value.is_empty()).map(PathBuf::from);
-    set(context).or_else(|| set(home).map(|home| home.join(DEFAULT_PLACE))).ok_or(Error::NoPlace)
+    set(context).or_else(|| set(home).map(|home| home.join(DEFAULT_PATH))).ok_or(Error::NoPath)
 }
 
 #[cfg(test)]
@@ -139,7 +139,7 @@ mod tests {
     #[test]
     fn the_variable_names_the_context_before_the_home_directory_does() {
         let check = |context: Option<&str>, home: Option<&str>, expect: Option<&str>| {
-            let found = place(context.map(OsString::from), home.map(OsString::from)).ok();
+            let found = resolve_path(context.map(OsString::from), home.map(OsString::from)).ok();
             assert_eq!(found, expect.map(PathBuf::from), "{context:?} {home:?}");
         };
         check(Some("/a/b.toml"), Some("/home/o"), Some("/a/b.toml"));

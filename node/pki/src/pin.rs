@@ -98,20 +98,20 @@ impl Pinned {
 
 /// Fetches the authority that `address` (`host:port`) shows and compares it with the join token's, within `limit`.
 pub async fn fetch_authority(address: &str, expected: Fingerprint, limit: Duration) -> Result<Pinned, Error> {
-    match tokio::time::timeout(limit, look(address)).await {
+    match tokio::time::timeout(limit, fetch_chain(address)).await {
         Ok(chain) => compare(address, &chain?, expected),
         Err(_) => Err(Error::TimedOut { address: address.into(), limit }),
     }
 }
 
-async fn look(address: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
+async fn fetch_chain(address: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let onlooker = Arc::new(Onlooker { seen: Mutex::default(), provider: provider.clone() });
+    let recorder = Arc::new(ChainRecorder { seen: Mutex::default(), provider: provider.clone() });
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider has cipher suites for both versions of TLS")
         .dangerous()
-        .with_custom_certificate_verifier(onlooker.clone())
+        .with_custom_certificate_verifier(recorder.clone())
         .with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
 
@@ -119,9 +119,9 @@ async fn look(address: &str) -> Result<Vec<CertificateDer<'static>>, Error> {
     let handshake = |source| Error::Handshake { address: address.into(), source };
     let socket = TcpStream::connect(address).await.map_err(unreachable)?;
     // The name is not verified; only the chain matters.
-    let nobody = ServerName::try_from("controller").expect("it is a DNS name");
-    TlsConnector::from(Arc::new(config)).connect(nobody, socket).await.map_err(handshake)?;
-    let seen = onlooker.seen.lock().unwrap_or_else(PoisonError::into_inner);
+    let any_name = ServerName::try_from("controller").expect("it is a DNS name");
+    TlsConnector::from(Arc::new(config)).connect(any_name, socket).await.map_err(handshake)?;
+    let seen = recorder.seen.lock().unwrap_or_else(PoisonError::into_inner);
     Ok(seen.clone())
 }
 
@@ -144,12 +144,12 @@ fn compare(address: &str, chain: &[CertificateDer<'static>], expected: Fingerpri
 
 /// Accepts and records every chain. MUST NOT be used for a connection that sends data.
 #[derive(Debug)]
-struct Onlooker {
+struct ChainRecorder {
     seen: Mutex<Vec<CertificateDer<'static>>>,
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for Onlooker {
+impl ServerCertVerifier for ChainRecorder {
     fn verify_server_cert(
         &self,
         leaf: &CertificateDer<'_>,

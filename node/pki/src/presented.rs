@@ -14,10 +14,10 @@ use crate::claims::Bearer;
 /// TLS has checked the signature and dates, but accepts an agent within its renewal grace. Revocation can happen
 /// later, so it is checked separately in the revocation cache.
 #[derive(Debug, Clone)]
-pub struct Presented(Arc<Read>);
+pub struct Presented(Arc<Parsed>);
 
 #[derive(Debug)]
-struct Read {
+struct Parsed {
     tls: TlsConnectInfo<TcpConnectInfo>,
     bearer: Result<Option<Bearer>, Error>,
     expired: Option<Bearer>,
@@ -30,9 +30,9 @@ impl Presented {
         if let Ok(Some(bearer)) = &bearer
             && let Some(ended) = bearer.validity.ended(&bearer.peer, SystemTime::now())
         {
-            return Self(Arc::new(Read { tls, bearer: Err(Error::Expired(ended)), expired: Some(bearer.clone()) }));
+            return Self(Arc::new(Parsed { tls, bearer: Err(Error::Expired(ended)), expired: Some(bearer.clone()) }));
         }
-        Self(Arc::new(Read { tls, bearer, expired: None }))
+        Self(Arc::new(Parsed { tls, bearer, expired: None }))
     }
 
     /// Returns the claims of a certificate that had expired when the connection was opened. It permits only renewal,

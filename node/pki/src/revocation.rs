@@ -15,7 +15,7 @@ use super::identity::Peer;
 use crate::claims::Bearer;
 
 /// Replicated certificate records by member.
-pub type Said = BTreeMap<Actor, Certificates>;
+pub type CertificateRecords = BTreeMap<Actor, Certificates>;
 
 /// The certificate that a member presented last.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -39,7 +39,7 @@ pub struct Revoked {
 /// What one controller knows about certificates.
 #[derive(Debug, Default)]
 pub struct Register {
-    said: watch::Sender<Arc<Said>>,
+    said: watch::Sender<Arc<CertificateRecords>>,
     /// The entry that last changed which authorities are trusted; 0 while none did.
     authority_changed: AtomicU64,
     shown: Mutex<BTreeMap<Peer, Shown>>,
@@ -51,7 +51,7 @@ impl Register {
         let is_known = self.said.borrow().values().eq(state.certificates());
         let changed = state.authority().map_or(0, |row| row.changed.0);
         if self.authority_changed.fetch_max(changed, Ordering::SeqCst) < changed || !is_known {
-            let said: Said = state.certificates().map(|row| (row.of.clone(), row.clone())).collect();
+            let said: CertificateRecords = state.certificates().map(|row| (row.of.clone(), row.clone())).collect();
             self.said.send_replace(Arc::new(said));
         }
     }
@@ -62,7 +62,7 @@ impl Register {
     }
 
     /// Subscribes to the certificate records.
-    pub fn said(&self) -> watch::Receiver<Arc<Said>> {
+    pub fn said(&self) -> watch::Receiver<Arc<CertificateRecords>> {
         self.said.subscribe()
     }
 
@@ -74,13 +74,13 @@ impl Register {
 
     /// Records the certificate, and returns a future that completes when it is revoked. Returns `None` if it is
     /// revoked already: that connection stays open so that responses can give the reason.
-    pub fn came(&self, certificate: &[u8]) -> Option<impl Future<Output = ()> + Send + use<>> {
+    pub fn track_connection(&self, certificate: &[u8]) -> Option<impl Future<Output = ()> + Send + use<>> {
         let bearer = Bearer::of_der(certificate).ok()?;
         let mut said = self.said.subscribe();
         let is_refused = refusal(&said.borrow(), &bearer).is_some();
         let at = SystemTime::now();
         if bearer.validity.ended(&bearer.peer, at).is_none() {
-            self.visitors().insert(bearer.peer.clone(), Shown { bearer: bearer.clone(), at });
+            self.lock_shown().insert(bearer.peer.clone(), Shown { bearer: bearer.clone(), at });
         }
         (!is_refused).then_some(async move {
             let cut = said.wait_for(|said| refusal(said, &bearer).is_some()).await.is_ok();
@@ -95,19 +95,19 @@ impl Register {
 
     /// Returns whether the member has presented a newer certificate to this controller.
     pub fn is_superseded(&self, bearer: &Bearer) -> bool {
-        self.visitors().get(&bearer.peer).is_some_and(|last| last.bearer.validity.signed > bearer.validity.signed)
+        self.lock_shown().get(&bearer.peer).is_some_and(|last| last.bearer.validity.signed > bearer.validity.signed)
     }
 
     /// Returns the certificate that each member presented last.
     pub fn shown(&self) -> BTreeMap<Peer, Shown> {
-        self.visitors().clone()
+        self.lock_shown().clone()
     }
 
-    fn visitors(&self) -> MutexGuard<'_, BTreeMap<Peer, Shown>> {
+    fn lock_shown(&self) -> MutexGuard<'_, BTreeMap<Peer, Shown>> {
         self.shown.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn refusal(said: &Said, bearer: &Bearer) -> Option<LogIndex> {
+fn refusal(said: &CertificateRecords, bearer: &Bearer) -> Option<LogIndex> {
     said.get(&bearer.peer.clone().into())?.refusal(bearer.as_of)
 }

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 use subtle::ConstantTimeEq;
 
 use super::authority::{Fingerprint, FingerprintError};
-use super::{NoEntropy, decode_hex, unguessable};
+use super::{NoEntropy, decode_hex, random_bytes};
 
 const VERSION: &str = "QF1";
 const SECRET_BYTES: usize = 20;
@@ -56,9 +56,9 @@ pub struct JoinToken {
 impl JoinToken {
     /// Generates a token with a 160-bit secret.
     pub fn generate(authority: Fingerprint) -> Result<Self, NoEntropy> {
-        let id = hex::encode(unguessable::<ID_BYTES>()?);
+        let id = hex::encode(random_bytes::<ID_BYTES>()?);
         let id = id.parse().expect("hexadecimal digits are a name");
-        Ok(Self { authority, id, secret: Secret::new(hex::encode(unguessable::<SECRET_BYTES>()?)) })
+        Ok(Self { authority, id, secret: Secret::new(hex::encode(random_bytes::<SECRET_BYTES>()?)) })
     }
 
     /// Returns the token that the cluster's reply describes.

@@ -9,11 +9,11 @@ use super::authority::CLOCK_SKEW_MAX;
 use super::identity::{Error, Peer};
 
 /// Bounds of the interval between renewal checks: the clock may be set at any time.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(60);
+const CHECK_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The longest interval between attempts to renew a certificate that is still valid.
-const PAUSE_TRIED_MAX: Duration = Duration::from_secs(60 * 60);
+const RETRY_INTERVAL_MAX: Duration = Duration::from_secs(60 * 60);
 
 /// The second that a certificate names as its end still belongs to it (RFC 5280, 4.1.2.5).
 const LAST_SECOND: Duration = Duration::from_secs(1);
@@ -58,15 +58,15 @@ impl Validity {
     }
 
     /// Returns the delay until the next renewal check.
-    pub fn pause(&self, now: SystemTime) -> Duration {
+    pub fn next_check(&self, now: SystemTime) -> Duration {
         let until = |then: SystemTime| then.duration_since(now).unwrap_or_default();
         if now >= self.ends || now + CLOCK_SKEW_MAX < self.signed {
-            return PAUSE_MAX;
+            return CHECK_INTERVAL_MAX;
         }
         if self.is_due(now) {
-            return (until(self.ends) / TRIES).clamp(PAUSE_MIN, PAUSE_TRIED_MAX);
+            return (until(self.ends) / TRIES).clamp(CHECK_INTERVAL_MIN, RETRY_INTERVAL_MAX);
         }
-        until(self.renewal()).clamp(PAUSE_MIN, PAUSE_MAX)
+        until(self.renewal()).clamp(CHECK_INTERVAL_MIN, CHECK_INTERVAL_MAX)
     }
 
     /// Formats the expiry date.
@@ -75,9 +75,9 @@ impl Validity {
     }
 
     /// Returns an error with the remedy if the certificate has expired.
-    pub fn ended(&self, peer: &Peer, now: SystemTime) -> Option<Ended> {
+    pub fn ended(&self, peer: &Peer, now: SystemTime) -> Option<Expired> {
         let is_in_grace = self.is_in_grace(peer, now);
-        (now >= self.ends + LAST_SECOND).then(|| Ended { peer: peer.clone(), ends: self.ends, is_in_grace })
+        (now >= self.ends + LAST_SECOND).then(|| Expired { peer: peer.clone(), ends: self.ends, is_in_grace })
     }
 
     /// Returns whether it has expired and can still be renewed.
@@ -89,7 +89,7 @@ impl Validity {
 /// A certificate has expired.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("the certificate of {peer} ended on {}, so no controller lets it in; {}", date(*ends), remedy(peer, *is_in_grace))]
-pub struct Ended {
+pub struct Expired {
     peer: Peer,
     ends: SystemTime,
     is_in_grace: bool,
@@ -132,7 +132,7 @@ mod tests {
         let signed = SystemTime::UNIX_EPOCH + 20_000 * DAY;
         let check = |life: Duration, after: Duration, expect: Duration| {
             let validity = Validity { signed, ends: signed + life };
-            assert_eq!(validity.pause(signed + after), expect, "{after:?} of {life:?}");
+            assert_eq!(validity.next_check(signed + after), expect, "{after:?} of {life:?}");
         };
         let (second, hour) = (Duration::from_secs(1), Duration::from_secs(60 * 60));
         check(90 * DAY, Duration::ZERO, 60 * second);
@@ -173,7 +173,7 @@ mod tests {
         let validity = Validity { signed: ahead, ends: ahead + 90 * DAY };
         assert!(!validity.is_due(ahead));
         assert!(validity.is_due(right));
-        assert_eq!(validity.pause(right), Duration::from_secs(60));
+        assert_eq!(validity.next_check(right), Duration::from_secs(60));
         let little = Validity { signed: right + CLOCK_SKEW_MAX, ends: right + 90 * DAY };
         assert!(!little.is_due(right), "everybody takes it");
     }

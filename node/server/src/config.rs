@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 pub use self::address::{check_address, is_unspecified};
 pub use self::agent::{Agent, BOOT_ID_FILE};
 pub use self::controller::{CERTIFICATE_LIFE_SECONDS_MIN, Controller, Profile};
-pub use self::error::{Error, Place};
+pub use self::error::{Error, Location};
 pub use self::openstack::OpenStack;
 
 /// Size limit of one configuration file.

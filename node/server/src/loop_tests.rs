@@ -22,9 +22,9 @@ async fn host_without_power_is_fenced_and_its_instance_starts_elsewhere() {
     let mut world = World::with(&["a", "b", "c"], &[VM]).await;
     world.lab.cut(&host("a"));
     world.silence(&host("a")).await;
-    world.wait("the instance has another home", |world| !world.lab.homes(VM).is_empty()).await;
+    world.wait("the instance has another home", |world| !world.lab.hosts_running(VM).is_empty()).await;
 
-    assert_eq!(world.lab.homes(VM), [host("b")]);
+    assert_eq!(world.lab.hosts_running(VM), [host("b")]);
     assert_eq!(world.lab.truth()[&host("a")].orders, 0, "it was found off");
     world
         .wait("the start is in the log", |world| {
@@ -56,9 +56,9 @@ async fn silent_host_that_still_runs_is_switched_off_before_anything_starts() {
     let mut homes_at_once = 0;
     world
         .wait("the instance moved", |world| {
-            let homes = world.lab.homes(VM);
-            homes_at_once = homes_at_once.max(homes.len());
-            homes == [host("b")]
+            let hosts_running = world.lab.hosts_running(VM);
+            homes_at_once = homes_at_once.max(hosts_running.len());
+            hosts_running == [host("b")]
         })
         .await;
 
@@ -117,9 +117,9 @@ async fn host_whose_bmc_is_silent_keeps_its_instance() {
         })
         .await;
 
-    assert_eq!(world.lab.homes(VM), [host("a")], "silence of a BMC is no proof");
+    assert_eq!(world.lab.hosts_running(VM), [host("a")], "silence of a BMC is no proof");
     world.lab.truth().get_mut(&host("a")).unwrap().bmc_is_dead = false;
-    world.wait("a later attempt proves it off", |world| world.lab.homes(VM) == [host("b")]).await;
+    world.wait("a later attempt proves it off", |world| world.lab.hosts_running(VM) == [host("b")]).await;
     world.end().await;
 }
 
@@ -129,7 +129,7 @@ async fn host_that_reboots_is_fenced_by_its_new_boot_and_returns() {
     world.lab.truth().get_mut(&host("a")).unwrap().running.clear();
     world.silence(&host("a")).await;
     world.start_agent(&host("a"), boot(77));
-    world.wait("the instance has another home", |world| world.lab.homes(VM) == [host("b")]).await;
+    world.wait("the instance has another home", |world| world.lab.hosts_running(VM) == [host("b")]).await;
     world
         .wait("the host is admitted again", |world| {
             let row = world.controller.replica().read(|state| state.host(&host("a")).map(|host| host.state));

@@ -36,7 +36,7 @@ impl Environment for Production {
     type Evacuator = Nova;
 
     fn random() -> u64 {
-        chance()
+        random_u64()
     }
 }
 
@@ -47,7 +47,7 @@ impl AgentEnvironment for Production {
     type Link = TlsLink;
 
     fn random() -> u64 {
-        chance()
+        random_u64()
     }
 
     fn pass(point: Point) -> impl Future<Output = ()> + Send {
@@ -56,6 +56,6 @@ impl AgentEnvironment for Production {
 }
 
 #[expect(clippy::disallowed_methods, reason = "this is the environment that others get their chance from")]
-fn chance() -> u64 {
+fn random_u64() -> u64 {
     rand::random()
 }

@@ -17,7 +17,7 @@ use rustls::pki_types::pem::PemObject;
 use x509_parser::der_parser::asn1_rs::Tag;
 
 use super::super::identity::{Identity, Peer};
-use super::super::unguessable;
+use super::super::random_bytes;
 use super::{Authority, Error, Fingerprint, certificates, serial};
 
 impl Authority {
@@ -33,7 +33,7 @@ impl Authority {
         Ok(SealedAuthority {
             fingerprint: self.fingerprint.to_string(),
             certificate: self.own().into(),
-            sealed_key: key.seal_authority(&self.key_pem(), unguessable()?)?.0,
+            sealed_key: key.seal_authority(&self.key_pem(), random_bytes()?)?.0,
         })
     }
 
@@ -56,7 +56,7 @@ impl Authority {
         }
         // Dates are left wide open, as a root's are not checked either: one wrong clock would lock all members out.
         let mut params = CertificateParams::default();
-        params.distinguished_name = subject(next.own()).ok_or(Error::NoBridge)?;
+        params.distinguished_name = subject(next.own()).ok_or(Error::CrossSignFailed)?;
         params.serial_number = Some(serial(LogIndex(0))?.into());
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign];
@@ -69,7 +69,7 @@ impl Authority {
         let trial = both.issue(&Peer::Controller(ControllerId(1)), now, LogIndex(0)).and_then(|member| {
             Identity::from_pem(member.certificate_pem(), member.key_pem().clone(), self.own())?.verify(now)
         });
-        trial.map(|()| bridge).map_err(|_| Error::NoBridge)
+        trial.map(|()| bridge).map_err(|_| Error::CrossSignFailed)
     }
 
     fn own(&self) -> &str {

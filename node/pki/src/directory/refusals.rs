@@ -35,7 +35,7 @@ const TEXT_BYTES_MAX: usize = SLOT_BYTES - DIGEST_BYTES - LENGTH_BYTES;
 pub enum Error {
     /// The file could not be preallocated.
     #[error(transparent)]
-    Room(#[from] file::Error),
+    Preallocate(#[from] file::Error),
     /// The operating system refused.
     #[error("cannot {action} {}", path.display())]
     Io {
@@ -82,14 +82,14 @@ struct Stored {
 
 /// An agent's refusal journal. Only one process may use it at a time.
 #[derive(Debug)]
-pub struct Refusals {
+pub struct RefusalJournal {
     path: PathBuf,
     boot: BootId,
     /// Sequence number of the newest list.
     sequence: u64,
 }
 
-impl Refusals {
+impl RefusalJournal {
     /// Opens the journal and returns the refusals of this boot; those of other boots are obsolete. Writes nothing: an
     /// agent on a full disk must still start and report the problem.
     pub(crate) fn open(path: PathBuf, boot: BootId) -> Result<(Self, Vec<Refused>), Error> {
@@ -106,16 +106,16 @@ impl Refusals {
         if text.len() > TEXT_BYTES_MAX {
             return Err(Error::TooMany { count: refusals.len(), path: self.path.clone() });
         }
-        let file = self.room()?;
-        let place = stored.sequence % SLOTS * SLOT_BYTES as u64;
-        file.write_all_at(&slot(&text), place).map_err(|source| self.io("write", source))?;
+        let file = self.open_or_create()?;
+        let offset = stored.sequence % SLOTS * SLOT_BYTES as u64;
+        file.write_all_at(&slot(&text), offset).map_err(|source| self.io("write", source))?;
         file.sync_data().map_err(|source| self.io("sync", source))?;
         self.sequence = stored.sequence;
         Ok(())
     }
 
     /// Opens the file, creating it at full size if it is missing.
-    fn room(&self) -> Result<File, Error> {
+    fn open_or_create(&self) -> Result<File, Error> {
         let open = || File::options().write(true).open(&self.path);
         match open() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -148,7 +148,7 @@ fn newest(path: &Path) -> Result<Option<Stored>, Error> {
         Err(source) => return Err(io("open")(source)),
     };
     let mut newest: Option<Stored> = None;
-    let mut has_room_left = false;
+    let mut has_unused_slot = false;
     for number in 0..SLOTS {
         let mut bytes = vec![0; SLOT_BYTES];
         match file.read_exact_at(&mut bytes, number * SLOT_BYTES as u64) {
@@ -158,8 +158,8 @@ fn newest(path: &Path) -> Result<Option<Stored>, Error> {
             }
             Err(source) => return Err(io("read")(source)),
         }
-        has_room_left |= bytes.iter().all(|byte| *byte == 0);
-        let Some(text) = whole(&bytes) else { continue };
+        has_unused_slot |= bytes.iter().all(|byte| *byte == 0);
+        let Some(text) = intact_payload(&bytes) else { continue };
         let stored: Stored = serde_json::from_slice(text)
             .map_err(|source| Error::Damaged { path: path.into(), source: Some(source) })?;
         if newest.as_ref().is_none_or(|newest| newest.sequence < stored.sequence) {
@@ -167,14 +167,14 @@ fn newest(path: &Path) -> Result<Option<Stored>, Error> {
         }
     }
     // The very first write may be torn, but then no refusal was sent yet. Later one slot is always intact.
-    if newest.is_none() && !has_room_left {
+    if newest.is_none() && !has_unused_slot {
         return Err(Error::Damaged { path: path.into(), source: None });
     }
     Ok(newest)
 }
 
 /// Returns a slot's payload if its checksum matches.
-fn whole(bytes: &[u8]) -> Option<&[u8]> {
+fn intact_payload(bytes: &[u8]) -> Option<&[u8]> {
     let (_, rest) = bytes.split_first_chunk::<DIGEST_BYTES>()?;
     let (length, rest) = rest.split_first_chunk::<LENGTH_BYTES>()?;
     let text = rest.get(..usize::try_from(u64::from_le_bytes(*length)).ok()?)?;

@@ -268,7 +268,7 @@ fn an_operators_context_is_one_private_file() {
 }
 
 #[test]
-fn a_mistake_in_a_context_is_told_without_its_key() {
+fn a_parse_error_does_not_quote_the_key() {
     let place = tempfile::tempdir().expect("a temporary directory");
     let path = place.path().join("operator.toml");
     write(&path, "key = \"\"\"SECRET\n\"\"\" x\n").expect("it can be written");

@@ -31,7 +31,7 @@ impl Files {
         let files = Self { place: tempfile::tempdir().expect("a directory") };
         std::fs::write(files.place.path().join("ca.pem"), certificate).expect("it can be written");
         std::fs::write(files.place.path().join("ca.key"), key).expect("it can be written");
-        files.let_read(0o600);
+        files.set_key_mode(0o600);
         files
     }
 
@@ -40,7 +40,7 @@ impl Files {
         Self::of(&params.self_signed(&key).expect("a certificate").pem(), &key.serialize_pem())
     }
 
-    fn let_read(&self, mode: u32) {
+    fn set_key_mode(&self, mode: u32) {
         let key = self.place.path().join("ca.key");
         std::fs::set_permissions(key, Permissions::from_mode(mode)).expect("the mode can be set");
     }
@@ -52,7 +52,7 @@ impl Files {
 }
 
 #[test]
-fn an_authority_that_was_brought_along_vouches_for_every_kind_of_member() {
+fn an_external_ca_signs_for_every_kind_of_member() {
     for algorithm in [&PKCS_ECDSA_P256_SHA256, &PKCS_ECDSA_P384_SHA384, &PKCS_ED25519] {
         let authority = Files::made(&usual(), algorithm).read().expect("an authority");
         for name in ["controller-1", "h1.agent", "ada.operator", "wall-screen.reader"] {
@@ -75,7 +75,7 @@ fn nothing_but_the_certificate_is_kept_of_its_file() {
 }
 
 #[test]
-fn who_cannot_be_a_clusters_authority_is_refused() {
+fn an_unsuitable_ca_is_refused() {
     let refused = |change: fn(&mut CertificateParams)| {
         let mut params = usual();
         change(&mut params);
@@ -86,12 +86,12 @@ fn who_cannot_be_a_clusters_authority_is_refused() {
     let signs_no_other = refused(|params| params.key_usages = vec![KeyUsagePurpose::CrlSign]);
     assert!(matches!(signs_no_other, Error::NotAnAuthority { .. }));
     let ends_soon = refused(|params| params.not_after = (SystemTime::now() + PERSON_LIFE - DAY).into());
-    assert!(matches!(ends_soon, Error::EndsSoon { .. }));
+    assert!(matches!(ends_soon, Error::ExpiresSoon { .. }));
     let of_one_domain = refused(|params| {
         let permitted_subtrees = vec![GeneralSubtree::DnsName("example.com".into())];
         params.name_constraints = Some(NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
     });
-    assert!(matches!(of_one_domain, Error::CannotVouch { .. }), "{of_one_domain}");
+    assert!(matches!(of_one_domain, Error::CannotSign { .. }), "{of_one_domain}");
 }
 
 #[test]
@@ -106,7 +106,7 @@ fn files_that_do_not_hold_what_they_should_are_refused() {
     let of_another = KeyPair::generate().expect("a key").serialize_pem();
     assert!(matches!(refused(&certificate, &of_another), Error::Authority(authority::Error::KeyMismatch)));
     let files = Files::of(&certificate, &key);
-    files.let_read(0o644);
+    files.set_key_mode(0o644);
     assert!(matches!(files.read().expect_err("others can read the key"), Error::File(_)));
 }
 

@@ -197,7 +197,7 @@ fn a_serial_number_of_another_length_says_no_entry() {
 }
 
 #[test]
-fn a_life_that_was_said_holds_for_everybody() {
+fn a_configured_lifetime_applies_to_every_role() {
     let life = std::time::Duration::from_secs(12);
     let authority = authority().with_life(Some(life));
     for name in ["controller-1", "h1.agent", "ada.operator"] {

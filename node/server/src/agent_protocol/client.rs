@@ -27,14 +27,14 @@ use super::codec::Frames;
 use super::message::{agent_to_wire, controller_from_wire};
 
 /// A controller that does not accept a connection in this time is retried later.
-const CONNECT_LIMIT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Time allowed for the TLS handshake in the reconnect budget.
-const HANDSHAKE: Duration = Duration::from_secs(1);
+const HANDSHAKE_ALLOWANCE: Duration = Duration::from_secs(1);
 
 // After an outage, the failure detector must wait until agents have had time to reconnect.
 const _: () = assert!(
-    CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_LIMIT.as_millis() + HANDSHAKE.as_millis(),
+    CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_TIMEOUT.as_millis() + HANDSHAKE_ALLOWANCE.as_millis(),
     "an agent may need longer to call again than the judges wait"
 );
 
@@ -65,12 +65,12 @@ impl TlsLink {
     /// Opens a connection for gRPC.
     pub(crate) async fn dial(&self, controller: &Peer) -> Result<Channel, Status> {
         let tls = self.identity.get().client_tls(&identity::Peer::Controller(controller.id));
-        connect(&controller.address, tls, CONNECT_LIMIT).await
+        connect(&controller.address, tls, CONNECT_TIMEOUT).await
     }
 
     async fn call(&self, controller: &Peer) -> Result<TlsStream<TcpStream>, LinkError> {
         let identity = self.identity.get();
-        open_line(&identity, controller, CONNECT_LIMIT).await.map_err(|status| {
+        open_line(&identity, controller, CONNECT_TIMEOUT).await.map_err(|status| {
             if is_foreign(&status) {
                 tracing::error!(controller = %controller.id, "{}", foreign_words(identity.peer()));
             }
@@ -81,17 +81,17 @@ impl TlsLink {
         })
     }
 
-    async fn ask(&self, controller: &Peer, instance: InstanceId) -> Result<pb::HolderAnswer, LinkError> {
-        let (waits, answer) = oneshot::channel();
+    async fn query(&self, controller: &Peer, instance: InstanceId) -> Result<pb::HolderAnswer, LinkError> {
+        let (reply, answer) = oneshot::channel();
         let ended = || LinkError("the line ended".into());
-        let open = self.open().get(&controller.id).filter(|line| !line.is_closed()).cloned();
-        if let Some(line) = open {
-            line.send((instance, waits)).await.map_err(|_| ended())?;
+        let open = self.open().get(&controller.id).filter(|connection| !connection.is_closed()).cloned();
+        if let Some(connection) = open {
+            connection.send((instance, reply)).await.map_err(|_| ended())?;
             return answer.await.map_err(|_| ended());
         }
         let mut frames = Frames::new(self.call(controller).await?);
-        frames.send(pb::AgentFrame { kind: Some(question(instance, 1)) }).await.map_err(broken)?;
-        match frames.receive::<pb::ControllerFrame>().await.map_err(broken)?.kind {
+        frames.send(pb::AgentFrame { kind: Some(question(instance, 1)) }).await.map_err(link_error)?;
+        match frames.receive::<pb::ControllerFrame>().await.map_err(link_error)?.kind {
             Some(controller_frame::Kind::Answer(answer)) => Ok(answer),
             Some(controller_frame::Kind::Refusal(why)) => Err(LinkError(why)),
             Some(controller_frame::Kind::Message(_)) | None => Err(LinkError("it said something else".into())),
@@ -107,23 +107,23 @@ impl Link for TlsLink {
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
         let (reading, writing) = tokio::io::split(self.call(controller).await?);
-        let (way_in, questions) = mpsc::channel(QUESTIONS_MAX);
-        let waiting = Waiting::default();
+        let (query_sender, questions) = mpsc::channel(QUESTIONS_MAX);
+        let pending = PendingQueries::default();
         {
             let mut open = self.open();
-            open.retain(|_, line| !line.is_closed());
-            open.insert(controller.id, way_in);
+            open.retain(|_, connection| !connection.is_closed());
+            open.insert(controller.id, query_sender);
         }
         // Concurrent, because a controller does not read while it sends. The receiver's error is the more useful.
         tokio::select! {
             biased;
-            ended = listen(Frames::new(reading), inbound, &waiting) => ended,
-            ended = speak(Frames::new(writing), outbound, questions, &waiting) => ended,
+            ended = receive_loop(Frames::new(reading), inbound, &pending) => ended,
+            ended = send_loop(Frames::new(writing), outbound, questions, &pending) => ended,
         }
     }
 
     async fn holder(&self, controller: &Peer, instance: InstanceId, deadline: Duration) -> Outcome<Holding> {
-        let Ok(answer) = timeout(deadline, self.ask(controller, instance)).await else {
+        let Ok(answer) = timeout(deadline, self.query(controller, instance)).await else {
             return Outcome::Unknown(Doubt::Timeout);
         };
         let reply = match answer.map(|answer| answer.kind) {
@@ -146,19 +146,19 @@ impl Link for TlsLink {
 
 /// Reply channels of a connection's pending queries, by query number.
 #[derive(Debug, Default)]
-struct Waiting(Mutex<BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>>);
+struct PendingQueries(Mutex<BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>>);
 
-impl Waiting {
+impl PendingQueries {
     fn by_number(&self) -> MutexGuard<'_, BTreeMap<u64, oneshot::Sender<pb::HolderAnswer>>> {
         self.0.lock().expect("nothing panics while it holds the questions")
     }
 }
 
-async fn speak(
+async fn send_loop(
     mut frames: Frames<impl AsyncWrite + Unpin>,
     mut outbound: mpsc::Receiver<AgentMessage>,
     mut questions: mpsc::Receiver<Question>,
-    waiting: &Waiting,
+    pending: &PendingQueries,
 ) -> Result<(), LinkError> {
     // Never reused: the answer to an abandoned query may predate a later query.
     let mut number = 0;
@@ -169,25 +169,25 @@ async fn speak(
                 Some(message) => agent_frame::Kind::Message(agent_to_wire(message)),
                 None => return Ok(()),
             },
-            Some((instance, waits)) = questions.recv() => {
+            Some((instance, reply)) = questions.recv() => {
                 number += 1;
-                let mut waiting = waiting.by_number();
-                waiting.retain(|_, waits| !waits.is_closed());
-                waiting.insert(number, waits);
+                let mut pending = pending.by_number();
+                pending.retain(|_, reply| !reply.is_closed());
+                pending.insert(number, reply);
                 question(instance, number)
             }
         };
-        frames.send(pb::AgentFrame { kind: Some(kind) }).await.map_err(broken)?;
+        frames.send(pb::AgentFrame { kind: Some(kind) }).await.map_err(link_error)?;
     }
 }
 
-async fn listen(
+async fn receive_loop(
     mut frames: Frames<impl AsyncRead + Unpin>,
     inbound: mpsc::Sender<ControllerMessage>,
-    waiting: &Waiting,
+    pending: &PendingQueries,
 ) -> Result<(), LinkError> {
     loop {
-        match frames.receive::<pb::ControllerFrame>().await.map_err(broken)?.kind {
+        match frames.receive::<pb::ControllerFrame>().await.map_err(link_error)?.kind {
             Some(controller_frame::Kind::Message(message)) => {
                 let message = controller_from_wire(message).map_err(|error| LinkError(error.to_string()))?;
                 if let Some(message) = message
@@ -197,8 +197,8 @@ async fn listen(
                 }
             }
             Some(controller_frame::Kind::Answer(answer)) => {
-                let waits = waiting.by_number().remove(&answer.number);
-                if waits.is_none_or(|waits| waits.send(answer).is_err()) {
+                let reply = pending.by_number().remove(&answer.number);
+                if reply.is_none_or(|reply| reply.send(answer).is_err()) {
                     tracing::debug!("an answer came after its question was given up");
                 }
             }
@@ -215,7 +215,7 @@ fn question(instance: InstanceId, number: u64) -> agent_frame::Kind {
     agent_frame::Kind::Question(pb::HolderQuestion { instance: instance.0.to_vec(), number })
 }
 
-fn broken(error: std::io::Error) -> LinkError {
+fn link_error(error: std::io::Error) -> LinkError {
     LinkError(error.to_string())
 }
 
@@ -228,31 +228,31 @@ mod tests {
         let (near, far) = tokio::io::duplex(1024);
         let (reading, writing) = tokio::io::split(near);
         let ((_messages, outbound), (inbound, _heard)) = (mpsc::channel(1), mpsc::channel(1));
-        let ((way_in, questions), waiting) = (mpsc::channel(QUESTIONS_MAX), Waiting::default());
+        let ((query_sender, questions), pending) = (mpsc::channel(QUESTIONS_MAX), PendingQueries::default());
         let answer =
             |number, words: &str| pb::HolderAnswer { number, kind: Some(holder_answer::Kind::Doubt(words.into())) };
         let play = async {
             let mut far = Frames::new(far);
-            let mut ask = async || {
-                let (waits, answer) = oneshot::channel();
-                way_in.send((InstanceId([1; 16]), waits)).await.expect("the line is open");
+            let mut query = async || {
+                let (reply, answer) = oneshot::channel();
+                query_sender.send((InstanceId([1; 16]), reply)).await.expect("the line is open");
                 let frame: pb::AgentFrame = far.receive().await.expect("it is sent");
                 let Some(agent_frame::Kind::Question(question)) = frame.kind else { panic!("{frame:?}") };
                 (question.number, answer)
             };
-            let given_up = ask().await.0;
-            let (number, told) = ask().await;
+            let given_up = query().await.0;
+            let (number, received) = query().await;
             for answer in [answer(given_up, "old"), answer(number, "fresh")] {
                 far.send(pb::ControllerFrame { kind: Some(controller_frame::Kind::Answer(answer)) })
                     .await
                     .expect("room");
             }
-            assert_eq!(told.await, Ok(answer(number, "fresh")));
+            assert_eq!(received.await, Ok(answer(number, "fresh")));
         };
         tokio::select! {
             () = play => {}
-            ended = listen(Frames::new(reading), inbound, &waiting) => panic!("{ended:?}"),
-            ended = speak(Frames::new(writing), outbound, questions, &waiting) => panic!("{ended:?}"),
+            ended = receive_loop(Frames::new(reading), inbound, &pending) => panic!("{ended:?}"),
+            ended = send_loop(Frames::new(writing), outbound, questions, &pending) => panic!("{ended:?}"),
         }
     }
 }

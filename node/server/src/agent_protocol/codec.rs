@@ -11,20 +11,20 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 const LENGTH_BYTES: usize = 4;
 
 /// Buffer capacity of an idle connection: enough for a heartbeat or its acknowledgement.
-const KEPT_BYTES: usize = 128;
+const IDLE_BUFFER_BYTES: usize = 128;
 
 /// A framed stream, or one half of it.
 #[derive(Debug)]
 pub struct Frames<S> {
     stream: S,
     /// Bytes received but not decoded yet.
-    arrived: Vec<u8>,
+    buffer: Vec<u8>,
 }
 
 impl<S> Frames<S> {
     /// Wraps an unused stream.
     pub fn new(stream: S) -> Self {
-        Self { stream, arrived: Vec::new() }
+        Self { stream, buffer: Vec::new() }
     }
 }
 
@@ -32,21 +32,21 @@ impl<S: AsyncRead + Unpin> Frames<S> {
     /// Returns the next message. Cancel safe. The connection is unusable after an error.
     pub async fn receive<M: Message + Default>(&mut self) -> io::Result<M> {
         loop {
-            let length = self.arrived.first_chunk().map(|length| allowed(u32::from_be_bytes(*length) as usize));
+            let length = self.buffer.first_chunk().map(|length| check_length(u32::from_be_bytes(*length) as usize));
             let end = LENGTH_BYTES + length.transpose()?.unwrap_or(0);
-            if let Some(bytes) = self.arrived.get(LENGTH_BYTES..end) {
+            if let Some(bytes) = self.buffer.get(LENGTH_BYTES..end) {
                 let message = M::decode(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
-                self.arrived.drain(..end);
-                self.arrived.shrink_to(KEPT_BYTES);
+                self.buffer.drain(..end);
+                self.buffer.shrink_to(IDLE_BUFFER_BYTES);
                 return Ok(message);
             }
             // The buffer grows with the bytes received, never with the announced length.
-            if self.arrived.len() == self.arrived.capacity() {
-                self.arrived.reserve(KEPT_BYTES);
+            if self.buffer.len() == self.buffer.capacity() {
+                self.buffer.reserve(IDLE_BUFFER_BYTES);
             }
             // Read-ahead is small, so few messages remain to be handled once a revocation closes the stream.
-            let wanted = end.max(KEPT_BYTES) - self.arrived.len();
-            if (&mut self.stream).take(wanted as u64).read_buf(&mut self.arrived).await? == 0 {
+            let wanted = end.max(IDLE_BUFFER_BYTES) - self.buffer.len();
+            if (&mut self.stream).take(wanted as u64).read_buf(&mut self.buffer).await? == 0 {
                 return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the other end closed the line"));
             }
         }
@@ -56,7 +56,7 @@ impl<S: AsyncRead + Unpin> Frames<S> {
 impl<S: AsyncWrite + Unpin> Frames<S> {
     /// Sends a message. The connection is unusable after an error or a cancellation.
     pub async fn send<M: Message>(&mut self, message: M) -> io::Result<()> {
-        let length = allowed(message.encoded_len())?;
+        let length = check_length(message.encoded_len())?;
         let mut frame = Vec::with_capacity(LENGTH_BYTES + length);
         frame.extend(u32::try_from(length).expect("the limit is far below").to_be_bytes());
         message.encode(&mut frame).expect("a vector has room for everything");
@@ -73,7 +73,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Frames<S> {
     }
 }
 
-fn allowed(length: usize) -> io::Result<usize> {
+fn check_length(length: usize) -> io::Result<usize> {
     if length > CONTROL_MESSAGE_BYTES_MAX {
         let why = format!("a message has {length} bytes, and a line carries at most {CONTROL_MESSAGE_BYTES_MAX}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
@@ -119,7 +119,7 @@ mod tests {
                 }
             }
             assert_eq!(received, messages, "in pieces of {piece}");
-            assert_eq!(frames.arrived.capacity(), KEPT_BYTES, "the room of the long one was given back");
+            assert_eq!(frames.buffer.capacity(), IDLE_BUFFER_BYTES, "the room of the long one was given back");
         }
     }
 
@@ -128,7 +128,7 @@ mod tests {
         let (long, short) = (sent(&[refusal(&"a".repeat(70_000))]).await, sent(&vec![refusal("b"); 1000]).await);
         let bytes = [long, short.clone()].concat();
         let mut frames = Frames::new(bytes.as_slice());
-        for left in [short.len(), short.len() - KEPT_BYTES] {
+        for left in [short.len(), short.len() - IDLE_BUFFER_BYTES] {
             frames.receive::<pb::ControllerFrame>().await.expect("it is well made");
             assert_eq!(frames.stream.len(), left);
         }
@@ -145,7 +145,7 @@ mod tests {
         ] {
             let mut frames = Frames::new(bytes.as_slice());
             let error = frames.receive::<pb::AgentFrame>().await.expect_err("it is no frame");
-            assert_eq!((error.kind(), frames.arrived.capacity()), (expect, KEPT_BYTES), "{bytes:?}");
+            assert_eq!((error.kind(), frames.buffer.capacity()), (expect, IDLE_BUFFER_BYTES), "{bytes:?}");
         }
         let mut frames = Frames::new(Vec::new());
         assert!(frames.send(refusal(&"a".repeat(CONTROL_MESSAGE_BYTES_MAX))).await.is_err());

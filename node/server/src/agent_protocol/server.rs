@@ -29,45 +29,45 @@ use quorumfence_raft::{Clock, ReadError};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout};
 
-use self::rate_limit::Pace;
-use self::seal::Seal;
+use self::rate_limit::MessageRateLimiter;
+use self::seal::DefinitionSealer;
 use super::codec::Frames;
 use super::message;
 use crate::api::Node;
 
 /// A connection is closed when a heartbeat is this late or a send takes this long. A live agent reconnects much
 /// sooner; this cleans up after those that vanished.
-const PATIENCE: Duration = Duration::from_secs(10);
+const IO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Time for a rejected peer to read the reason.
-const FAREWELL: Duration = Duration::from_secs(1);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Pending ownership queries per session: an agent has sixteen active ones, and as many that it abandoned.
 const QUESTIONS_MAX: usize = 32;
 
 /// Why a connection closed.
 #[derive(Debug, thiserror::Error)]
-enum Ended {
+enum CloseReason {
     /// The reason is sent to the peer.
     #[error("{0}")]
     Refused(String),
     #[error(transparent)]
     NoQuorum(#[from] ReadError),
     #[error(transparent)]
-    NotUnderstood(#[from] convert::Error),
+    Malformed(#[from] convert::Error),
     #[error(transparent)]
-    Broken(#[from] io::Error),
+    Io(#[from] io::Error),
     #[error("the agent neither speaks nor listens")]
-    Silent,
+    TimedOut,
     #[error("the agent has called again, or this controller stops")]
-    Unseated,
+    SessionEnded,
 }
 
-impl Ended {
+impl CloseReason {
     /// Returns whether the agent closed the connection, as opposed to a timeout here.
     fn is_by_the_agent(&self) -> bool {
         use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
-        matches!(self, Self::Broken(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe))
+        matches!(self, Self::Io(error) if matches!(error.kind(), UnexpectedEof | ConnectionReset | BrokenPipe))
     }
 }
 
@@ -80,35 +80,35 @@ where
     // One-off steps are boxed: a task's future is as large as its largest step for its whole life.
     let ended = match admit(&node, presented).boxed().await {
         Ok(host) => {
-            let mut line = Line::new(node, host, unread);
-            let Err(ended) = line.talk(&mut frames).await;
-            line.tell_of(&ended);
-            if let Some(attendance) = line.attendance.take().filter(|_| ended.is_by_the_agent()) {
-                attendance.hang_up();
+            let mut connection = AgentConnection::new(node, host, unread);
+            let Err(ended) = connection.run(&mut frames).await;
+            connection.log_close(&ended);
+            if let Some(session) = connection.session.take().filter(|_| ended.is_by_the_agent()) {
+                session.hang_up();
             }
             ended
         }
         Err(ended) => ended,
     };
-    if let Ended::Refused(why) = ended {
-        let farewell = async {
+    if let CloseReason::Refused(why) = ended {
+        let refusal = async {
             frames.send(pb::ControllerFrame { kind: Some(controller_frame::Kind::Refusal(why)) }).await?;
             frames.close().await
         };
-        if !matches!(timeout(FAREWELL, farewell).boxed().await, Ok(Ok(()))) {
+        if !matches!(timeout(REFUSAL_TIMEOUT, refusal).boxed().await, Ok(Ok(()))) {
             tracing::debug!("whoever was refused a line may not have read why");
         }
     }
 }
 
 /// Authenticates the peer as an agent and returns its host.
-async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<HostId, Ended> {
-    let bearer = presented.bearer().map_err(|error| Ended::Refused(error.to_string()))?;
+async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<HostId, CloseReason> {
+    let bearer = presented.bearer().map_err(|error| CloseReason::Refused(error.to_string()))?;
     let bearer =
-        bearer.ok_or_else(|| Ended::Refused("a line needs an agent's certificate, and none was shown".into()))?;
-    node.register.admit(bearer).map_err(|revoked| Ended::Refused(revoked.to_string()))?;
+        bearer.ok_or_else(|| CloseReason::Refused("a line needs an agent's certificate, and none was shown".into()))?;
+    node.register.admit(bearer).map_err(|revoked| CloseReason::Refused(revoked.to_string()))?;
     let Peer::Agent(host) = &bearer.peer else {
-        return Err(Ended::Refused(format!("a line is for agents, and the certificate is {}'s", bearer.peer)));
+        return Err(CloseReason::Refused(format!("a line is for agents, and the certificate is {}'s", bearer.peer)));
     };
     let replica = node.controller.replica();
     if replica.read(|state| state.host(host).is_none()) {
@@ -116,74 +116,77 @@ async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<H
         replica.linearizable().boxed().await?;
     }
     if replica.read(|state| state.host(host).is_none()) {
-        return Err(Ended::Refused(format!("host {host} is not in the log; join it again")));
+        return Err(CloseReason::Refused(format!("host {host} is not in the log; join it again")));
     }
     Ok(host.clone())
 }
 
-struct Line<E: Environment> {
+struct AgentConnection<E: Environment> {
     node: Arc<Node<E>>,
     host: HostId,
     /// Opened by the first message. A query-only connection does not replace the host's session.
-    attendance: Option<Attendance<E>>,
+    session: Option<Attendance<E>>,
     /// Moved into the session when that opens.
     backlog: Backlog,
     /// Whether it may hold an unprocessed message: true except while it waits for input.
     is_busy: Arc<AtomicBool>,
     questions: FuturesUnordered<BoxFuture<'static, pb::HolderAnswer>>,
-    pace: Pace,
-    seal: Seal,
+    rate_limiter: MessageRateLimiter,
+    seal: DefinitionSealer,
     /// The heartbeat interval announced in the last heartbeat.
     interval: Duration,
 }
 
-impl<E: Environment> Line<E> {
+impl<E: Environment> AgentConnection<E> {
     fn new(node: Arc<Node<E>>, host: HostId, unread: Backlog) -> Self {
         let is_busy = Arc::new(AtomicBool::new(true));
         let busy = Arc::clone(&is_busy);
         // Checked in the order in which a heartbeat passes through them.
         let backlog = Backlog::new(move || unread.waits() || busy.load(Ordering::SeqCst));
-        let (questions, pace, seal) = Default::default();
-        Self { node, host, attendance: None, backlog, is_busy, questions, pace, seal, interval: Duration::ZERO }
+        let (questions, rate_limiter, seal) = Default::default();
+        Self { node, host, session: None, backlog, is_busy, questions, rate_limiter, seal, interval: Duration::ZERO }
     }
 
-    async fn talk<S: AsyncRead + AsyncWrite + Unpin>(&mut self, frames: &mut Frames<S>) -> Result<Infallible, Ended> {
-        let mut silence = pin!(sleep(PATIENCE));
+    async fn run<S: AsyncRead + AsyncWrite + Unpin>(
+        &mut self,
+        frames: &mut Frames<S>,
+    ) -> Result<Infallible, CloseReason> {
+        let mut silence = pin!(sleep(IO_TIMEOUT));
         loop {
-            let said = tokio::select! {
+            let reply = tokio::select! {
                 biased;
-                errand = errand(self.attendance.as_mut()) => self.for_the_wire(errand.ok_or(Ended::Unseated)?),
+                errand = errand(self.session.as_mut()) => self.encode(errand.ok_or(CloseReason::SessionEnded)?),
                 Some(answer) = self.questions.next(), if !self.questions.is_empty() => Some(controller_frame::Kind::Answer(answer)),
                 frame = receive(frames, &self.is_busy) => {
-                    let said = self.hear(frame?).await?;
-                    silence.as_mut().reset(Instant::now() + self.interval + PATIENCE);
-                    said
+                    let reply = self.handle_frame(frame?).await?;
+                    silence.as_mut().reset(Instant::now() + self.interval + IO_TIMEOUT);
+                    reply
                 }
-                () = &mut silence => return Err(Ended::Silent),
+                () = &mut silence => return Err(CloseReason::TimedOut),
             };
-            if said.is_some() {
-                timeout(PATIENCE, frames.send(pb::ControllerFrame { kind: said }))
+            if reply.is_some() {
+                timeout(IO_TIMEOUT, frames.send(pb::ControllerFrame { kind: reply }))
                     .await
-                    .map_err(|_| Ended::Silent)??;
+                    .map_err(|_| CloseReason::TimedOut)??;
             }
         }
     }
 
     /// Handles a frame and returns the immediate reply, if any. Kinds from newer versions are ignored.
-    async fn hear(&mut self, frame: pb::AgentFrame) -> Result<Option<controller_frame::Kind>, Ended> {
+    async fn handle_frame(&mut self, frame: pb::AgentFrame) -> Result<Option<controller_frame::Kind>, CloseReason> {
         let message = match frame.kind {
-            Some(agent_frame::Kind::Question(question)) => return self.ask(question),
+            Some(agent_frame::Kind::Question(question)) => return self.start_query(question),
             Some(agent_frame::Kind::Message(message)) => message,
             None => pb::AgentMessage::default(),
         };
-        let wait = self.pace.wait(&message, self.node.clock.now());
+        let wait = self.rate_limiter.wait(&message, self.node.clock.now());
         if wait > Millis::ZERO {
             sleep(wait.into()).await;
         }
         let Some(message) = message::agent_from_wire(message)? else { return Ok(None) };
         if let AgentMessage::Beat(beat) = &message {
             if beat.laboratory && !self.node.laboratory {
-                return Err(Ended::Refused(format!(
+                return Err(CloseReason::Refused(format!(
                     "the agent of {} says 'laboratory = true', and this controller is no laboratory's, so the host is not \
                      heard; take the line out of its configuration",
                     self.host
@@ -192,19 +195,18 @@ impl<E: Environment> Line<E> {
             self.interval = beat.next_within.min(HEARTBEAT_INTERVAL_MAX).into();
         }
         let Node { controller, cluster_key, .. } = &*self.node;
-        let attendance =
-            self.attendance.get_or_insert_with(|| controller.attend(self.host.clone(), take(&mut self.backlog)));
+        let session = self.session.get_or_insert_with(|| controller.attend(self.host.clone(), take(&mut self.backlog)));
         let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.
-        let answer = passed.into_iter().fold(None, |_, message| attendance.hear(message));
-        Ok(answer.and_then(|answer| self.for_the_wire(answer)))
+        let answer = passed.into_iter().fold(None, |_, message| session.hear(message));
+        Ok(answer.and_then(|answer| self.encode(answer)))
     }
 
     /// Starts a linearizable read. Replies at once only if too many are pending.
-    fn ask(&mut self, question: pb::HolderQuestion) -> Result<Option<controller_frame::Kind>, Ended> {
+    fn start_query(&mut self, question: pb::HolderQuestion) -> Result<Option<controller_frame::Kind>, CloseReason> {
         let (instance, number) = (InstanceId(convert::uuid(question.instance, "instance")?), question.number);
         // A host may have many query-only connections, but one session.
-        let most = if self.attendance.is_some() { QUESTIONS_MAX } else { 1 };
+        let most = if self.session.is_some() { QUESTIONS_MAX } else { 1 };
         if self.questions.len() >= most {
             let kind = holder_answer::Kind::Doubt("as many questions are under way as may be".into());
             return Ok(Some(controller_frame::Kind::Answer(pb::HolderAnswer { number, kind: Some(kind) })));
@@ -213,7 +215,7 @@ impl<E: Environment> Line<E> {
         self.questions.push(Box::pin(async move {
             let kind = match node.controller.holding(instance, Some(host)).await {
                 Ok(holding) => {
-                    holder_answer::Kind::Holding(seal::opened_holding(&node.cluster_key, instance, holding).into())
+                    holder_answer::Kind::Holding(seal::unseal_holding(&node.cluster_key, instance, holding).into())
                 }
                 Err(error) => holder_answer::Kind::Doubt(error.to_string()),
             };
@@ -222,22 +224,22 @@ impl<E: Environment> Line<E> {
         Ok(None)
     }
 
-    fn for_the_wire(&self, message: ControllerMessage) -> Option<controller_frame::Kind> {
-        let message = seal::opened(&self.node.cluster_key, message)?;
+    fn encode(&self, message: ControllerMessage) -> Option<controller_frame::Kind> {
+        let message = seal::unseal_order(&self.node.cluster_key, message)?;
         Some(controller_frame::Kind::Message(message::controller_to_wire(message)))
     }
 
-    fn tell_of(&self, ended: &Ended) {
+    fn log_close(&self, ended: &CloseReason) {
         let host = &self.host;
         match ended {
-            Ended::Refused(why) => tracing::error!(%host, "{why}"),
-            Ended::NotUnderstood(error) => {
+            CloseReason::Refused(why) => tracing::error!(%host, "{why}"),
+            CloseReason::Malformed(error) => {
                 tracing::warn!(%host, %error, "an agent's message is not understood; its connection is closed");
             }
-            Ended::Broken(error) if error.kind() == io::ErrorKind::InvalidData => {
+            CloseReason::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
                 tracing::warn!(%host, %error, "what an agent sends is no message; its connection is closed");
             }
-            Ended::NoQuorum(_) | Ended::Broken(_) | Ended::Silent | Ended::Unseated => {
+            CloseReason::NoQuorum(_) | CloseReason::Io(_) | CloseReason::TimedOut | CloseReason::SessionEnded => {
                 tracing::debug!(%host, reason = %ended, "an agent's connection ended");
             }
         }
@@ -256,9 +258,9 @@ async fn receive<S: AsyncRead + Unpin>(frames: &mut Frames<S>, is_busy: &AtomicB
     .await
 }
 
-async fn errand<E: Environment>(attendance: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {
-    match attendance {
-        Some(attendance) => attendance.errand().await,
+async fn errand<E: Environment>(session: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {
+    match session {
+        Some(session) => session.errand().await,
         None => pending().await,
     }
 }

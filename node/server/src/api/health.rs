@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use super::metrics;
 
 /// Responses are cached this long: each costs a quorum read or a scan of all hosts, and requests are not rate limited.
-const FRESH: Duration = Duration::from_millis(100);
+const CACHE_TTL: Duration = Duration::from_millis(100);
 
 /// The result of one health check.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -47,57 +47,57 @@ pub trait Watched: Send + Sync + 'static {
 }
 
 /// Returns the monitoring routes.
-pub fn routes<W: Watched>(watched: Arc<W>) -> Router {
-    let desk = Desk { watched, live: Latest::default(), ready: Latest::default(), metrics: Latest::default() };
+pub fn routes<W: Watched>(process: Arc<W>) -> Router {
+    let state = HealthState { process, live: Cached::default(), ready: Cached::default(), metrics: Cached::default() };
     Router::new()
         .route("/livez", get(live::<W>))
         .route("/readyz", get(ready::<W>))
         .route("/metrics", get(scrape::<W>))
-        .with_state(Arc::new(desk))
+        .with_state(Arc::new(state))
 }
 
 /// A process with the cached response of each endpoint.
-struct Desk<W> {
-    watched: Arc<W>,
-    live: Latest<Vec<Check>>,
-    ready: Latest<Vec<Check>>,
-    metrics: Latest<String>,
+struct HealthState<W> {
+    process: Arc<W>,
+    live: Cached<Vec<Check>>,
+    ready: Cached<Vec<Check>>,
+    metrics: Cached<String>,
 }
 
 /// A cached value and its time. Concurrent requests share one refresh.
-struct Latest<T>(Mutex<Option<(Instant, T)>>);
+struct Cached<T>(Mutex<Option<(Instant, T)>>);
 
-impl<T> Default for Latest<T> {
+impl<T> Default for Cached<T> {
     fn default() -> Self {
         Self(Mutex::new(None))
     }
 }
 
-impl<T: Clone> Latest<T> {
+impl<T: Clone> Cached<T> {
     /// Returns the cached value if it is fresh, or else refreshes it.
-    async fn or(&self, fresh: Duration, look: impl Future<Output = T>) -> T {
-        let mut latest = self.0.lock().await;
-        if let Some((at, answer)) = &*latest
+    async fn get_or_refresh(&self, fresh: Duration, refresh: impl Future<Output = T>) -> T {
+        let mut cached = self.0.lock().await;
+        if let Some((at, answer)) = &*cached
             && at.elapsed() < fresh
         {
             return answer.clone();
         }
-        let answer = look.await;
-        *latest = Some((Instant::now(), answer.clone()));
+        let answer = refresh.await;
+        *cached = Some((Instant::now(), answer.clone()));
         answer
     }
 }
 
-async fn live<W: Watched>(State(desk): State<Arc<Desk<W>>>, RawQuery(query): RawQuery) -> Answer {
-    answer(&desk.live.or(FRESH, desk.watched.live()).await, query.as_deref())
+async fn live<W: Watched>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
+    answer(&state.live.get_or_refresh(CACHE_TTL, state.process.live()).await, query.as_deref())
 }
 
-async fn ready<W: Watched>(State(desk): State<Arc<Desk<W>>>, RawQuery(query): RawQuery) -> Answer {
-    answer(&desk.ready.or(FRESH, desk.watched.ready()).await, query.as_deref())
+async fn ready<W: Watched>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
+    answer(&state.ready.get_or_refresh(CACHE_TTL, state.process.ready()).await, query.as_deref())
 }
 
-async fn scrape<W: Watched>(State(desk): State<Arc<Desk<W>>>) -> Response {
-    let text = desk.metrics.or(FRESH, async { desk.watched.metrics() }).await;
+async fn scrape<W: Watched>(State(state): State<Arc<HealthState<W>>>) -> Response {
+    let text = state.metrics.get_or_refresh(CACHE_TTL, async { state.process.metrics() }).await;
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }
 
@@ -142,21 +142,21 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn whoever_asks_again_soon_gets_the_same_answer() {
-        let latest = Latest::default();
-        let looks = async |fresh| {
-            let mut looks = 0;
+    async fn responses_are_cached_briefly() {
+        let cached = Cached::default();
+        let refreshes = async |fresh| {
+            let mut refreshes = 0;
             for _ in 0..10 {
-                latest.or(fresh, async { looks += 1 }).await;
+                cached.get_or_refresh(fresh, async { refreshes += 1 }).await;
             }
-            looks
+            refreshes
         };
-        assert_eq!(looks(Duration::MAX).await, 1);
-        assert_eq!(looks(Duration::ZERO).await, 10);
+        assert_eq!(refreshes(Duration::MAX).await, 1);
+        assert_eq!(refreshes(Duration::ZERO).await, 10);
     }
 
     #[test]
-    fn one_trouble_is_enough_to_be_unwell_and_is_always_told() {
+    fn one_failed_check_fails_the_response_and_is_always_listed() {
         check(None, None, (StatusCode::OK, "ok\n"));
         check(None, Some("timeout=1"), (StatusCode::OK, "ok\n"));
         for verbose in ["verbose", "verbose=1", "timeout=1&verbose"] {

@@ -20,13 +20,13 @@ pub(crate) const CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0
 struct Metric<R> {
     /// The name as queried, with its unit and any `_total` or `_info` suffix.
     name: &'static str,
-    kind: Kind,
+    kind: MetricType,
     help: &'static str,
     read: fn(&R, &mut Samples<'_>),
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum MetricType {
     Gauge,
     Counter,
     Histogram,
@@ -39,17 +39,17 @@ struct Samples<'a> {
     text: &'a mut String,
 }
 
-fn text<R>(metrics: &[Metric<R>], reading: &R) -> String {
+fn text<R>(metrics: &[Metric<R>], scrape: &R) -> String {
     let mut text = String::new();
     for Metric { name, kind, help, read } in metrics {
         let (family, kind) = match kind {
-            Kind::Gauge => (*name, "gauge"),
-            Kind::Counter => (name.trim_end_matches("_total"), "counter"),
-            Kind::Histogram => (*name, "histogram"),
-            Kind::Info => (name.trim_end_matches("_info"), "info"),
+            MetricType::Gauge => (*name, "gauge"),
+            MetricType::Counter => (name.trim_end_matches("_total"), "counter"),
+            MetricType::Histogram => (*name, "histogram"),
+            MetricType::Info => (name.trim_end_matches("_info"), "info"),
         };
         put(&mut text, format_args!("# TYPE {family} {kind}\n# HELP {family} {help}\n"));
-        read(reading, &mut Samples { name, text: &mut text });
+        read(scrape, &mut Samples { name, text: &mut text });
     }
     text.push_str("# EOF\n");
     text
@@ -103,14 +103,14 @@ mod tests {
     use super::*;
 
     const METRICS: [Metric<u8>; 3] = [
-        Metric { name: "a", kind: Kind::Gauge, help: "A.", read: |reading, samples| samples.value(*reading) },
+        Metric { name: "a", kind: MetricType::Gauge, help: "A.", read: |scrape, samples| samples.value(*scrape) },
         Metric {
             name: "b_total",
-            kind: Kind::Counter,
+            kind: MetricType::Counter,
             help: "B.",
             read: |_, samples| samples.labelled([("x", "a\"\\\n"), ("y", "")], seconds(Millis(1500))),
         },
-        Metric { name: "c_info", kind: Kind::Info, help: "C.", read: |_, _| {} },
+        Metric { name: "c_info", kind: MetricType::Info, help: "C.", read: |_, _| {} },
     ];
 
     #[test]

@@ -80,15 +80,15 @@ impl Agent {
     /// Reads and checks an agent's configuration.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let config: Self = load(path)?;
-        let relation = |message: String| Error::Relation { path: path.into(), message };
+        let invalid = |message: String| Error::Invalid { path: path.into(), message };
         for controller in &config.controllers {
-            check_address("controllers.address", &controller.address).map_err(relation)?;
+            check_address("controllers.address", &controller.address).map_err(invalid)?;
         }
         if let Some(address) = &config.metrics_listen {
-            check_address("metrics_listen", address).map_err(relation)?;
+            check_address("metrics_listen", address).map_err(invalid)?;
         }
         if config.laboratory_hypervisor().is_some() && !config.laboratory {
-            return Err(relation(format!(
+            return Err(invalid(format!(
                 "hypervisor is '{}', a simulated one; name a real one, or add 'laboratory = true' where nothing real runs",
                 config.hypervisor
             )));

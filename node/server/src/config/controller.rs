@@ -157,36 +157,36 @@ impl Controller {
     /// Reads and checks a controller's configuration.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let config: Self = load(path)?;
-        let relation = |message: String| Error::Relation { path: path.into(), message };
-        check_address("listen", &config.listen).map_err(relation)?;
-        check_address("advertise", &config.advertise).map_err(relation)?;
+        let invalid = |message: String| Error::Invalid { path: path.into(), message };
+        check_address("listen", &config.listen).map_err(invalid)?;
+        check_address("advertise", &config.advertise).map_err(invalid)?;
         if let Some(address) = &config.metrics_listen {
-            check_address("metrics_listen", address).map_err(relation)?;
+            check_address("metrics_listen", address).map_err(invalid)?;
         }
         if let Some(endpoint) = &config.otlp_endpoint {
-            check_collector(endpoint).map_err(relation)?;
+            check_collector(endpoint).map_err(invalid)?;
         }
-        masakari::check(&config).map_err(relation)?;
+        masakari::check(&config).map_err(invalid)?;
         if is_unspecified(&config.advertise) {
-            return Err(relation(format!(
+            return Err(invalid(format!(
                 "advertise is {}, which nobody can reach; write the address that peers and agents use",
                 config.advertise
             )));
         }
         if config.snapshot_after == 0 {
-            return Err(relation(
+            return Err(invalid(
                 "snapshot_after is 0, so every entry would wait for a snapshot; write 1 or more, or take it out for 20000"
                     .into(),
             ));
         }
         if config.snapshots_kept < SNAPSHOTS_KEPT_MIN {
-            return Err(relation(format!(
+            return Err(invalid(format!(
                 "snapshots_kept is below {SNAPSHOTS_KEPT_MIN}, so none would be left when the disk damages the newest; write \
                  more, or take it out"
             )));
         }
         if config.certificate_life_seconds.is_some_and(|life| life < CERTIFICATE_LIFE_SECONDS_MIN) {
-            return Err(relation(format!(
+            return Err(invalid(format!(
                 "certificate_life_seconds is below {CERTIFICATE_LIFE_SECONDS_MIN}, so certificates could end before they are \
                  renewed; write more, or take it out for 90 days"
             )));
@@ -194,7 +194,7 @@ impl Controller {
         if config.laboratory_socket.is_some() && !config.laboratory {
             let message = "laboratory_socket is set, and this is no laboratory; take it out, or add 'laboratory = true' \
                            where nothing real is fenced";
-            return Err(relation(message.into()));
+            return Err(invalid(message.into()));
         }
         Ok(config)
     }

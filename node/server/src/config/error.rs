@@ -24,10 +24,10 @@ pub enum Error {
         path: PathBuf,
     },
     /// A key is unknown.
-    #[error("{place}: unknown key '{key}'{}; the known keys are {}", suggestion(*near), known.join(", "))]
+    #[error("{location}: unknown key '{key}'{}; the known keys are {}", suggestion(*near), known.join(", "))]
     UnknownKey {
         /// Its location.
-        place: Place,
+        location: Location,
         /// The key.
         key: String,
         /// The known key that was probably meant.
@@ -36,16 +36,16 @@ pub enum Error {
         known: Vec<&'static str>,
     },
     /// The text is not TOML, or a value does not fit its key.
-    #[error("{place}: {message}; correct it and start again")]
+    #[error("{location}: {message}; correct it and start again")]
     Value {
         /// Its location.
-        place: Place,
+        location: Location,
         /// What is wrong.
         message: String,
     },
     /// Two keys contradict each other, or a value cannot work.
     #[error("{}: {message}", path.display())]
-    Relation {
+    Invalid {
         /// The file.
         path: PathBuf,
         /// What is wrong and what to do.
@@ -55,14 +55,14 @@ pub enum Error {
 
 /// A line of a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct Location {
     /// The file.
     pub path: PathBuf,
     /// The line, from 1.
     pub line: usize,
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for Location {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}:{}", self.path.display(), self.line)
     }

@@ -9,13 +9,13 @@ use std::path::{Path, PathBuf};
 use quorumfence_drivers::input;
 use toml::de::DeTable;
 
-use super::{Error, FILE_BYTES_MAX, File, Place};
+use super::{Error, FILE_BYTES_MAX, File, Location};
 
 /// A key within this edit distance of a known one is treated as a typo.
-const SLIP_EDITS_MAX: usize = 2;
+const TYPO_DISTANCE_MAX: usize = 2;
 
 /// The location of each key that is set. The others have their defaults.
-pub type Places = BTreeMap<String, Place>;
+pub type Places = BTreeMap<String, Location>;
 
 /// Reads and merges a file and its drop-ins.
 pub fn read<T: File>(path: &Path) -> Result<(T, Places), Error> {
@@ -53,36 +53,36 @@ fn drop_ins(directory: &Path) -> Result<Vec<PathBuf>, Error> {
 
 /// Merges the texts of several files; later ones win.
 pub(super) fn parse<T: File>(texts: &[(PathBuf, String)]) -> Result<(T, Places), Error> {
-    let (mut values, mut places) = (toml::Table::new(), Places::new());
+    let (mut values, mut locations) = (toml::Table::new(), Places::new());
     for (path, text) in texts {
-        let place = |offset: usize| Place { path: path.clone(), line: line_of(text, offset) };
+        let location = |offset: usize| Location { path: path.clone(), line: line_of(text, offset) };
         let invalid = |error: toml::de::Error| Error::Value {
-            place: place(error.span().map_or(0, |span| span.start)),
+            location: location(error.span().map_or(0, |span| span.start)),
             message: error.message().replace('\n', ", "),
         };
         let spans = DeTable::parse(text).map_err(invalid)?;
         for key in spans.get_ref().keys() {
             let name: &str = key.get_ref();
-            let place = place(key.span().start);
+            let location = location(key.span().start);
             if !T::KEYS.contains(&name) {
                 let near = nearest(name, T::KEYS);
-                return Err(Error::UnknownKey { place, key: name.into(), near, known: T::KEYS.to_vec() });
+                return Err(Error::UnknownKey { location, key: name.into(), near, known: T::KEYS.to_vec() });
             }
-            places.insert(name.into(), place);
+            locations.insert(name.into(), location);
         }
         values.extend(text.parse::<toml::Table>().map_err(invalid)?);
     }
-    let beginning = Place { path: texts.first().map(|(path, _)| path.clone()).unwrap_or_default(), line: 1 };
+    let beginning = Location { path: texts.first().map(|(path, _)| path.clone()).unwrap_or_default(), line: 1 };
     let understood = serde_path_to_error::deserialize(values).map_err(|error| {
         let path = error.path().to_string();
         let key = path.split(['.', '[']).next().unwrap_or_default();
         let message = error.inner().message().replace('\n', ", ");
         Error::Value {
-            place: places.get(key).cloned().unwrap_or(beginning),
+            location: locations.get(key).cloned().unwrap_or(beginning),
             message: if path == key || path == "." { message } else { format!("{path}: {message}") },
         }
     });
-    Ok((understood?, places))
+    Ok((understood?, locations))
 }
 
 fn line_of(text: &str, offset: usize) -> usize {
@@ -91,7 +91,7 @@ fn line_of(text: &str, offset: usize) -> usize {
 
 fn nearest(key: &str, known: &'static [&'static str]) -> Option<&'static str> {
     let measured = known.iter().map(|candidate| (strsim::levenshtein(key, candidate), *candidate));
-    measured.filter(|(edits, _)| *edits <= SLIP_EDITS_MAX).min().map(|(_, candidate)| candidate)
+    measured.filter(|(edits, _)| *edits <= TYPO_DISTANCE_MAX).min().map(|(_, candidate)| candidate)
 }
 
 #[cfg(test)]
@@ -114,18 +114,18 @@ mod tests {
         write(&beside.join("20-last.toml"), "\nlog_kept = 20\n");
         write(&beside.join("10-first.toml"), "log_kept = 10\nlisten = \"l:2\"\n");
         write(&beside.join("30-not-read.toml.old"), "nonsense");
-        let (config, places) = read::<Controller>(&path).expect("it is understood");
+        let (config, locations) = read::<Controller>(&path).expect("it is understood");
         let usual = Controller::new("/d".into(), "l:2".into(), "a:1".into());
         assert_eq!(config, Controller { snapshot_after: 7, log_kept: 20, ..usual });
-        let place = |key: &str| places.get(key).map(|place| (place.path.clone(), place.line));
-        assert_eq!(place("log_kept"), Some((beside.join("20-last.toml"), 2)));
-        assert_eq!(place("listen"), Some((beside.join("10-first.toml"), 2)));
-        assert_eq!(place("snapshot_after"), Some((path, 4)));
-        assert_eq!(place("laboratory"), None);
+        let location = |key: &str| locations.get(key).map(|location| (location.path.clone(), location.line));
+        assert_eq!(location("log_kept"), Some((beside.join("20-last.toml"), 2)));
+        assert_eq!(location("listen"), Some((beside.join("10-first.toml"), 2)));
+        assert_eq!(location("snapshot_after"), Some((path, 4)));
+        assert_eq!(location("laboratory"), None);
     }
 
     #[test]
-    fn a_mistake_is_told_of_the_file_that_it_stands_in() {
+    fn an_error_names_the_file_that_caused_it() {
         let refusal = |text: &str| {
             let texts = [("c.toml".into(), WHOLE.into()), ("c.d/10.toml".into(), text.into())];
             parse::<Controller>(&texts).expect_err("it is refused").to_string()

@@ -16,20 +16,20 @@ use quorumfence_node_core::agent::{Agent, LEASE, Setup};
 use quorumfence_node_core::message::Controllers;
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory;
-use quorumfence_node_pki::directory::refusals::Refusals;
+use quorumfence_node_pki::directory::refusals::RefusalJournal;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerAddress, Lock};
 use quorumfence_raft::{Peer, SystemClock};
 use tokio::net::UnixListener;
 use tokio::task::JoinSet;
 
-use super::systemd::{Line, Told};
+use super::systemd::{DaemonEvent, ServiceManager};
 use super::{renewal, systemd};
 use crate::agent_protocol::client::TlsLink;
 use crate::api::AgentNode;
 use crate::api::health::{self, Watched};
 use crate::config;
 use crate::net::http;
-use crate::net::http::{Claim, NotTaken, Port, Site};
+use crate::net::http::{BindError, Binding, Port, Site};
 use crate::production::{HostHypervisor, Production, failpoints};
 
 /// A host keeps a sixteenth of its memory for its kernel, its services and the overhead of QEMU, which grows with the guests.
@@ -58,7 +58,7 @@ pub enum Error {
     },
     /// A system information file cannot be read.
     #[error("cannot read {}, so this agent cannot tell {what}", path.display())]
-    Fact {
+    ReadSystemFile {
         /// The file.
         path: PathBuf,
         /// The value that was wanted.
@@ -69,7 +69,7 @@ pub enum Error {
     },
     /// A system information file is malformed.
     #[error("{} does not tell {what}", path.display())]
-    Senseless {
+    MalformedSystemFile {
         /// The file.
         path: PathBuf,
         /// The value that was wanted.
@@ -89,7 +89,7 @@ pub enum Error {
     },
     /// The monitoring port cannot be bound.
     #[error(transparent)]
-    Listen(#[from] NotTaken),
+    Listen(#[from] BindError),
     /// No controller is known.
     #[error("no controller is known; name one under 'controllers' in the configuration")]
     NoController,
@@ -132,15 +132,15 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let identity = CurrentIdentity::new(directory.identity()?);
     let boot = boot(&config.boot_id_file)?;
     if config.laboratory {
-        failpoints::obey(&config.data_dir);
+        failpoints::enable(&config.data_dir);
         let warning = "laboratory = true: whoever can write to 'stalls' in its directory holds this agent at any step, and its \
                        hypervisor may be a simulated one; take it out where real instances run";
         tracing::warn!(host = %config.host, directory = %config.data_dir.display(), "{warning}");
     }
-    let monitored = Port::claim(None, config.metrics_listen.as_deref()).await?;
+    let monitored = Port::bind(None, config.metrics_listen.as_deref()).await?;
     let system_uuid = system_uuid(&config.system_uuid_file)?;
-    let (place, refusals) = directory.refusals(boot)?;
-    let place = Mutex::new(place);
+    let (journal, refusals) = directory.refusals(boot)?;
+    let journal = Mutex::new(journal);
     tracing::info!(host = %config.host, %boot, "agent starts");
     let (link, remembered) = (TlsLink::new(identity.clone()), directory.clone());
     let hypervisor = hypervisor(config)?;
@@ -160,7 +160,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         clock: SystemClock,
         found: Box::new(move |controllers| remember(&remembered, controllers)),
         refusals,
-        keep: Box::new(move |refusals| keep(&place, refusals)),
+        keep: Box::new(move |refusals| keep(&journal, refusals)),
         laboratory: config.laboratory,
     });
     let node = Arc::new(AgentNode { agent, identity });
@@ -169,36 +169,37 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     if let Some((listener, starts)) = guard {
         tasks.spawn(guard::serve(listener, node.agent.clone(), starts));
     }
-    tasks.spawn(renewal::of_agent(Arc::clone(&node), link, directory));
+    tasks.spawn(renewal::run_agent(Arc::clone(&node), link, directory));
     Ok(Running { node, _tasks: tasks, config: config.clone(), monitoring, _lock: lock })
 }
 
-fn monitor(node: &Arc<AgentNode<Production>>, claim: Option<Claim>, present: Option<Port>) -> Option<Port> {
-    claim.map(|claim| claim.serve(present, Site::plain(health::routes(Arc::clone(node)), http::Callers::Probes)))
+fn monitor(node: &Arc<AgentNode<Production>>, binding: Option<Binding>, present: Option<Port>) -> Option<Port> {
+    binding
+        .map(|binding| binding.serve(present, Site::plain(health::routes(Arc::clone(node)), http::ClientKind::Probes)))
 }
 
 impl Running {
     /// Runs until a stop signal or a fatal error, then shuts down. Calls `read` to reload the configuration on SIGHUP.
     pub async fn until_stopped(mut self, read: impl Fn() -> Result<config::Agent, config::Error>) -> Result<(), Error> {
-        let mut service = Line::begin().map_err(Error::Signals)?;
+        let mut service = ServiceManager::begin().map_err(Error::Signals)?;
         let ended = loop {
-            let told = tokio::select! {
-                told = service.told() => told,
+            let event = tokio::select! {
+                event = service.event() => event,
                 why = self.node.agent.wait_for_fatal() => break Err(Error::Fatal(why)),
             };
-            match told {
-                Told::Stop => break Ok(()),
-                Told::Reload => {
+            match event {
+                DaemonEvent::Stop => break Ok(()),
+                DaemonEvent::Reload => {
                     let apply = async |next: &config::Agent| {
-                        let claim = Port::claim(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
-                        claim.map(|claim| self.monitoring = monitor(&self.node, claim, self.monitoring.take()))
+                        let binding = Port::bind(self.monitoring.as_ref(), next.metrics_listen.as_deref()).await;
+                        binding.map(|binding| self.monitoring = monitor(&self.node, binding, self.monitoring.take()))
                     };
                     systemd::reload(&mut self.config, &read, apply).await;
                 }
-                Told::Live => service.show_life(self.node.live()).await,
+                DaemonEvent::Watchdog => service.ping_watchdog(self.node.live()).await,
             }
         };
-        systemd::ends();
+        systemd::notify_stopping();
         tracing::info!("agent stops");
         // A failure is no planned stop, and gets no grace.
         if ended.is_ok() {
@@ -269,8 +270,8 @@ fn remember(directory: &AgentDirectory, controllers: &Controllers) {
     }
 }
 
-fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
-    let kept = place.lock().expect("nothing panics while it keeps refusals").keep(refusals);
+fn keep(journal: &Mutex<RefusalJournal>, refusals: &[Refused]) -> bool {
+    let kept = journal.lock().expect("nothing panics while it keeps refusals").keep(refusals);
     if let Err(error) = &kept {
         let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
         tracing::error!(%error, cause, "refusals cannot be kept");
@@ -281,12 +282,12 @@ fn keep(place: &Mutex<Refusals>, refusals: &[Refused]) -> bool {
 /// Reads the boot id.
 pub fn boot(path: &Path) -> Result<BootId, Error> {
     let what = "which boot of this host runs";
-    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::Fact {
+    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::ReadSystemFile {
         path: path.into(),
         what,
         source,
     })?;
-    text.trim().parse().map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })
+    text.trim().parse().map_err(|source| Error::MalformedSystemFile { path: path.into(), what, source: Some(source) })
 }
 
 /// Returns `None` if the firmware has no UUID or no SMBIOS tables.
@@ -295,23 +296,23 @@ fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
     let text = match input::file_text(path, SYSTEM_FILE_BYTES_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(Error::Fact { path: path.into(), what, source }),
+        Err(source) => return Err(Error::ReadSystemFile { path: path.into(), what, source }),
     };
     let uuid = text.trim().to_ascii_lowercase().parse();
-    let uuid = uuid.map_err(|source| Error::Senseless { path: path.into(), what, source: Some(source) })?;
+    let uuid = uuid.map_err(|source| Error::MalformedSystemFile { path: path.into(), what, source: Some(source) })?;
     Ok(known(uuid))
 }
 
 fn memory_mib(path: &Path) -> Result<u64, Error> {
     let what = "how much memory this host has";
-    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::Fact {
+    let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::ReadSystemFile {
         path: path.into(),
         what,
         source,
     })?;
     let total = text.lines().find_map(|line| line.strip_prefix("MemTotal:"));
     let kib = total.and_then(|total| total.trim().strip_suffix("kB")).and_then(|kib| kib.trim().parse::<u64>().ok());
-    kib.map(|kib| kib / 1024).ok_or_else(|| Error::Senseless { path: path.into(), what, source: None })
+    kib.map(|kib| kib / 1024).ok_or_else(|| Error::MalformedSystemFile { path: path.into(), what, source: None })
 }
 
 #[cfg(test)]
@@ -320,9 +321,9 @@ mod tests {
 
     #[test]
     fn facts_are_read_from_files() {
-        let place = tempfile::tempdir().expect("a directory");
+        let folder = tempfile::tempdir().expect("a directory");
         let file = |name: &str, text: &str| {
-            let path = place.path().join(name);
+            let path = folder.path().join(name);
             std::fs::write(&path, text).expect("it can be written");
             path
         };
@@ -330,12 +331,12 @@ mod tests {
         assert_eq!(boot(&file("boot", &format!("{uuid}\n"))).expect("a boot").to_string(), uuid);
         let edited = file("edited", &format!("\u{feff}{uuid} \r\n"));
         assert_eq!(boot(&edited).expect("a boot").to_string(), uuid);
-        assert!(matches!(boot(Path::new("/dev/zero")), Err(Error::Fact { .. })));
-        assert!(matches!(system_uuid(Path::new("/dev/zero")), Err(Error::Fact { .. })));
+        assert!(matches!(boot(Path::new("/dev/zero")), Err(Error::ReadSystemFile { .. })));
+        assert!(matches!(system_uuid(Path::new("/dev/zero")), Err(Error::ReadSystemFile { .. })));
         let upper = system_uuid(&file("uuid", &uuid.to_uppercase())).expect("a UUID");
         assert_eq!(upper.map(|uuid| uuid.to_string()).as_deref(), Some(uuid));
         assert_eq!(system_uuid(&file("unset", "00000000-0000-0000-0000-000000000000")).expect("a UUID"), None);
-        assert_eq!(system_uuid(&place.path().join("absent")).expect("no table is a fact"), None);
+        assert_eq!(system_uuid(&folder.path().join("absent")).expect("no table is a fact"), None);
         let memory = "MemTotal:       16318444 kB\nMemFree:  1 kB\n";
         assert_eq!(memory_mib(&file("memory", memory)).expect("a number"), 15935);
         for (memory_mib, reserved_memory_mib, for_guests) in [
@@ -352,7 +353,7 @@ mod tests {
             };
             assert_eq!(guest_memory_mib(&config, &file("memory", memory)).expect("a number"), for_guests);
         }
-        assert!(matches!(boot(&file("odd", "x")), Err(Error::Senseless { .. })));
-        assert!(matches!(memory_mib(&file("less", "MemFree: 1 kB")), Err(Error::Senseless { .. })));
+        assert!(matches!(boot(&file("odd", "x")), Err(Error::MalformedSystemFile { .. })));
+        assert!(matches!(memory_mib(&file("less", "MemFree: 1 kB")), Err(Error::MalformedSystemFile { .. })));
     }
 }

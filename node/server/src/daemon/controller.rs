@@ -28,19 +28,19 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use self::ports::{HttpPorts, Serving};
-use super::systemd::{Line, Told};
+use self::ports::{HttpPorts, HttpServices};
+use super::systemd::{DaemonEvent, ServiceManager};
 use super::{agent, renewal, systemd};
 use crate::api::Node;
 use crate::api::health::Watched;
 use crate::api::masakari::tokens;
 use crate::config::{self, OpenStack};
 use crate::net::acceptor;
-use crate::net::http::{NotTaken, listen};
+use crate::net::http::{BindError, listen};
 use crate::net::https::with_causes;
 use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
 use crate::service::read_batcher::Rounds;
-use crate::telemetry::apply_observer::Testimony;
+use crate::telemetry::apply_observer::SocketObserver;
 
 /// Marker file: the database was created, so an empty one means data loss.
 const OPENED: &str = "opened";
@@ -50,13 +50,13 @@ const DATABASE: &str = "rocksdb";
 const SNAPSHOTS: &str = "snapshots";
 
 /// Streams that are open when this controller stops get this long to end.
-const DRAIN_LIMIT: Duration = Duration::from_millis(500);
+const DRAIN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Handing leadership over before a stop may take this long; without it the others need an election.
-const HAND_OVER_LIMIT: Duration = Duration::from_secs(2);
+const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Attempts to propose the cluster's creation before startup fails; each waits for a leader.
-const FOUNDING_TRIES: u32 = 5;
+const BOOTSTRAP_ATTEMPTS: u32 = 5;
 
 /// Why a controller did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +101,7 @@ pub enum Error {
     Masakari(#[from] tokens::Error),
     /// A port cannot be bound.
     #[error(transparent)]
-    Listen(#[from] NotTaken),
+    Listen(#[from] BindError),
     /// The HTTPS files are unusable.
     #[error("{0}")]
     Https(String),
@@ -113,7 +113,7 @@ pub enum Error {
     Server(#[source] tonic::transport::Error),
     /// The first start could not bootstrap the cluster.
     #[error("the cluster could not be founded; start this controller again, it goes on from here")]
-    Found(#[source] Box<dyn std::error::Error + Send + Sync>),
+    Bootstrap(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The replica or a loop stopped by itself.
     #[error("this controller takes no part any more: {0}")]
     Fatal(String),
@@ -159,9 +159,9 @@ pub struct Running<E: Wired = Production> {
     /// The effective configuration.
     config: config::Controller,
     /// Serves monitoring and the Masakari API until shutdown completes.
-    http: Serving<E>,
+    http: HttpServices<E>,
     /// Reports power-off orders to the test harness.
-    _tales: JoinSet<()>,
+    _observer_tasks: JoinSet<()>,
 }
 
 /// Starts the controller that a configuration describes. Must be called inside tokio.
@@ -187,18 +187,18 @@ pub async fn start_with<E: Wired>(
     let description = directory.description()?;
     let cluster_key = directory.cluster_key()?;
     let authority = directory.authority()?.with_life(config.certificate_life());
-    let identity = CurrentIdentity::new(renewal::good_identity(&directory, &authority)?);
+    let identity = CurrentIdentity::new(renewal::valid_identity(&directory, &authority)?);
     let listener = listen(&config.listen).await?;
     let http_ports = HttpPorts::take(config).await?;
-    let testimony = config.laboratory_socket.as_ref().map(|socket| {
-        let opened = Testimony::open(description.controller, socket);
+    let observer = config.laboratory_socket.as_ref().map(|socket| {
+        let opened = SocketObserver::open(description.controller, socket);
         opened.map_err(|source| Error::NoLaboratory { socket: socket.clone(), source })
     });
-    let testimony = testimony.transpose()?;
+    let observer = observer.transpose()?;
     if config.laboratory {
-        failpoints::obey(&config.data_dir);
+        failpoints::enable(&config.data_dir);
     }
-    let witness = testimony.clone().map(|testimony| testimony as Arc<dyn Witness>);
+    let witness = observer.clone().map(|observer| observer as Arc<dyn Witness>);
     let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
     let replica = open(config, speaks, &directory, transport.clone(), &description, witness).await?;
     let devices = devices(cluster_key.clone());
@@ -226,11 +226,20 @@ pub async fn start_with<E: Wired>(
         rounds: Rounds::default(),
     });
     let (closing, closed) = watch::channel(false);
-    let certificates = keep_certificates(&node, &directory, transport);
+    let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
-    let tales = tell(&node, testimony);
-    let running = Running { node, replica, server, closing, certificates, config: config.clone(), http, _tales: tales };
+    let observer_tasks = start_observer(&node, observer);
+    let running = Running {
+        node,
+        replica,
+        server,
+        closing,
+        certificates,
+        config: config.clone(),
+        http,
+        _observer_tasks: observer_tasks,
+    };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
     if config.laboratory {
@@ -239,7 +248,7 @@ pub async fn start_with<E: Wired>(
         tracing::warn!(directory = %config.data_dir.display(), "{warning}");
     }
     if directory.bootstrap_is_due() {
-        running.found(config).await?;
+        running.bootstrap(config).await?;
         directory.bootstrap_is_done()?;
     }
     running.replica.end_if_left().boxed().await;
@@ -247,19 +256,23 @@ pub async fn start_with<E: Wired>(
 }
 
 /// Starts reporting to the test harness, if one is configured.
-fn tell<E: Wired>(node: &Node<E>, testimony: Option<Arc<Testimony>>) -> JoinSet<()> {
-    let mut tales = JoinSet::new();
-    if let Some(testimony) = testimony {
-        testimony.runs(*node.controller.replica().applied().borrow());
-        tales.spawn(testimony.follow_orders(node.controller.clone()));
+fn start_observer<E: Wired>(node: &Node<E>, observer: Option<Arc<SocketObserver>>) -> JoinSet<()> {
+    let mut observer_tasks = JoinSet::new();
+    if let Some(observer) = observer {
+        observer.runs(*node.controller.replica().applied().borrow());
+        observer_tasks.spawn(observer.follow_orders(node.controller.clone()));
     }
-    tales
+    observer_tasks
 }
 
 /// Spawns the tasks that renew this controller's certificate and refresh the revocation cache.
-fn keep_certificates<E: Wired>(node: &Arc<Node<E>>, directory: &ControllerDirectory, transport: Grpc) -> JoinSet<()> {
+fn spawn_certificate_tasks<E: Wired>(
+    node: &Arc<Node<E>>,
+    directory: &ControllerDirectory,
+    transport: Grpc,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    tasks.spawn(renewal::of_controller(Arc::clone(node), directory.clone(), transport));
+    tasks.spawn(renewal::run_controller(Arc::clone(node), directory.clone(), transport));
     let mut events = node.controller.replica().events();
     let node = Arc::clone(node);
     let read = move || node.controller.replica().read(|state| node.register.read(state));
@@ -371,15 +384,15 @@ impl<E: Wired> Running<E> {
         mut self,
         read: impl Fn() -> Result<config::Controller, config::Error>,
     ) -> Result<(), Error> {
-        let mut service = Line::begin().map_err(Error::Signals)?;
+        let mut service = ServiceManager::begin().map_err(Error::Signals)?;
         let ended = loop {
             tokio::select! {
-                told = service.told() => match told {
-                    Told::Stop => break Ok(()),
-                    Told::Reload => {
+                event = service.event() => match event {
+                    DaemonEvent::Stop => break Ok(()),
+                    DaemonEvent::Reload => {
                         systemd::reload(&mut self.config, &read, async |next| self.http.reload(next).await).await;
                     }
-                    Told::Live => service.show_life(self.node.live()).await,
+                    DaemonEvent::Watchdog => service.ping_watchdog(self.node.live()).await,
                 },
                 why = self.replica.wait_for_fatal() => break Err(Error::Fatal(why)),
                 why = self.node.controller.wait_for_fatal() => break Err(Error::Fatal(why)),
@@ -389,7 +402,7 @@ impl<E: Wired> Running<E> {
                 }),
             }
         };
-        systemd::ends();
+        systemd::notify_stopping();
         self.shutdown().await;
         ended
     }
@@ -399,7 +412,7 @@ impl<E: Wired> Running<E> {
         tracing::info!(controller = %self.replica.id(), "controller stops");
         let status = self.replica.status();
         if status.leads && status.voters.len() > 1 {
-            match timeout(HAND_OVER_LIMIT, self.replica.hand_over(None)).await {
+            match timeout(TRANSFER_TIMEOUT, self.replica.hand_over(None)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => tracing::warn!(%error, "leadership was not handed over; the others elect a leader"),
                 Err(_) => tracing::warn!("leadership was not handed over in time; the others elect a leader"),
@@ -408,17 +421,17 @@ impl<E: Wired> Running<E> {
         self.certificates.shutdown().await;
         self.node.controller.shutdown().await;
         self.closing.send_replace(true);
-        if timeout(DRAIN_LIMIT, self.server.join_next()).await.is_err() {
+        if timeout(DRAIN_TIMEOUT, self.server.join_next()).await.is_err() {
             self.server.shutdown().await;
         }
         self.replica.shutdown().await;
     }
 
     /// Initialises the log of a new cluster. Safe to interrupt and repeat.
-    async fn found(&self, config: &config::Controller) -> Result<(), Error> {
+    async fn bootstrap(&self, config: &config::Controller) -> Result<(), Error> {
         match self.replica.initialize_first(config.advertise.clone()).await {
             Ok(()) | Err(InitializeError::Initialized) => {}
-            Err(error @ InitializeError::Stopped(_)) => return Err(Error::Found(error.into())),
+            Err(error @ InitializeError::Stopped(_)) => return Err(Error::Bootstrap(error.into())),
         }
         let description = &self.node.description;
         let change = Change::ClusterCreate {
@@ -435,8 +448,8 @@ impl<E: Wired> Running<E> {
         loop {
             match self.replica.propose(by.clone(), request, change.clone()).await {
                 Ok(_) | Err(ProposeError::Rejected(Rejected::ClusterExists)) => return Ok(()),
-                Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_)) if tries < FOUNDING_TRIES => tries += 1,
-                Err(error) => return Err(Error::Found(error.into())),
+                Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_)) if tries < BOOTSTRAP_ATTEMPTS => tries += 1,
+                Err(error) => return Err(Error::Bootstrap(error.into())),
             }
         }
     }

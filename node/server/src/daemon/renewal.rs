@@ -14,7 +14,7 @@ use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
 use quorumfence_node_pki::identity::Identity;
-use quorumfence_node_pki::revocation::Said;
+use quorumfence_node_pki::revocation::CertificateRecords;
 use quorumfence_node_pki::{directory, identity};
 use quorumfence_raft::{Credentials, Grpc, Peer};
 use tokio::sync::watch;
@@ -26,23 +26,23 @@ use crate::api::{AgentNode, Node};
 use crate::production::Production;
 
 /// Exponential backoff of a renewal that the log requests. It starts low, because an election is short.
-const WANTED_AGAIN_MIN: Duration = Duration::from_secs(2);
-const WANTED_AGAIN_MAX: Duration = Duration::from_secs(60);
+const BACKOFF_MIN: Duration = Duration::from_secs(2);
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 
 /// Retry interval for an expired certificate: until it is renewed, heartbeats are refused and guests do not start.
-const EXPIRED_AGAIN: Duration = Duration::from_secs(5);
+const EXPIRED_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Interval at which a controller records which members have renewed during a CA rotation.
-const ROTATION_PAUSE: Duration = Duration::from_secs(1);
+const ROTATION_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Timeout of a connection that only presents the certificate.
-const INTRODUCTION_LIMIT: Duration = Duration::from_secs(5);
+const ANNOUNCE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Interval between checks for controllers that have not seen the certificate.
-const INTRODUCTION_PAUSE: Duration = Duration::from_secs(2);
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Loads a controller's identity, renewing it first if it is due or has expired.
-pub(crate) fn good_identity(
+pub(crate) fn valid_identity(
     directory: &ControllerDirectory,
     authority: &Authority,
 ) -> Result<Identity, directory::Error> {
@@ -56,7 +56,7 @@ pub(crate) fn good_identity(
 }
 
 /// Renews a controller's certificate whenever it is time.
-pub(crate) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory: ControllerDirectory, peers: Grpc) {
+pub(crate) async fn run_controller<E: Environment>(node: Arc<Node<E>>, directory: ControllerDirectory, peers: Grpc) {
     let next = || {
         let (node, directory, peers) = (Arc::clone(&node), directory.clone(), peers.clone());
         async move {
@@ -69,15 +69,17 @@ pub(crate) async fn of_controller<E: Environment>(node: Arc<Node<E>>, directory:
         }
     };
     let me = Actor::Controller(node.description.controller);
-    let wanted = |said: &Arc<Said>| said.get(&me).and_then(|row| row.renewed).max(node.register.authority_changed());
+    let wanted = |said: &Arc<CertificateRecords>| {
+        said.get(&me).and_then(|row| row.renewed).max(node.register.authority_changed())
+    };
     let others = || {
         let all = node.controller.replica().read(|state| state.controllers().cloned().collect::<Vec<_>>());
         let others = all.into_iter().filter(|row| row.id != node.description.controller);
         others.map(|row| Peer { id: row.id, address: row.address }).collect()
     };
     tokio::join!(
-        keep(&node.identity, Wanted { news: node.register.said(), read: wanted }, next),
-        introduce(&node.identity, others),
+        renewal_loop(&node.identity, RenewalRequests { changes: node.register.said(), read: wanted }, next),
+        announce_certificate(&node.identity, others),
         follow_rotations(&node)
     );
 }
@@ -97,7 +99,7 @@ fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc)
 /// Records in the log which members have renewed during a CA rotation. Never returns.
 async fn follow_rotations<E: Environment>(node: &Node<E>) {
     loop {
-        sleep(ROTATION_PAUSE).await;
+        sleep(ROTATION_INTERVAL).await;
         if let Err(error) = node.tell_who_renewed().boxed().await {
             tracing::debug!(%error, "the log has not heard who renewed; it is told again");
         }
@@ -114,7 +116,7 @@ pub(crate) fn credentials(identity: &Identity) -> Credentials {
 }
 
 /// Renews an agent's certificate whenever it is time.
-pub(crate) async fn of_agent(node: Arc<AgentNode<Production>>, link: TlsLink, directory: AgentDirectory) {
+pub(crate) async fn run_agent(node: Arc<AgentNode<Production>>, link: TlsLink, directory: AgentDirectory) {
     let next = || {
         let directory = directory.clone();
         let signed = signed(&node, &link);
@@ -127,8 +129,8 @@ pub(crate) async fn of_agent(node: Arc<AgentNode<Production>>, link: TlsLink, di
     };
     let wanted = |wanted: &Option<LogIndex>| *wanted;
     tokio::join!(
-        keep(&node.identity, Wanted { news: node.agent.renewal_wanted(), read: wanted }, next),
-        introduce(&node.identity, || node.agent.status().controllers)
+        renewal_loop(&node.identity, RenewalRequests { changes: node.agent.renewal_wanted(), read: wanted }, next),
+        announce_certificate(&node.identity, || node.agent.status().controllers)
     );
 }
 
@@ -153,7 +155,7 @@ async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity
 /// controller joins. Never returns.
 ///
 /// Connections outlive certificates by months, so 'cert list' would otherwise show a healthy node as expired.
-async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Peer>) {
+async fn announce_certificate(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Peer>) {
     let mut present = identity.watch();
     loop {
         let shown = Arc::clone(&present.borrow_and_update());
@@ -163,7 +165,7 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
                 controllers().into_iter().filter(|controller| !known.contains(controller)).collect::<Vec<_>>()
             {
                 let tls = shown.client_tls(&identity::Peer::Controller(controller.id));
-                match connect(&controller.address, tls, INTRODUCTION_LIMIT).await {
+                match connect(&controller.address, tls, ANNOUNCE_TIMEOUT).await {
                     Ok(_) => known.push(controller),
                     Err(error) if is_foreign(&error) && !foreign.contains(&controller) => {
                         tracing::error!(controller = %controller.id, "{}", foreign_words(shown.peer()));
@@ -174,24 +176,24 @@ async fn introduce(identity: &CurrentIdentity, controllers: impl Fn() -> Vec<Pee
                     }
                 }
             }
-            sleep(INTRODUCTION_PAUSE).await;
+            sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 }
 
 /// Watches the log index before which certificates must be renewed.
-struct Wanted<T, R: Fn(&T) -> Option<LogIndex>> {
-    news: watch::Receiver<T>,
+struct RenewalRequests<T, R: Fn(&T) -> Option<LogIndex>> {
+    changes: watch::Receiver<T>,
     read: R,
 }
 
-impl<T, R: Fn(&T) -> Option<LogIndex>> Wanted<T, R> {
-    fn is_about(&mut self, identity: &Identity) -> bool {
-        (self.read)(&self.news.borrow_and_update()) > Some(identity.as_of())
+impl<T, R: Fn(&T) -> Option<LogIndex>> RenewalRequests<T, R> {
+    fn applies_to(&mut self, identity: &Identity) -> bool {
+        (self.read)(&self.changes.borrow_and_update()) > Some(identity.as_of())
     }
 
     async fn changed(&mut self) {
-        if self.news.changed().await.is_err() {
+        if self.changes.changed().await.is_err() {
             // The node is shutting down, which cancels this task.
             std::future::pending::<()>().await;
         }
@@ -202,39 +204,40 @@ impl<T, R: Fn(&T) -> Option<LogIndex>> Wanted<T, R> {
 ///
 /// `renew` MUST store the identity before returning it. Failures are retried even after expiry, because the clock
 /// may be corrected.
-async fn keep<T, R, F>(current: &CurrentIdentity, mut wanted: Wanted<T, R>, renew: impl Fn() -> F)
+async fn renewal_loop<T, R, F>(current: &CurrentIdentity, mut wanted: RenewalRequests<T, R>, renew: impl Fn() -> F)
 where
     R: Fn(&T) -> Option<LogIndex>,
     F: Future<Output = Result<Identity, Trouble>>,
 {
-    let mut again = WANTED_AGAIN_MIN;
+    let mut backoff = BACKOFF_MIN;
     loop {
         let identity = current.get();
-        let is_wanted = wanted.is_about(&identity);
+        let is_wanted = wanted.applies_to(&identity);
         if is_wanted || identity.validity().is_due(SystemTime::now()) {
             match renew().await {
                 Ok(next) => {
                     tracing::info!(member = %next.peer(), until = next.validity().until(), "certificate renewed");
                     current.replace(next);
                 }
-                Err(error) => complain(&identity, &*error),
+                Err(error) => log_failure(&identity, &*error),
             }
         }
         // Wait even after a renewal: if the clock is ahead, the new certificate is due at once.
-        let pause = current.get().validity().pause(SystemTime::now());
-        let is_in_grace = current.get().validity().is_in_grace(identity.peer(), SystemTime::now() + EXPIRED_AGAIN);
-        let pause = if is_in_grace { pause.min(EXPIRED_AGAIN) } else { pause };
-        let is_still_wanted = wanted.is_about(&current.get());
-        let pause = if is_still_wanted { pause.min(again) } else { pause };
-        again = if is_still_wanted { WANTED_AGAIN_MAX.min(again * 2) } else { WANTED_AGAIN_MIN };
+        let next_check = current.get().validity().next_check(SystemTime::now());
+        let is_in_grace =
+            current.get().validity().is_in_grace(identity.peer(), SystemTime::now() + EXPIRED_RETRY_INTERVAL);
+        let next_check = if is_in_grace { next_check.min(EXPIRED_RETRY_INTERVAL) } else { next_check };
+        let is_still_wanted = wanted.applies_to(&current.get());
+        let next_check = if is_still_wanted { next_check.min(backoff) } else { next_check };
+        backoff = if is_still_wanted { BACKOFF_MAX.min(backoff * 2) } else { BACKOFF_MIN };
         tokio::select! {
-            () = sleep(pause) => {}
+            () = sleep(next_check) => {}
             () = wanted.changed() => {}
         }
     }
 }
 
-fn complain(identity: &Identity, error: &(dyn std::error::Error + 'static)) {
+fn log_failure(identity: &Identity, error: &(dyn std::error::Error + 'static)) {
     let member = identity.peer();
     let causes = std::iter::successors(error.source(), |&cause| cause.source());
     let cause = causes.last().map(ToString::to_string).unwrap_or_default();
@@ -271,9 +274,9 @@ mod tests {
             entry: Entry::Founds,
         };
         let directory = ControllerDirectory::create(&place.path().join("c"), &files).expect("nothing is there");
-        let identity = good_identity(&directory, &authority).expect("it can sign");
+        let identity = valid_identity(&directory, &authority).expect("it can sign");
         identity.verify(now).expect("it is good again");
-        let kept = good_identity(&directory, &authority).expect("it was kept");
+        let kept = valid_identity(&directory, &authority).expect("it was kept");
         assert_eq!(kept.certificate_pem(), identity.certificate_pem(), "once is enough");
     }
 }

@@ -14,70 +14,70 @@ use crate::config::reload::{Reload, differences};
 use crate::net::https::with_causes;
 
 /// The watchdog is not pinged during a reload, so a slow name server must not block it for long.
-const RELOAD_LIMIT: Duration = Duration::from_secs(3);
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Pings within one watchdog timeout.
-const SIGNS_PER_PATIENCE: u32 = 3;
+const PINGS_PER_TIMEOUT: u32 = 3;
 
 /// A signal or a watchdog tick.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum DaemonEvent {
     /// Shut down gracefully.
     Stop,
     /// Reload the configuration.
     Reload,
     /// Ping the watchdog.
-    Live,
+    Watchdog,
 }
 
 /// A node's signal handlers and watchdog timer.
 #[derive(Debug)]
-pub(crate) struct Line {
+pub(crate) struct ServiceManager {
     terminate: Signal,
     interrupt: Signal,
     hangup: Signal,
-    pulse: Option<Interval>,
+    watchdog: Option<Interval>,
 }
 
-impl Line {
+impl ServiceManager {
     /// Installs the signal handlers and reports readiness.
     pub(crate) fn begin() -> std::io::Result<Self> {
-        let pulse = sd_notify::watchdog_enabled().map(|patience| {
-            let mut pulse = interval(patience / SIGNS_PER_PATIENCE);
-            pulse.set_missed_tick_behavior(MissedTickBehavior::Delay);
-            pulse
+        let watchdog = sd_notify::watchdog_enabled().map(|limit| {
+            let mut watchdog = interval(limit / PINGS_PER_TIMEOUT);
+            watchdog.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            watchdog
         });
         let service = Self {
             terminate: signal(SignalKind::terminate())?,
             interrupt: signal(SignalKind::interrupt())?,
             hangup: signal(SignalKind::hangup())?,
-            pulse,
+            watchdog,
         };
-        tell(&[NotifyState::Ready]);
+        notify(&[NotifyState::Ready]);
         Ok(service)
     }
 
     /// Waits for the next event. Cancel safe.
-    pub(crate) async fn told(&mut self) -> Told {
-        let pulse = async {
-            match &mut self.pulse {
-                Some(pulse) => pulse.tick().await,
+    pub(crate) async fn event(&mut self) -> DaemonEvent {
+        let watchdog = async {
+            match &mut self.watchdog {
+                Some(watchdog) => watchdog.tick().await,
                 None => std::future::pending().await,
             }
         };
         tokio::select! {
-            _ = self.terminate.recv() => Told::Stop,
-            _ = self.interrupt.recv() => Told::Stop,
-            _ = self.hangup.recv() => Told::Reload,
-            _ = pulse => Told::Live,
+            _ = self.terminate.recv() => DaemonEvent::Stop,
+            _ = self.interrupt.recv() => DaemonEvent::Stop,
+            _ = self.hangup.recv() => DaemonEvent::Reload,
+            _ = watchdog => DaemonEvent::Watchdog,
         }
     }
 
     /// Pings the watchdog if the liveness checks pass. A hung node sends no ping, and systemd restarts it.
-    pub(crate) async fn show_life(&self, live: impl Future<Output = Vec<Check>>) {
-        let Some(pulse) = &self.pulse else { return };
-        match timeout(pulse.period(), live).await {
-            Ok(checks) if checks.iter().all(|check| check.trouble.is_none()) => tell(&[NotifyState::Watchdog]),
+    pub(crate) async fn ping_watchdog(&self, live: impl Future<Output = Vec<Check>>) {
+        let Some(watchdog) = &self.watchdog else { return };
+        match timeout(watchdog.period(), live).await {
+            Ok(checks) if checks.iter().all(|check| check.trouble.is_none()) => notify(&[NotifyState::Watchdog]),
             Ok(checks) => {
                 tracing::warn!(?checks, "this node does not do its work; the service manager may start it again")
             }
@@ -94,11 +94,11 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
     read: impl Fn() -> Result<C, config::Error>,
     apply: impl AsyncFnOnce(&C) -> Result<(), E>,
 ) {
-    tell(&[NotifyState::Reloading]);
+    notify(&[NotifyState::Reloading]);
     let taken = async {
         let read = read().map_err(|error| with_causes(&error))?;
         let next = present.reloaded(&read)?;
-        let applied = timeout(RELOAD_LIMIT, apply(&next)).await.map_err(|_| "an address was not resolved in time")?;
+        let applied = timeout(RELOAD_TIMEOUT, apply(&next)).await.map_err(|_| "an address was not resolved in time")?;
         applied.map_err(|error| with_causes(&error))?;
         Ok::<_, String>((next, read))
     };
@@ -113,15 +113,15 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
         }
         Err(why) => tracing::error!(why, "the configuration was not taken; this node goes on with the one that it has"),
     }
-    tell(&[NotifyState::Ready]);
+    notify(&[NotifyState::Ready]);
 }
 
 /// Reports that the node is stopping.
-pub(crate) fn ends() {
-    tell(&[NotifyState::Stopping]);
+pub(crate) fn notify_stopping() {
+    notify(&[NotifyState::Stopping]);
 }
 
-fn tell(states: &[NotifyState<'_>]) {
+fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "the service manager does not hear this node, and may start it again");
     }

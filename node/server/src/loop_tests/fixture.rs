@@ -23,56 +23,56 @@ use quorumfence_raft::{
 use tokio::sync::{Notify, mpsc};
 
 #[derive(Debug)]
-pub(crate) struct Bench;
+pub(crate) struct TestEnvironment;
 
-impl quorumfence_raft::Environment for Bench {
+impl quorumfence_raft::Environment for TestEnvironment {
     type Runtime = TokioRuntime;
     type Kv = Rocks;
     type Files = Folder;
-    type Transport = Alone;
+    type Transport = NoPeers;
     type Clock = SystemClock;
 }
 
-impl Environment for Bench {
+impl Environment for TestEnvironment {
     type Devices = Lab;
-    type Probes = Silent;
+    type Probes = SilentProbes;
     type Evacuator = Nova;
 
     fn random() -> u64 {
-        chance()
+        random_u64()
     }
 }
 
-impl AgentEnvironment for Bench {
+impl AgentEnvironment for TestEnvironment {
     type Runtime = TokioRuntime;
     type Clock = SystemClock;
     type Hypervisor = Machine;
-    type Link = Direct;
+    type Link = DirectLink;
 
     fn random() -> u64 {
-        chance()
+        random_u64()
     }
 }
 
 /// Numbers that differ are all that the loops need.
-fn chance() -> u64 {
+fn random_u64() -> u64 {
     static NEXT: std::sync::atomic::AtomicU64 = std::sync::atomic::AtomicU64::new(1);
     NEXT.fetch_add(1, std::sync::atomic::Ordering::Relaxed).wrapping_mul(0x9E37_79B9_7F4A_7C15)
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Alone;
+pub(crate) struct NoPeers;
 
-impl Transport for Alone {
+impl Transport for NoPeers {
     async fn call(&self, peer: &Peer, _: Lane, _: Request, _: Duration) -> Result<Response, CallError> {
         Err(CallError::Unreachable(format!("{peer} does not exist")))
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct Silent;
+pub(crate) struct SilentProbes;
 
-impl Probes for Silent {
+impl Probes for SilentProbes {
     async fn ping(&self, _: &str, _: Duration) -> Outcome<bool> {
         Outcome::Unknown(Doubt::Timeout)
     }
@@ -100,10 +100,10 @@ pub(crate) struct Truth {
 
 /// The disk that a host's agent keeps refusals on.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Disk(Arc<(Mutex<Platter>, Condvar)>);
+pub(crate) struct Disk(Arc<(Mutex<DiskState>, Condvar)>);
 
 #[derive(Debug, Default)]
-pub(crate) struct Platter {
+pub(crate) struct DiskState {
     pub(crate) hangs: bool,
     pub(crate) is_full: bool,
     /// Writes that hang.
@@ -112,28 +112,28 @@ pub(crate) struct Platter {
 }
 
 impl Disk {
-    pub(crate) fn platter(&self) -> MutexGuard<'_, Platter> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, DiskState> {
         self.0.0.lock().unwrap()
     }
 
-    pub(crate) fn go_on(&self) {
-        self.platter().hangs = false;
+    pub(crate) fn resume(&self) {
+        self.state().hangs = false;
         self.0.1.notify_all();
     }
 
     fn keep(&self, refusals: &[Refused]) -> bool {
-        let mut platter = self.platter();
-        platter.waiting += 1;
-        while platter.hangs {
-            let (next, waited) = self.0.1.wait_timeout(platter, Duration::from_secs(60)).unwrap();
+        let mut state = self.state();
+        state.waiting += 1;
+        while state.hangs {
+            let (next, waited) = self.0.1.wait_timeout(state, Duration::from_secs(60)).unwrap();
             assert!(!waited.timed_out(), "the test forgot this disk");
-            platter = next;
+            state = next;
         }
-        platter.waiting -= 1;
-        if !platter.is_full {
-            platter.kept = refusals.to_vec();
+        state.waiting -= 1;
+        if !state.is_full {
+            state.kept = refusals.to_vec();
         }
-        !platter.is_full
+        !state.is_full
     }
 }
 
@@ -150,7 +150,7 @@ impl Lab {
         machine.running.clear();
     }
 
-    pub(crate) fn homes(&self, instance: InstanceId) -> Vec<HostId> {
+    pub(crate) fn hosts_running(&self, instance: InstanceId) -> Vec<HostId> {
         let truth = self.truth();
         truth.iter().filter(|(_, machine)| machine.running.contains_key(&instance)).map(|(id, _)| id.clone()).collect()
     }
@@ -270,12 +270,12 @@ impl Hypervisor for Machine {
 
 /// A link without a network.
 #[derive(Debug, Clone)]
-pub(crate) struct Direct {
-    controller: Controller<Bench>,
+pub(crate) struct DirectLink {
+    controller: Controller<TestEnvironment>,
     host: HostId,
 }
 
-impl Link for Direct {
+impl Link for DirectLink {
     async fn attend(
         &self,
         _: &Peer,
@@ -308,9 +308,9 @@ impl Link for Direct {
 /// One running controller and its hosts.
 #[derive(Debug)]
 pub(crate) struct World {
-    pub(crate) controller: Controller<Bench>,
+    pub(crate) controller: Controller<TestEnvironment>,
     pub(crate) lab: Lab,
-    pub(crate) agents: BTreeMap<HostId, Agent<Bench>>,
+    pub(crate) agents: BTreeMap<HostId, Agent<TestEnvironment>>,
     _folder: tempfile::TempDir,
 }
 
@@ -332,7 +332,8 @@ impl World {
         for id in instances {
             lab.truth().get_mut(&host(hosts[0])).unwrap().running.insert(*id, "<domain/>".into());
         }
-        let setup = Setup { replica, devices: lab.clone(), probes: Silent, clock: SystemClock, boot: None, nova: None };
+        let setup =
+            Setup { replica, devices: lab.clone(), probes: SilentProbes, clock: SystemClock, boot: None, nova: None };
         let controller = Controller::start(setup);
         let mut world = Self { controller, lab, agents: BTreeMap::new(), _folder: folder };
         for (number, name) in (1..).zip(hosts) {
@@ -364,7 +365,7 @@ impl World {
             lease: LEASE,
             controllers: Controllers { at: LogIndex(0), peers: vec![Peer { id: ME, address: "c1:1".into() }] },
             hypervisor: self.lab.machine(id),
-            link: Direct { controller: self.controller.clone(), host: id.clone() },
+            link: DirectLink { controller: self.controller.clone(), host: id.clone() },
             clock: SystemClock,
             found: Box::new(|_| {}),
             refusals: Vec::new(),
@@ -406,14 +407,14 @@ impl World {
     }
 }
 
-async fn open(folder: &std::path::Path) -> Replica<Bench> {
+async fn open(folder: &std::path::Path) -> Replica<TestEnvironment> {
     let setup = quorumfence_raft::Setup {
         identity: Identity { cluster: "test".into(), node: ME.0 },
         expect: Expect::New,
         options: Options::fast(),
         kv: Rocks::open(&folder.join("db")).unwrap(),
         files: Folder::open(&folder.join("snapshots")).unwrap(),
-        transport: Alone,
+        transport: NoPeers,
         clock: SystemClock,
         fatal: Fatal::abort(),
         witness: None,

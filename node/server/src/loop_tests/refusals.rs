@@ -32,8 +32,8 @@ fn cannot_refuse(world: &World, id: &HostId) -> bool {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_disk_that_hangs_holds_up_no_heartbeat_and_the_refusal_waits_for_it() {
-    let (world, target, disk) = refused_on(|disk| disk.platter().hangs = true).await;
-    world.wait("the refusal waits for the disk", |_| disk.platter().waiting > 0).await;
+    let (world, target, disk) = refused_on(|disk| disk.state().hangs = true).await;
+    world.wait("the refusal waits for the disk", |_| disk.state().waiting > 0).await;
     let begun = SystemClock.now();
     let mut silence = Millis::ZERO;
     world
@@ -45,11 +45,11 @@ async fn a_disk_that_hangs_holds_up_no_heartbeat_and_the_refusal_waits_for_it() 
 
     assert!(silence < A_WHILE - Millis(3000), "no heartbeat for {silence}");
     assert_eq!(world.lab.truth()[&target].orders, 0, "it is not fenced");
-    assert_eq!(world.lab.homes(VM), [], "nobody was told that it does not run there");
+    assert_eq!(world.lab.hosts_running(VM), [], "nobody was told that it does not run there");
     world.wait("the controllers know", |world| cannot_refuse(world, &target)).await;
-    disk.go_on();
-    world.wait("it starts elsewhere", |world| world.lab.homes(VM) == [host("c")]).await;
-    let kept: Vec<InstanceId> = disk.platter().kept.iter().map(|refused| refused.instance).collect();
+    disk.resume();
+    world.wait("it starts elsewhere", |world| world.lab.hosts_running(VM) == [host("c")]).await;
+    let kept: Vec<InstanceId> = disk.state().kept.iter().map(|refused| refused.instance).collect();
     assert_eq!(kept, [VM]);
     world.wait("the controllers know better", |world| !cannot_refuse(world, &target)).await;
     world.end().await;
@@ -57,12 +57,12 @@ async fn a_disk_that_hangs_holds_up_no_heartbeat_and_the_refusal_waits_for_it() 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_refusal_that_does_not_fit_on_the_disk_is_told_and_answered_once_it_fits() {
-    let (world, target, disk) = refused_on(|disk| disk.platter().is_full = true).await;
+    let (world, target, disk) = refused_on(|disk| disk.state().is_full = true).await;
     world.wait("the controllers know", |world| cannot_refuse(world, &target)).await;
-    assert_eq!(world.lab.homes(VM), [], "a refusal that may be forgotten is none");
-    disk.platter().is_full = false;
-    world.wait("it starts elsewhere", |world| world.lab.homes(VM) == [host("c")]).await;
-    assert_eq!(disk.platter().kept.len(), 1);
+    assert_eq!(world.lab.hosts_running(VM), [], "a refusal that may be forgotten is none");
+    disk.state().is_full = false;
+    world.wait("it starts elsewhere", |world| world.lab.hosts_running(VM) == [host("c")]).await;
+    assert_eq!(disk.state().kept.len(), 1);
     world.wait("the controllers know better", |world| !cannot_refuse(world, &target)).await;
     world.end().await;
 }

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::VM;
 use super::fixture::World;
-use crate::net::http::{Callers, Claim, Site};
+use crate::net::http::{Binding, ClientKind, Site};
 use crate::telemetry::exporter::Collector;
 use crate::telemetry::trace::otlp::{ExportRequest, Span};
 
@@ -43,7 +43,7 @@ impl Receiver {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_collector_hears_of_a_fence_as_one_trace_although_it_was_busy() {
+async fn a_fence_is_exported_as_one_trace_despite_a_busy_collector() {
     let receiver = Receiver::default();
     let taker = receiver.clone();
     let routes = Router::new()
@@ -51,17 +51,17 @@ async fn a_collector_hears_of_a_fence_as_one_trace_although_it_was_busy() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}/", listener.local_addr().unwrap());
     let _serving =
-        Claim::Taken { address: endpoint.clone(), listener }.serve(None, Site::plain(routes, Callers::Probes));
+        Binding::New { address: endpoint.clone(), listener }.serve(None, Site::plain(routes, ClientKind::Probes));
 
     let mut world = World::with(&["a", "b", "c"], &[VM]).await;
     let cluster = world.controller.replica().read(|state| state.cluster().unwrap().id);
-    let mut telling = JoinSet::new();
-    telling.spawn(Collector::new(&endpoint, "test", ME).follow(world.controller.clone(), cluster, 1));
+    let mut exporter = JoinSet::new();
+    exporter.spawn(Collector::new(&endpoint, "test", ME).follow(world.controller.clone(), cluster, 1));
     world.silence(&host("a")).await;
     let expected = ["attempt", "fence", "recovery", "start", "switch off"];
     world.wait("all of it is told", |_| receiver.names() == expected).await;
     let spans = receiver.0.lock().unwrap().1.clone();
     assert!(spans.iter().all(|span| span.trace_id == spans[0].trace_id));
-    drop(telling);
+    drop(exporter);
     world.end().await;
 }

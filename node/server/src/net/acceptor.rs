@@ -17,9 +17,9 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 use tower::service_fn;
 
-use super::connection_limiter::{Door, Visit};
-use super::isolated_runtime::Apart;
-use super::tls::stream::Secured;
+use super::connection_limiter::{ConnectionLimiter, LimitedStream};
+use super::isolated_runtime::IsolatedRuntime;
+use super::tls::stream::RevocableStream;
 use super::tls::{Handshakes, WAITING_MAX};
 use crate::agent_protocol::server;
 use crate::api::Node;
@@ -36,7 +36,7 @@ const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 const STREAMS_MAX: u32 = 256;
 
 /// How often the agent thread reports that it is running.
-const PULSE: Duration = Duration::from_millis(100);
+const TICK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Serves until `closed` is set. Agent connections and append streams then end; requests in flight may complete.
 pub(crate) async fn serve<E: Environment>(
@@ -44,39 +44,39 @@ pub(crate) async fn serve<E: Environment>(
     listener: TcpListener,
     mut closed: watch::Receiver<bool>,
 ) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
-    let door = Door::new(Arc::clone(&node.register));
-    let apart = Apart::start("lines").await.map_err(Error::Thread)?;
+    let limiter = ConnectionLimiter::new(Arc::clone(&node.register));
+    let isolated = IsolatedRuntime::start("lines").await.map_err(Error::Thread)?;
     let incoming = {
-        let _inside = apart.runtime().enter();
+        let _inside = isolated.runtime().enter();
         let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
-        Handshakes::with(door.incoming(listener), &node.identity, Arc::clone(&node.register))?
+        Handshakes::with(limiter.incoming(listener), &node.identity, Arc::clone(&node.register))?
     };
     let (for_grpc, calls) = mpsc::channel(WAITING_MAX);
     let mut tasks = JoinSet::new();
-    tasks.spawn_on(sort(Arc::clone(node), door.clone(), incoming, for_grpc), apart.runtime());
+    tasks.spawn_on(dispatch(Arc::clone(node), limiter.clone(), incoming, for_grpc), isolated.runtime());
     let controller = node.controller.clone();
     controller.note_listening();
-    let pulse = async move {
+    let tick = async move {
         loop {
-            sleep(PULSE).await;
+            sleep(TICK_INTERVAL).await;
             controller.note_listening();
         }
     };
-    tasks.spawn_on(pulse, apart.runtime());
+    tasks.spawn_on(tick, isolated.runtime());
     // The thread ends when the server drops this stream.
-    let calls = stream::unfold((calls, tasks, apart), |(mut calls, tasks, apart)| async move {
+    let calls = stream::unfold((calls, tasks, isolated), |(mut calls, tasks, isolated)| async move {
         let connection = calls.recv().await?;
-        if let Err(error) = connection.below().socket().move_here() {
+        if let Err(error) = connection.inner().socket().move_to_current_runtime() {
             tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
         }
-        Some((Ok::<_, Infallible>(connection), (calls, tasks, apart)))
+        Some((Ok::<_, Infallible>(connection), (calls, tasks, isolated)))
     });
-    let behind = Arc::new((door, Faces::of(node, closed.clone())));
+    let shared = Arc::new((limiter, Faces::of(node, closed.clone())));
     let answer = service_fn(move |request| {
-        let behind = Arc::clone(&behind);
+        let shared = Arc::clone(&shared);
         async move {
-            let (door, faces) = &*behind;
-            Ok::<_, Infallible>(door.admit(faces, request).await)
+            let (limiter, services) = &*shared;
+            Ok::<_, Infallible>(limiter.admit(services, request).await)
         }
     });
     let grpc = Server::builder()
@@ -96,24 +96,24 @@ pub(crate) async fn serve<E: Environment>(
 ///
 /// Runs on the agent thread: tokio prefers locally spawned tasks, so new handshakes would starve a connection that
 /// was spawned from another thread.
-async fn sort<E: Environment>(
+async fn dispatch<E: Environment>(
     node: Arc<Node<E>>,
-    door: Door,
-    mut incoming: Handshakes<Visit>,
-    for_grpc: mpsc::Sender<Secured<Visit>>,
+    limiter: ConnectionLimiter,
+    mut incoming: Handshakes<LimitedStream>,
+    for_grpc: mpsc::Sender<RevocableStream<LimitedStream>>,
 ) {
-    let mut lines = JoinSet::new();
+    let mut agents = JoinSet::new();
     while let Some(Ok(connection)) = incoming.next().await {
-        while let Some(ended) = lines.try_join_next() {
+        while let Some(ended) = agents.try_join_next() {
             if let Err(error) = ended {
                 tracing::error!(%error, "an agent's line failed by a mistake of this program");
             }
         }
-        if connection.is_line() {
+        if connection.is_agent_protocol() {
             let presented = connection.connect_info();
-            door.note_line(&presented);
-            let backlog = connection.below().socket().backlog();
-            lines.spawn(server::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
+            limiter.register_agent_connection(&presented);
+            let backlog = connection.inner().socket().backlog();
+            agents.spawn(server::serve(Arc::clone(&node), presented, Box::new(connection), backlog));
         } else if for_grpc.send(connection).await.is_err() {
             return;
         }

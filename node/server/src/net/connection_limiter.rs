@@ -32,26 +32,26 @@ use tonic::body::Body;
 use tonic::codegen::http::{Request, Response};
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
-use super::rate_limit::per_peer::Rates;
-use super::slots::{Crowd, Number};
+use super::rate_limit::per_peer::PeerRateLimiter;
+use super::slots::{SlotId, SlotPool};
 use super::socket::Socket;
 use crate::api::grpc::Faces;
 
 /// Slots for unauthenticated connections. A handshake takes milliseconds, so a whole site that reconnects after an
 /// outage passes through them in turn.
-const STRANGERS_MAX: usize = 512;
+const UNAUTHENTICATED_MAX: usize = 512;
 
 /// When the pool is full, an address with more slots than this loses one at once.
-const SHARE_MAX: usize = STRANGERS_MAX / 8;
+const SHARE_MAX: usize = UNAUTHENTICATED_MAX / 8;
 
 /// Other connections are safe from eviction this long, or no handshake would finish. New ones wait in the backlog.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(2);
+const EVICTION_GRACE: Duration = Duration::from_secs(2);
 
 /// Interval between checks for a free slot.
-const ROOM_PAUSE: Duration = Duration::from_millis(2);
+const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Lifetime of an unauthenticated connection: three times the deadline of a join's proposal.
-const STRANGER_STAY: Duration = Duration::from_secs(30);
+const UNAUTHENTICATED_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Concurrent requests per unauthenticated connection; joining needs one.
 pub const STRANGER_TURNS: usize = 4;
@@ -66,148 +66,152 @@ const RENEWAL: &str = "/fencing.v1.Renewal/Renew";
 const CONSENSUS: &str = "/fencing.v1.Raft/";
 
 /// Interval between sweeps for unauthenticated connections past their lifetime.
-const ROUND: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Minimum interval between warnings about evictions.
-const TELL_AGAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Backoff after running out of file descriptors, which tends to persist.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// The quota of one member.
 struct Limits {
     connections: usize,
     /// Requests whose response has not started. Open streams are limited per connection.
-    turns: usize,
+    permits: usize,
 }
 
 impl Limits {
     fn of(peer: &Peer) -> Self {
         match peer {
             // Three lanes, plus stale connections that have not closed yet. Consensus depends on these requests.
-            Peer::Controller(_) => Self { connections: 64, turns: 8192 },
+            Peer::Controller(_) => Self { connections: 64, permits: 8192 },
             // One connection, or one for each of sixteen queries while it has no session.
-            Peer::Agent(_) => Self { connections: 24, turns: 32 },
+            Peer::Agent(_) => Self { connections: 24, permits: 32 },
             // Many people and scripts may share one name.
-            Peer::Operator(_) | Peer::Reader(_) => Self { connections: 512, turns: 512 },
+            Peer::Operator(_) | Peer::Reader(_) => Self { connections: 512, permits: 512 },
         }
     }
 }
 
 /// Tracks all connections of the port. Clones share their state.
 #[derive(Debug, Clone)]
-pub(crate) struct Door(Arc<Mutex<Inside>>);
+pub(crate) struct ConnectionLimiter(Arc<Mutex<LimiterState>>);
 
 #[derive(Debug)]
-struct Inside {
-    strangers: Crowd,
-    visitors: BTreeMap<Number, Visitor>,
+struct LimiterState {
+    unauthenticated: SlotPool,
+    connections: BTreeMap<SlotId, Connection>,
     /// The newest connection from each address; an older one may be dropped after its successor has arrived.
-    numbers: BTreeMap<SocketAddr, Number>,
+    slot_by_address: BTreeMap<SocketAddr, SlotId>,
     members: BTreeMap<Peer, Member>,
-    rates: Rates,
+    rates: PeerRateLimiter,
     register: Arc<Register>,
     /// Evictions since the last warning.
     pushed_out: u64,
-    told: Option<Instant>,
+    warned_at: Option<Instant>,
 }
 
 #[derive(Debug)]
-struct Visitor {
+struct Connection {
     from: SocketAddr,
     since: Instant,
-    exit: Arc<Exit>,
+    close: Arc<CloseSignal>,
     member: Option<Peer>,
-    turns: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
 struct Member {
-    connections: BTreeSet<Number>,
-    turns: Arc<Semaphore>,
+    connections: BTreeSet<SlotId>,
+    permits: Arc<Semaphore>,
 }
 
-impl Door {
+impl ConnectionLimiter {
     pub(crate) fn new(register: Arc<Register>) -> Self {
-        Self(Arc::new(Mutex::new(Inside {
-            strangers: Crowd::new(STRANGERS_MAX),
-            visitors: BTreeMap::new(),
-            numbers: BTreeMap::new(),
+        Self(Arc::new(Mutex::new(LimiterState {
+            unauthenticated: SlotPool::new(UNAUTHENTICATED_MAX),
+            connections: BTreeMap::new(),
+            slot_by_address: BTreeMap::new(),
             members: BTreeMap::new(),
-            rates: Rates::default(),
+            rates: PeerRateLimiter::default(),
             register,
             pushed_out: 0,
-            told: None,
+            warned_at: None,
         })))
     }
 
     /// Returns the accepted connections, before TLS.
-    pub(crate) fn incoming(&self, listener: TcpListener) -> impl Stream<Item = io::Result<Visit>> + Send + use<> {
-        let mut rounds = interval(ROUND);
-        rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let porter = Porter { door: self.clone(), listener, rounds };
-        stream::unfold(porter, |mut porter| async move { Some((Ok(porter.next().await), porter)) })
+    pub(crate) fn incoming(
+        &self,
+        listener: TcpListener,
+    ) -> impl Stream<Item = io::Result<LimitedStream>> + Send + use<> {
+        let mut sweeps = interval(SWEEP_INTERVAL);
+        sweeps.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let accept_loop = AcceptLoop { limiter: self.clone(), listener, sweeps };
+        stream::unfold(accept_loop, |mut accept_loop| async move { Some((Ok(accept_loop.next().await), accept_loop)) })
     }
 
     /// Applies the limits to a request before its body is read, then dispatches it.
-    pub(crate) async fn admit(&self, faces: &Faces, request: Request<Body>) -> Response<Body> {
+    pub(crate) async fn admit(&self, services: &Faces, request: Request<Body>) -> Response<Body> {
         let Some(presented) = request.extensions().get::<Presented>() else {
             return Status::unauthenticated("this port speaks TLS only").into_http();
         };
-        let (turn, wait) = match self.turn(presented, request.uri().path()) {
-            Ok(turn) => turn,
+        let (permit, wait) = match self.permit(presented, request.uri().path()) {
+            Ok(permit) => permit,
             Err(status) => return status.into_http(),
         };
         if !wait.is_zero() {
             sleep(wait).await;
         }
-        let answer = faces.answer(request).await;
-        drop(turn);
+        let answer = services.answer(request).await;
+        drop(permit);
         answer
     }
 
     /// Counts an agent connection against its member's quota. If that fails, the protocol server sends the reason.
-    pub(crate) fn note_line(&self, presented: &Presented) {
-        if let Err(status) = self.inside().identify(presented) {
+    pub(crate) fn register_agent_connection(&self, presented: &Presented) {
+        if let Err(status) = self.state().identify(presented) {
             tracing::debug!(reason = status.message(), "somebody who is no member asks for a line");
         }
     }
 
-    fn inside(&self) -> MutexGuard<'_, Inside> {
+    fn state(&self) -> MutexGuard<'_, LimiterState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn let_in(&self, stream: TcpStream, from: SocketAddr) -> Visit {
+    fn track(&self, stream: TcpStream, from: SocketAddr) -> LimitedStream {
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%from, %error, "small messages may wait");
         }
-        let exit = Arc::new(Exit::default());
-        let number = self.inside().enter(from, Arc::clone(&exit));
-        Visit { stream: Socket::new(stream), from, number, exit, door: self.clone() }
+        let close = Arc::new(CloseSignal::default());
+        let slot = self.state().acquire(from, Arc::clone(&close));
+        LimitedStream { stream: Socket::new(stream), from, slot, close, limiter: self.clone() }
     }
 
     /// Returns a request's concurrency permit and rate limit delay, or why it is refused.
-    fn turn(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
-        let mut inside = self.inside();
+    fn permit(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
+        let mut state = self.state();
         // It keeps the unauthenticated limits, so that a copy of an old key cannot use up the member's quota.
         let renews_expired = path == RENEWAL && presented.expired().is_some();
-        let number = if renews_expired { inside.number(presented)? } else { inside.identify(presented)? };
-        let Inside { visitors, rates, .. } = &mut *inside;
-        let visitor = visitors.get(&number).ok_or_else(closed)?;
-        if visitor.member.is_none() && !renews_expired && !path.starts_with(JOINING) {
+        let slot = if renews_expired { state.slot(presented)? } else { state.identify(presented)? };
+        let LimiterState { connections, rates, .. } = &mut *state;
+        let connection = connections.get(&slot).ok_or_else(closed)?;
+        if connection.member.is_none() && !renews_expired && !path.starts_with(JOINING) {
             return Err(Status::unauthenticated("this needs a certificate of the cluster, and none was shown"));
         }
-        if path.starts_with(CONSENSUS) && !matches!(visitor.member, Some(Peer::Controller(_))) {
+        if path.starts_with(CONSENSUS) && !matches!(connection.member, Some(Peer::Controller(_))) {
             return Err(Status::permission_denied("only controllers may call this"));
         }
-        let turn = Arc::clone(&visitor.turns).try_acquire_owned().map_err(|_| {
-            let who = visitor.member.as_ref().map_or_else(|| "this connection".to_string(), ToString::to_string);
+        let permit = Arc::clone(&connection.permits).try_acquire_owned().map_err(|_| {
+            let who = connection.member.as_ref().map_or_else(|| "this connection".to_string(), ToString::to_string);
             Status::resource_exhausted(format!(
                 "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
             ))
         })?;
-        let wait = visitor.member.as_ref().map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
-        Ok((turn, wait))
+        let wait =
+            connection.member.as_ref().map_or(Ok(Duration::ZERO), |peer| rates.wait(peer, path, Instant::now()))?;
+        Ok((permit, wait))
     }
 }
 
@@ -215,89 +219,90 @@ fn closed() -> Status {
     Status::unavailable("this connection is closed already")
 }
 
-impl Inside {
-    fn number(&self, presented: &Presented) -> Result<Number, Status> {
+impl LimiterState {
+    fn slot(&self, presented: &Presented) -> Result<SlotId, Status> {
         let from = presented.tls().get_ref().remote_addr().ok_or_else(closed)?;
-        self.numbers.get(&from).copied().ok_or_else(closed)
+        self.slot_by_address.get(&from).copied().ok_or_else(closed)
     }
 
     /// Returns a connection's slot id, and assigns the connection to its member if the certificate is valid.
     ///
     /// A revoked certificate is refused, so it cannot use up the quota of the name's current holder.
-    fn identify(&mut self, presented: &Presented) -> Result<Number, Status> {
-        let number = self.number(presented)?;
+    fn identify(&mut self, presented: &Presented) -> Result<SlotId, Status> {
+        let slot = self.slot(presented)?;
         if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
             self.register.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
-            if self.visitors.get(&number).ok_or_else(closed)?.member.is_none() {
-                self.recognise(number, bearer.peer.clone());
+            if self.connections.get(&slot).ok_or_else(closed)?.member.is_none() {
+                self.promote(slot, bearer.peer.clone());
             }
         }
-        Ok(number)
+        Ok(slot)
     }
 
-    fn enter(&mut self, from: SocketAddr, exit: Arc<Exit>) -> Number {
-        let (number, goes) = self.strangers.enter(from.ip());
-        let turns = Arc::new(Semaphore::new(STRANGER_TURNS));
-        self.visitors.insert(number, Visitor { from, since: Instant::now(), exit, member: None, turns });
-        self.numbers.insert(from, number);
-        self.show_out(goes);
-        number
+    fn acquire(&mut self, from: SocketAddr, close: Arc<CloseSignal>) -> SlotId {
+        let (slot, evicted) = self.unauthenticated.acquire(from.ip());
+        let permits = Arc::new(Semaphore::new(STRANGER_TURNS));
+        self.connections.insert(slot, Connection { from, since: Instant::now(), close, member: None, permits });
+        self.slot_by_address.insert(from, slot);
+        self.close_evicted(evicted);
+        slot
     }
 
     /// Returns whether another connection can be accepted, possibly by evicting one.
     fn has_room(&self) -> bool {
-        let Some((next, places)) = self.strangers.next_to_go().filter(|_| self.strangers.is_full()) else {
+        let Some((next, slots)) = self.unauthenticated.eviction_candidate().filter(|_| self.unauthenticated.is_full())
+        else {
             return true;
         };
-        let has_had_time = |visitor: &Visitor| visitor.since.elapsed() > HANDSHAKE_TIME;
-        places > SHARE_MAX || self.visitors.get(&next).is_none_or(has_had_time)
+        let has_had_time = |connection: &Connection| connection.since.elapsed() > EVICTION_GRACE;
+        slots > SHARE_MAX || self.connections.get(&next).is_none_or(has_had_time)
     }
 
-    fn show_out(&mut self, stranger: Option<Number>) {
-        if let Some(visitor) = stranger.and_then(|number| self.visitors.get(&number)) {
-            visitor.exit.show();
+    fn close_evicted(&mut self, candidate: Option<SlotId>) {
+        if let Some(connection) = candidate.and_then(|slot| self.connections.get(&slot)) {
+            connection.close.trigger();
             self.pushed_out += 1;
-            if self.told.is_none_or(|told| told.elapsed() > TELL_AGAIN) {
+            if self.warned_at.is_none_or(|warned_at| warned_at.elapsed() > WARNING_INTERVAL) {
                 tracing::warn!(
-                    last = %visitor.from.ip(),
+                    last = %connection.from.ip(),
                     pushed_out = self.pushed_out,
                     "more connections without a certificate than places, so the oldest are cut; members are not touched. If this \
                      goes on, shut that address out of the network of the controllers"
                 );
-                self.told = Some(Instant::now());
+                self.warned_at = Some(Instant::now());
                 self.pushed_out = 0;
             }
         }
     }
 
     /// Moves a connection from the unauthenticated pool to its member's quota.
-    fn recognise(&mut self, number: Number, peer: Peer) {
-        let Some(visitor) = self.visitors.get_mut(&number) else { return };
-        self.strangers.leave(visitor.from.ip(), number);
+    fn promote(&mut self, slot: SlotId, peer: Peer) {
+        let Some(connection) = self.connections.get_mut(&slot) else { return };
+        self.unauthenticated.release(connection.from.ip(), slot);
         let limits = Limits::of(&peer);
-        let member = self
-            .members
-            .entry(peer.clone())
-            .or_insert_with(|| Member { connections: BTreeSet::new(), turns: Arc::new(Semaphore::new(limits.turns)) });
-        member.connections.insert(number);
-        visitor.turns = Arc::clone(&member.turns);
-        visitor.member = Some(peer);
+        let member = self.members.entry(peer.clone()).or_insert_with(|| Member {
+            connections: BTreeSet::new(),
+            permits: Arc::new(Semaphore::new(limits.permits)),
+        });
+        member.connections.insert(slot);
+        connection.permits = Arc::clone(&member.permits);
+        connection.member = Some(peer);
         if member.connections.len() > limits.connections
             && let Some(oldest) = member.connections.pop_first()
-            && let Some(visitor) = self.visitors.get(&oldest)
+            && let Some(connection) = self.connections.get(&oldest)
         {
-            visitor.exit.show();
+            connection.close.trigger();
         }
     }
 
-    fn leave(&mut self, from: SocketAddr, number: Number) {
-        if self.numbers.get(&from) == Some(&number) {
-            self.numbers.remove(&from);
+    fn release(&mut self, from: SocketAddr, slot: SlotId) {
+        if self.slot_by_address.get(&from) == Some(&slot) {
+            self.slot_by_address.remove(&from);
         }
-        self.strangers.leave(from.ip(), number);
-        let Some(peer) = self.visitors.remove(&number).and_then(|visitor| visitor.member) else { return };
+        self.unauthenticated.release(from.ip(), slot);
+        let Some(peer) = self.connections.remove(&slot).and_then(|connection| connection.member) else { return };
         if let Some(member) = self.members.get_mut(&peer) {
-            member.connections.remove(&number);
+            member.connections.remove(&slot);
             if member.connections.is_empty() {
                 self.members.remove(&peer);
             }
@@ -306,87 +311,93 @@ impl Inside {
 }
 
 /// The accept loop.
-struct Porter {
-    door: Door,
+struct AcceptLoop {
+    limiter: ConnectionLimiter,
     listener: TcpListener,
-    rounds: Interval,
+    sweeps: Interval,
 }
 
-impl Porter {
-    async fn next(&mut self) -> Visit {
+impl AcceptLoop {
+    async fn next(&mut self) -> LimitedStream {
         loop {
-            let has_room = self.door.inside().has_room();
+            let has_room = self.limiter.state().has_room();
             tokio::select! {
-                _ = self.rounds.tick() => self.go_round(),
-                () = sleep(ROOM_PAUSE), if !has_room => {}
+                _ = self.sweeps.tick() => self.sweep(),
+                () = sleep(SLOT_POLL_INTERVAL), if !has_room => {}
                 accepted = self.listener.accept(), if has_room => match accepted {
-                    Ok((stream, from)) => return self.door.let_in(stream, from),
-                    Err(error) => self.make_room(&error).await,
+                    Ok((stream, from)) => return self.limiter.track(stream, from),
+                    Err(error) => self.handle_accept_error(&error).await,
                 },
             }
         }
     }
 
-    fn go_round(&self) {
-        let mut inside = self.door.inside();
-        inside.rates.forget(Instant::now());
-        let strangers = inside.visitors.values().filter(|visitor| visitor.member.is_none());
-        strangers.filter(|stranger| stranger.since.elapsed() > STRANGER_STAY).for_each(|stranger| stranger.exit.show());
+    fn sweep(&self) {
+        let mut state = self.limiter.state();
+        state.rates.prune(Instant::now());
+        let unauthenticated = state.connections.values().filter(|connection| connection.member.is_none());
+        unauthenticated
+            .filter(|candidate| candidate.since.elapsed() > UNAUTHENTICATED_LIFETIME)
+            .for_each(|candidate| candidate.close.trigger());
     }
 
     /// Evicts a connection when descriptors or memory run out. Other errors concern only one connection.
-    async fn make_room(&self, error: &io::Error) {
+    async fn handle_accept_error(&self, error: &io::Error) {
         if let Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM) = Errno::from_io_error(error) {
             tracing::error!(%error, "nobody can connect; raise LimitNOFILE of this controller, or free memory");
-            let goes = self.door.inside().strangers.push_out();
-            self.door.inside().show_out(goes);
-            sleep(ACCEPT_PAUSE).await;
+            let evicted = self.limiter.state().unauthenticated.evict();
+            self.limiter.state().close_evicted(evicted);
+            sleep(ACCEPT_BACKOFF).await;
         }
     }
 }
 
 /// Closes a connection from any thread.
 #[derive(Debug, Default)]
-struct Exit {
-    is_shown: AtomicBool,
-    visit: AtomicWaker,
+struct CloseSignal {
+    is_triggered: AtomicBool,
+    waker: AtomicWaker,
 }
 
-impl Exit {
-    fn show(&self) {
-        self.is_shown.store(true, Ordering::SeqCst);
-        self.visit.wake();
+impl CloseSignal {
+    fn trigger(&self) {
+        self.is_triggered.store(true, Ordering::SeqCst);
+        self.waker.wake();
     }
 }
 
 /// An accepted stream. Dropping it frees its slot.
 #[derive(Debug)]
-pub(crate) struct Visit {
+pub(crate) struct LimitedStream {
     stream: Socket,
     from: SocketAddr,
-    number: Number,
-    exit: Arc<Exit>,
-    door: Door,
+    slot: SlotId,
+    close: Arc<CloseSignal>,
+    limiter: ConnectionLimiter,
 }
 
-impl Visit {
+impl LimitedStream {
     pub(crate) fn socket(&self) -> &Socket {
         &self.stream
     }
 
-    fn stay(&self, cx: &Context<'_>) -> io::Result<()> {
-        self.exit.visit.register(cx.waker());
-        if self.exit.is_shown.load(Ordering::SeqCst) { Err(io::ErrorKind::ConnectionAborted.into()) } else { Ok(()) }
+    fn check_open(&self, cx: &Context<'_>) -> io::Result<()> {
+        self.close.waker.register(cx.waker());
+        if self.close.is_triggered.load(Ordering::SeqCst) {
+            Err(io::ErrorKind::ConnectionAborted.into())
+        } else {
+            Ok(())
+        }
     }
 }
 
-impl Drop for Visit {
+impl Drop for LimitedStream {
     fn drop(&mut self) {
-        self.door.inside().leave(self.from, self.number);
+        self.limiter.state().release(self.from, self.slot);
     }
 }
 
-impl Connected for Visit {
+impl Connected for LimitedStream {
     type ConnectInfo = TcpConnectInfo;
 
     /// Reports the remote address even after the peer has disconnected.
@@ -395,19 +406,19 @@ impl Connected for Visit {
     }
 }
 
-impl AsyncRead for Visit {
+impl AsyncRead for LimitedStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let visit = self.get_mut();
-        visit.stay(cx)?;
-        Pin::new(&mut visit.stream).poll_read(cx, buf)
+        let this = self.get_mut();
+        this.check_open(cx)?;
+        Pin::new(&mut this.stream).poll_read(cx, buf)
     }
 }
 
-impl AsyncWrite for Visit {
+impl AsyncWrite for LimitedStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        let visit = self.get_mut();
-        visit.stay(cx)?;
-        Pin::new(&mut visit.stream).poll_write(cx, buf)
+        let this = self.get_mut();
+        this.check_open(cx)?;
+        Pin::new(&mut this.stream).poll_write(cx, buf)
     }
 
     fn poll_write_vectored(
@@ -415,9 +426,9 @@ impl AsyncWrite for Visit {
         cx: &mut Context<'_>,
         bufs: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let visit = self.get_mut();
-        visit.stay(cx)?;
-        Pin::new(&mut visit.stream).poll_write_vectored(cx, bufs)
+        let this = self.get_mut();
+        this.check_open(cx)?;
+        Pin::new(&mut this.stream).poll_write_vectored(cx, bufs)
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -24,8 +24,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep, timeout};
 use tower::{ServiceExt, service_fn};
 
-use super::https::{Certificate, Shown};
-use super::slots::{Crowd, Number};
+use super::https::{CertificateReloader, TlsHandle};
+use super::slots::{SlotId, SlotPool};
 use crate::api::masakari::certificates::ClientCertificate;
 
 /// Many times what a few scrapers and probes open at once.
@@ -38,46 +38,46 @@ const CLIENTS_MAX: usize = 256;
 const HEAD_BYTES_MAX: usize = 100 << 10;
 
 /// Lifetime of a monitoring connection: ample for one response over a slow network.
-const PROBE_LIFE: Duration = Duration::from_secs(10);
+const PROBE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// How long a request may take that changes something: two reads and a change may each wait for an election.
-const CHANGE_LIFE: Duration = Duration::from_secs(35);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(35);
 
 /// After this age the next response has `Connection: close`, so that no request runs into the lifetime limit.
-const REUSE: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_AGE_MAX: Duration = Duration::from_secs(2);
 
 /// A connection is closed when the head of its next request does not come in this time.
-const HEAD_PATIENCE: Duration = Duration::from_secs(10);
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Backoff after a failed accept, usually for lack of file descriptors, which tends to persist.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// A port could not be bound.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}; another process may use it, or the address is not this machine's")]
-pub struct NotTaken {
+pub struct BindError {
     address: String,
     #[source]
     source: std::io::Error,
 }
 
 /// Binds a port.
-pub(crate) async fn listen(address: &str) -> Result<TcpListener, NotTaken> {
-    TcpListener::bind(address).await.map_err(|source| NotTaken { address: address.into(), source })
+pub(crate) async fn listen(address: &str) -> Result<TcpListener, BindError> {
+    TcpListener::bind(address).await.map_err(|source| BindError { address: address.into(), source })
 }
 
 /// The kind of client that a port serves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Callers {
+pub(crate) enum ClientKind {
     /// Monitoring, with one request per connection.
     Probes,
     /// API clients, which may reuse a connection.
     Clients,
 }
 
-impl Callers {
+impl ClientKind {
     /// Returns how many connections there are at most.
-    fn places(self) -> usize {
+    fn connections_max(self) -> usize {
         match self {
             Self::Probes => PROBES_MAX,
             Self::Clients => CLIENTS_MAX,
@@ -87,8 +87,8 @@ impl Callers {
     /// Returns how long a connection lives at most.
     fn life(self) -> Duration {
         match self {
-            Self::Probes => PROBE_LIFE,
-            Self::Clients => REUSE + HEAD_PATIENCE + CHANGE_LIFE,
+            Self::Probes => PROBE_LIFETIME,
+            Self::Clients => KEEP_ALIVE_AGE_MAX + HEADER_TIMEOUT + WRITE_TIMEOUT,
         }
     }
 }
@@ -97,22 +97,22 @@ impl Callers {
 #[derive(Debug)]
 pub(crate) struct Site {
     routes: Router,
-    callers: Callers,
-    tls: Option<Shown>,
+    callers: ClientKind,
+    tls: Option<TlsHandle>,
     _renewal: JoinSet<()>,
 }
 
 impl Site {
     /// Answers over plain HTTP.
-    pub(crate) fn plain(routes: Router, callers: Callers) -> Self {
+    pub(crate) fn plain(routes: Router, callers: ClientKind) -> Self {
         Self { routes, callers, tls: None, _renewal: JoinSet::new() }
     }
 
     /// Answers over TLS.
-    pub(crate) fn secured(routes: Router, callers: Callers, certificate: Certificate) -> Self {
+    pub(crate) fn secured(routes: Router, callers: ClientKind, certificate: CertificateReloader) -> Self {
         let (tls, mut renewal) = (Some(certificate.shown()), JoinSet::new());
         renewal.spawn(certificate.follow());
-        Self { routes: routes.layer(map_request(said_to_be_secured)), callers, tls, _renewal: renewal }
+        Self { routes: routes.layer(map_request(mark_https)), callers, tls, _renewal: renewal }
     }
 }
 
@@ -126,34 +126,34 @@ pub(crate) struct Port {
 
 impl Port {
     /// Binds `address` unless `present` has it already. Nothing changes until the binding is served.
-    pub(crate) async fn claim(present: Option<&Self>, address: Option<&str>) -> Result<Option<Claim>, NotTaken> {
+    pub(crate) async fn bind(present: Option<&Self>, address: Option<&str>) -> Result<Option<Binding>, BindError> {
         let Some(address) = address else { return Ok(None) };
         if present.is_some_and(|port| port.address == address) {
-            return Ok(Some(Claim::Held));
+            return Ok(Some(Binding::Existing));
         }
-        Ok(Some(Claim::Taken { address: address.into(), listener: listen(address).await? }))
+        Ok(Some(Binding::New { address: address.into(), listener: listen(address).await? }))
     }
 }
 
 /// A bound port.
 #[derive(Debug)]
-pub(crate) enum Claim {
+pub(crate) enum Binding {
     /// Already being served.
-    Held,
+    Existing,
     /// Newly bound.
-    Taken { address: String, listener: TcpListener },
+    New { address: String, listener: TcpListener },
 }
 
-impl Claim {
+impl Binding {
     /// Serves `site`, replacing `present`. If the port is unchanged, requests in flight finish with the old routes.
     pub(crate) fn serve(self, present: Option<Port>, site: Site) -> Port {
         match self {
-            Self::Held => {
+            Self::Existing => {
                 let port = present.expect("it was claimed because it is there");
                 port.site.send_replace(site);
                 port
             }
-            Self::Taken { address, listener } => {
+            Self::New { address, listener } => {
                 let (site, mut server) = (watch::Sender::new(site), JoinSet::new());
                 server.spawn(accept(listener, site.subscribe()));
                 Port { address, site, _server: server }
@@ -163,22 +163,22 @@ impl Claim {
 }
 
 /// Marks a request as HTTPS in the way a proxy would, so that links in the response get the right scheme.
-async fn said_to_be_secured(mut request: Request) -> Request {
+async fn mark_https(mut request: Request) -> Request {
     request.headers_mut().insert("x-forwarded-proto", HeaderValue::from_static("https"));
     request
 }
 
 async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
     let mut connections = JoinSet::new();
-    let mut crowd = Crowd::new(site.borrow().callers.places());
-    let mut inside: BTreeMap<Number, (IpAddr, AbortHandle)> = BTreeMap::new();
+    let mut pool = SlotPool::new(site.borrow().callers.connections_max());
+    let mut active: BTreeMap<SlotId, (IpAddr, AbortHandle)> = BTreeMap::new();
     loop {
         tokio::select! {
             Some(ended) = connections.join_next(), if !connections.is_empty() => {
-                inside.retain(|number, (from, connection)| {
+                active.retain(|slot, (from, connection)| {
                     let stays = !connection.is_finished();
                     if !stays {
-                        crowd.leave(*from, *number);
+                        pool.release(*from, *slot);
                     }
                     stays
                 });
@@ -188,16 +188,16 @@ async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
             }
             accepted = listener.accept() => match accepted {
                 Ok((stream, from)) => {
-                    let (number, goes) = crowd.enter(from.ip());
-                    if let Some((_, connection)) = goes.and_then(|number| inside.remove(&number)) {
+                    let (slot, evicted) = pool.acquire(from.ip());
+                    if let Some((_, connection)) = evicted.and_then(|slot| active.remove(&slot)) {
                         connection.abort();
                     }
-                    let answer = answer(stream, site.clone(), inside.len());
-                    inside.insert(number, (from.ip(), connections.spawn(answer)));
+                    let answer = answer(stream, site.clone(), active.len());
+                    active.insert(slot, (from.ip(), connections.spawn(answer)));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "somebody could not connect over HTTP");
-                    sleep(ACCEPT_PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
             }
         }
@@ -213,15 +213,15 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
         tracing::debug!(%error, "short answers over HTTP may wait");
     }
     // Idle keep-alive connections must not cause the eviction of an active one.
-    let is_kept = callers == Callers::Clients && others <= CLIENTS_MAX / 2;
+    let keep_alive = callers == ClientKind::Clients && others <= CLIENTS_MAX / 2;
     let answered = async {
-        let Some(tls) = tls else { return exchange(stream, routes, is_kept, None, site).await };
+        let Some(tls) = tls else { return exchange(stream, routes, keep_alive, None, site).await };
         let Some(acceptor) = tls.acceptor() else { return };
         match acceptor.accept(stream).await {
             Ok(stream) => {
                 let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
                 let shown = shown.map(|certificate| ClientCertificate(certificate.to_vec().into()));
-                exchange(stream, routes, is_kept, shown, site).await;
+                exchange(stream, routes, keep_alive, shown, site).await;
             }
             Err(error) => tracing::debug!(%error, "a client of HTTPS did not finish its handshake"),
         }
@@ -236,7 +236,7 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     routes: Router,
-    is_kept: bool,
+    keep_alive: bool,
     shown: Option<ClientCertificate>,
     mut site: watch::Receiver<Site>,
 ) {
@@ -247,15 +247,15 @@ async fn exchange(
             request.extensions_mut().insert(shown.clone());
         }
         routes.clone().oneshot(request).map_ok(move |mut answer| {
-            if opened.elapsed() > REUSE {
+            if opened.elapsed() > KEEP_ALIVE_AGE_MAX {
                 answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
             }
             answer
         })
     });
     let mut server = Builder::new(TokioExecutor::new()).http1_only();
-    server.http1().keep_alive(is_kept).max_buf_size(HEAD_BYTES_MAX);
-    server.http1().timer(TokioTimer::new()).header_read_timeout(HEAD_PATIENCE);
+    server.http1().keep_alive(keep_alive).max_buf_size(HEAD_BYTES_MAX);
+    server.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_TIMEOUT);
     let mut connection = pin!(server.serve_connection(TokioIo::new(stream), TowerToHyperService::new(routes)));
     let ended = tokio::select! {
         biased;
@@ -286,7 +286,7 @@ mod tests {
         let routes = Router::new().fallback(move || async move { all.wait().map(drop).await });
         let listener = listen("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let port = Claim::Taken { address, listener }.serve(None, Site::plain(routes, Callers::Clients));
+        let port = Binding::New { address, listener }.serve(None, Site::plain(routes, ClientKind::Clients));
         let mut monitors = Vec::new();
         for _ in 0..MONITORS {
             let mut monitor = TcpStream::connect(&port.address).await.unwrap();

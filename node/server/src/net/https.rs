@@ -22,7 +22,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer;
 
 /// Interval between reads of the files.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Why the files cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -44,7 +44,7 @@ enum Error {
     NoAuthority { path: PathBuf },
     /// The key does not match the certificate.
     #[error("the key in {} does not fit the certificate in {}", key.display(), certificate.display())]
-    NoPair {
+    KeyMismatch {
         key: PathBuf,
         certificate: PathBuf,
         #[source]
@@ -54,31 +54,31 @@ enum Error {
 
 /// Keeps a port's TLS configuration in step with its files.
 #[derive(Debug)]
-pub(crate) struct Certificate {
-    files: Files,
+pub(crate) struct CertificateReloader {
+    files: TlsFiles,
     /// Hash at the last poll. Contents that are still changing may be half written.
-    held: Option<Hash>,
+    contents: Option<Hash>,
     /// Hash of the contents last accepted or rejected.
-    judged: Option<Hash>,
+    evaluated: Option<Hash>,
     /// The last error logged, to avoid repeating it.
-    complaint: String,
+    last_error: String,
     shown: watch::Sender<Option<Arc<ServerConfig>>>,
 }
 
 /// Handle to the newest valid TLS configuration.
 #[derive(Debug, Clone)]
-pub(crate) struct Shown(watch::Receiver<Option<Arc<ServerConfig>>>);
+pub(crate) struct TlsHandle(watch::Receiver<Option<Arc<ServerConfig>>>);
 
 /// Paths of a port's certificate, key and optional client CAs.
 #[derive(Debug, Clone)]
-pub(crate) struct Files {
+pub(crate) struct TlsFiles {
     pub(crate) certificate: PathBuf,
     pub(crate) key: PathBuf,
     pub(crate) client_ca: Option<PathBuf>,
 }
 
 /// The contents of the files.
-struct Held {
+struct FileContents {
     certificate: String,
     key: String,
     client_ca: Option<String>,
@@ -86,47 +86,47 @@ struct Held {
 
 type Hash = [u8; 32];
 
-impl Certificate {
+impl CertificateReloader {
     /// Reads the files. While they are unusable the port drops connections, but the controller keeps running.
-    pub(crate) fn open(files: Files) -> Self {
-        let (held, judged, complaint) = (None, None, String::new());
-        let mut opened = Self { files, held, judged, complaint, shown: watch::Sender::new(None) };
+    pub(crate) fn open(files: TlsFiles) -> Self {
+        let (contents, evaluated, last_error) = (None, None, String::new());
+        let mut opened = Self { files, contents, evaluated, last_error, shown: watch::Sender::new(None) };
         let read = opened.files.read();
-        opened.held = read.as_ref().ok().map(Held::hash);
-        opened.judge(read);
+        opened.contents = read.as_ref().ok().map(FileContents::hash);
+        opened.update(read);
         opened
     }
 
     /// Returns a handle that follows reloads.
-    pub(crate) fn shown(&self) -> Shown {
-        Shown(self.shown.subscribe())
+    pub(crate) fn shown(&self) -> TlsHandle {
+        TlsHandle(self.shown.subscribe())
     }
 
     /// Polls the files until dropped.
     pub(crate) async fn follow(mut self) {
         loop {
-            sleep(LOOK).await;
+            sleep(POLL_INTERVAL).await;
             let files = self.files.clone();
             if let Ok(read) = spawn_blocking(move || files.read()).await {
-                self.judge(read);
+                self.update(read);
             }
         }
     }
 
-    fn judge(&mut self, read: Result<Held, Error>) {
-        let made = read.and_then(|held| {
-            let hash = held.hash();
-            let is_whole = self.held.replace(hash) == Some(hash);
-            if !is_whole || self.judged.replace(hash) == Some(hash) {
+    fn update(&mut self, read: Result<FileContents, Error>) {
+        let made = read.and_then(|contents| {
+            let hash = contents.hash();
+            let is_stable = self.contents.replace(hash) == Some(hash);
+            if !is_stable || self.evaluated.replace(hash) == Some(hash) {
                 return Ok(None);
             }
-            self.files.tls(&held).map(Some)
+            self.files.tls(&contents).map(Some)
         });
         match made {
             // After a successful read, the same error is logged again.
-            Ok(None) => self.complaint.clear(),
+            Ok(None) => self.last_error.clear(),
             Ok(Some(tls)) => {
-                self.complaint.clear();
+                self.last_error.clear();
                 self.shown.send_replace(Some(tls));
                 tracing::info!(certificate = %self.files.certificate.display(), "HTTPS shows this certificate from now on");
             }
@@ -134,14 +134,14 @@ impl Certificate {
                 if matches!(error, Error::Authorities(_) | Error::NoAuthority { .. }) {
                     // Fail closed: removing the client CAs must stop their certificates from being accepted.
                     self.shown.send_replace(None);
-                    self.judged = None;
+                    self.evaluated = None;
                 }
                 let why = with_causes(&error);
-                if self.complaint != why {
+                if self.last_error != why {
                     let is_shown = self.shown.borrow().is_some();
                     let until = if is_shown { "the last good one is shown" } else { "nobody is answered over HTTPS" };
                     tracing::error!(why, "a certificate cannot be used; until it can, {until}");
-                    self.complaint = why;
+                    self.last_error = why;
                 }
             }
         }
@@ -154,14 +154,14 @@ pub(crate) fn with_causes(error: &(dyn std::error::Error + 'static)) -> String {
     causes.map(ToString::to_string).collect::<Vec<_>>().join(": ")
 }
 
-impl Shown {
+impl TlsHandle {
     /// Returns nothing while there is no certificate.
     pub(crate) fn acceptor(&self) -> Option<TlsAcceptor> {
         self.0.borrow().clone().map(TlsAcceptor::from)
     }
 }
 
-impl Held {
+impl FileContents {
     fn hash(&self) -> Hash {
         let Self { certificate, key, client_ca } = self;
         let hash = Sha256::new().chain_update(certificate).chain_update([0]).chain_update(key);
@@ -169,34 +169,38 @@ impl Held {
     }
 }
 
-impl Files {
+impl TlsFiles {
     /// Checks that the files are usable.
     pub(crate) fn check(&self) -> Result<(), String> {
-        self.read().and_then(|held| self.tls(&held)).map(drop).map_err(|error| with_causes(&error))
+        self.read().and_then(|contents| self.tls(&contents)).map(drop).map_err(|error| with_causes(&error))
     }
 
-    fn read(&self) -> Result<Held, Error> {
+    fn read(&self) -> Result<FileContents, Error> {
         let client_ca = self.client_ca.as_deref().map(file::read_pem).transpose().map_err(Error::Authorities)?;
-        Ok(Held { certificate: file::read_pem(&self.certificate)?, key: file::read_private_pem(&self.key)?, client_ca })
+        Ok(FileContents {
+            certificate: file::read_pem(&self.certificate)?,
+            key: file::read_private_pem(&self.key)?,
+            client_ca,
+        })
     }
 
-    fn tls(&self, held: &Held) -> Result<Arc<ServerConfig>, Error> {
+    fn tls(&self, contents: &FileContents) -> Result<Arc<ServerConfig>, Error> {
         let no_certificate = || Error::NoCertificate { path: self.certificate.clone() };
-        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(held.certificate.as_bytes()).collect();
+        let chain: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(contents.certificate.as_bytes()).collect();
         let chain = chain.ok().filter(|chain| !chain.is_empty()).ok_or_else(no_certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(held.key.as_bytes());
+        let key = PrivateKeyDer::from_pem_slice(contents.key.as_bytes());
         let key = key.map_err(|_| Error::NoKey { path: self.key.clone() })?;
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(Arc::clone(&provider))
             .with_safe_default_protocol_versions()
             .expect("the provider has cipher suites for both versions of TLS");
-        let config = match self.client_ca.as_deref().zip(held.client_ca.as_deref()) {
+        let config = match self.client_ca.as_deref().zip(contents.client_ca.as_deref()) {
             Some((path, text)) => config.with_client_cert_verifier(verifier(provider, path, text)?),
             None => config.with_no_client_auth(),
         };
         let mut config = config.with_single_cert(chain, key).map_err(|source| {
             let Self { certificate, key, .. } = self.clone();
-            Error::NoPair { key, certificate, source }
+            Error::KeyMismatch { key, certificate, source }
         })?;
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         // A resumed session would skip the certificate check.
@@ -237,7 +241,7 @@ mod tests {
             path
         };
         let identity = member(&authority(), &controller(1));
-        let mut files = Files {
+        let mut files = TlsFiles {
             certificate: save("server.pem", identity.certificate_pem()),
             key: save("server.key", std::str::from_utf8(identity.key_pem().expose()).expect("PEM is text")),
             client_ca: Some(save("ca.pem", identity.authority_pem())),

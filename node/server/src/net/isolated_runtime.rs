@@ -12,37 +12,38 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
 /// Time for the thread to drop its tasks. A hung thread must not block process exit.
-const END_WITHIN: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Local tasks polled before one woken from another thread. Tokio's 31 would delay orders by several full rounds.
-const OWN_TASKS_FIRST: u32 = 2;
+const GLOBAL_QUEUE_INTERVAL: u32 = 2;
 
 /// Handle to the thread. Dropping it waits until its tasks are dropped.
 #[derive(Debug)]
-pub(crate) struct Apart {
+pub(crate) struct IsolatedRuntime {
     runtime: Handle,
     /// Dropping this stops the thread.
-    lives: Option<oneshot::Sender<()>>,
+    stop: Option<oneshot::Sender<()>>,
     /// Disconnects when the thread has finished.
-    gone: Receiver<()>,
+    finished: Receiver<()>,
 }
 
-impl Apart {
+impl IsolatedRuntime {
     pub(crate) async fn start(name: &str) -> io::Result<Self> {
-        let ((lives, ended), (tell, told), (there, gone)) = (oneshot::channel(), oneshot::channel(), sync_channel(0));
+        let ((stop, ended), (send_handle, handle), (running, finished)) =
+            (oneshot::channel(), oneshot::channel(), sync_channel(0));
         // The runtime is made there, because one cannot be dropped inside another.
         thread::Builder::new().name(name.to_owned()).spawn(move || {
-            match Builder::new_current_thread().global_queue_interval(OWN_TASKS_FIRST).enable_all().build() {
+            match Builder::new_current_thread().global_queue_interval(GLOBAL_QUEUE_INTERVAL).enable_all().build() {
                 Ok(runtime) => {
-                    drop(tell.send(Ok(runtime.handle().clone())));
+                    drop(send_handle.send(Ok(runtime.handle().clone())));
                     runtime.block_on(ended).unwrap_or(());
                 }
-                Err(error) => drop(tell.send(Err(error))),
+                Err(error) => drop(send_handle.send(Err(error))),
             }
-            drop(there);
+            drop(running);
         })?;
-        let runtime = told.await.map_err(io::Error::other)??;
-        Ok(Self { runtime, lives: Some(lives), gone })
+        let runtime = handle.await.map_err(io::Error::other)??;
+        Ok(Self { runtime, stop: Some(stop), finished })
     }
 
     pub(crate) fn runtime(&self) -> &Handle {
@@ -50,10 +51,10 @@ impl Apart {
     }
 }
 
-impl Drop for Apart {
+impl Drop for IsolatedRuntime {
     fn drop(&mut self) {
-        drop(self.lives.take());
-        if self.gone.recv_timeout(END_WITHIN) == Err(RecvTimeoutError::Timeout) {
+        drop(self.stop.take());
+        if self.finished.recv_timeout(SHUTDOWN_TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             tracing::error!("a thread hangs, and is left behind until this process ends");
         }
     }
@@ -69,14 +70,14 @@ mod tests {
 
     #[tokio::test]
     async fn its_tasks_have_let_go_of_everything_when_it_is_dropped() {
-        let (apart, held) = (Apart::start("apart").await.expect("a thread starts"), Arc::new(()));
+        let (isolated, held) = (IsolatedRuntime::start("apart").await.expect("a thread starts"), Arc::new(()));
         let (mut tasks, theirs) = (JoinSet::new(), Arc::clone(&held));
         let task = async move {
             std::future::pending::<()>().await;
             drop(theirs);
         };
-        tasks.spawn_on(task, apart.runtime());
-        drop(apart);
+        tasks.spawn_on(task, isolated.runtime());
+        drop(isolated);
         assert_eq!(Arc::strong_count(&held), 1);
     }
 }

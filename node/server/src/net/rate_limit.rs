@@ -6,7 +6,7 @@ use std::ops::{Add, Sub};
 use std::time::Duration;
 
 /// An idle client may send this much time's worth of requests at once.
-pub(crate) const ADVANCE: Duration = Duration::from_secs(2);
+pub(crate) const BURST: Duration = Duration::from_secs(2);
 
 /// Delayed requests per rate. All rates together leave most of a member's concurrency permits free.
 const WAITING_MAX: u32 = 16;
@@ -20,7 +20,7 @@ where
 {
     let each = Duration::from_secs(1) / per_second;
     let next = now.max(*taken_until) + each;
-    let wait = (next - now).saturating_sub(ADVANCE);
+    let wait = (next - now).saturating_sub(BURST);
     if wait > each * WAITING_MAX {
         return None;
     }

@@ -8,62 +8,62 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv6Addr};
 
 /// Identifies a connection, in order of arrival.
-pub(crate) type Number = u64;
+pub(crate) type SlotId = u64;
 
 /// The occupied slots. The caller keeps the connections, by slot id.
 #[derive(Debug)]
-pub(crate) struct Crowd {
-    places: usize,
+pub(crate) struct SlotPool {
+    slots: usize,
     taken: usize,
-    next: Number,
-    inside: BTreeMap<IpAddr, BTreeSet<Number>>,
+    next: SlotId,
+    by_address: BTreeMap<IpAddr, BTreeSet<SlotId>>,
 }
 
-impl Crowd {
-    pub(crate) fn new(places: usize) -> Self {
-        Self { places, taken: 0, next: 0, inside: BTreeMap::new() }
+impl SlotPool {
+    pub(crate) fn new(slots: usize) -> Self {
+        Self { slots, taken: 0, next: 0, by_address: BTreeMap::new() }
     }
 
     /// Takes a slot. Returns its id, and the slot evicted for it, if any.
-    pub(crate) fn enter(&mut self, from: IpAddr) -> (Number, Option<Number>) {
-        let number = self.next;
+    pub(crate) fn acquire(&mut self, from: IpAddr) -> (SlotId, Option<SlotId>) {
+        let slot = self.next;
         self.next += 1;
         self.taken += 1;
-        self.inside.entry(group(from)).or_default().insert(number);
-        let goes = if self.taken > self.places { self.push_out() } else { None };
-        (number, goes)
+        self.by_address.entry(group(from)).or_default().insert(slot);
+        let evicted = if self.taken > self.slots { self.evict() } else { None };
+        (slot, evicted)
     }
 
     /// Returns whether the next connection would evict one.
     pub(crate) fn is_full(&self) -> bool {
-        self.taken >= self.places
+        self.taken >= self.slots
     }
 
     /// Returns the slot that would be evicted next, and how many its address holds.
-    pub(crate) fn next_to_go(&self) -> Option<(Number, usize)> {
-        self.heaviest().map(|(_, oldest, places)| (oldest, places))
+    pub(crate) fn eviction_candidate(&self) -> Option<(SlotId, usize)> {
+        self.heaviest().map(|(_, oldest, slots)| (oldest, slots))
     }
 
     /// Evicts the oldest slot of the address that holds the most.
-    pub(crate) fn push_out(&mut self) -> Option<Number> {
+    pub(crate) fn evict(&mut self) -> Option<SlotId> {
         let (address, oldest, _) = self.heaviest()?;
-        self.leave(address, oldest);
+        self.release(address, oldest);
         Some(oldest)
     }
 
-    fn heaviest(&self) -> Option<(IpAddr, Number, usize)> {
-        let weight = |numbers: &BTreeSet<Number>| (numbers.len(), Reverse(numbers.first().copied()));
-        let (address, numbers) = self.inside.iter().max_by_key(|(_, numbers)| weight(numbers))?;
+    fn heaviest(&self) -> Option<(IpAddr, SlotId, usize)> {
+        let weight = |numbers: &BTreeSet<SlotId>| (numbers.len(), Reverse(numbers.first().copied()));
+        let (address, numbers) = self.by_address.iter().max_by_key(|(_, numbers)| weight(numbers))?;
         Some((*address, *numbers.first()?, numbers.len()))
     }
 
     /// Frees a slot. Does nothing if it was evicted.
-    pub(crate) fn leave(&mut self, from: IpAddr, number: Number) {
+    pub(crate) fn release(&mut self, from: IpAddr, slot: SlotId) {
         let address = group(from);
-        let Some(numbers) = self.inside.get_mut(&address) else { return };
-        self.taken -= usize::from(numbers.remove(&number));
+        let Some(numbers) = self.by_address.get_mut(&address) else { return };
+        self.taken -= usize::from(numbers.remove(&slot));
         if numbers.is_empty() {
-            self.inside.remove(&address);
+            self.by_address.remove(&address);
         }
     }
 }
@@ -85,32 +85,32 @@ mod tests {
     }
 
     #[test]
-    fn whoever_floods_pushes_itself_out() {
-        let mut crowd = Crowd::new(4);
+    fn a_flood_evicts_its_own_connections() {
+        let mut pool = SlotPool::new(4);
         let (honest, flooding) = (address("192.0.2.1"), address("192.0.2.9"));
-        assert_eq!(crowd.enter(honest), (0, None));
-        assert_eq!([(); 3].map(|()| crowd.enter(flooding).1), [None; 3]);
-        assert_eq!([(); 3].map(|()| crowd.enter(flooding)), [(4, Some(1)), (5, Some(2)), (6, Some(3))]);
-        assert_eq!(crowd.enter(honest), (7, Some(4)));
+        assert_eq!(pool.acquire(honest), (0, None));
+        assert_eq!([(); 3].map(|()| pool.acquire(flooding).1), [None; 3]);
+        assert_eq!([(); 3].map(|()| pool.acquire(flooding)), [(4, Some(1)), (5, Some(2)), (6, Some(3))]);
+        assert_eq!(pool.acquire(honest), (7, Some(4)));
         assert_eq!(
-            (crowd.is_full(), crowd.next_to_go()),
+            (pool.is_full(), pool.eviction_candidate()),
             (true, Some((0, 2))),
             "of two addresses with two places each"
         );
-        crowd.leave(honest, 0);
-        assert!(!crowd.is_full());
-        assert_eq!(crowd.enter(flooding), (8, None), "a place was free");
+        pool.release(honest, 0);
+        assert!(!pool.is_full());
+        assert_eq!(pool.acquire(flooding), (8, None), "a place was free");
     }
 
     #[test]
     fn among_equals_the_oldest_goes_and_never_the_one_who_comes() {
-        let mut crowd = Crowd::new(2);
-        for number in 0..2 {
-            assert_eq!(crowd.enter(address(&format!("192.0.2.{number}"))), (number, None));
+        let mut pool = SlotPool::new(2);
+        for slot in 0..2 {
+            assert_eq!(pool.acquire(address(&format!("192.0.2.{slot}"))), (slot, None));
         }
-        assert_eq!(crowd.enter(address("192.0.2.9")), (2, Some(0)));
-        crowd.leave(address("192.0.2.0"), 0);
-        assert_eq!(crowd.enter(address("192.0.2.10")), (3, Some(1)), "who was pushed out leaves no second place");
+        assert_eq!(pool.acquire(address("192.0.2.9")), (2, Some(0)));
+        pool.release(address("192.0.2.0"), 0);
+        assert_eq!(pool.acquire(address("192.0.2.10")), (3, Some(1)), "who was pushed out leaves no second place");
     }
 
     #[test]

@@ -26,7 +26,7 @@ impl Socket {
     }
 
     /// Registers the socket with the caller's runtime instead. Pending reads and writes MUST be polled again.
-    pub(crate) fn move_here(&self) -> io::Result<()> {
+    pub(crate) fn move_to_current_runtime(&self) -> io::Result<()> {
         let mut stream = lock(&self.0);
         *stream = TcpStream::from_std(stream.as_fd().try_clone_to_owned()?.into())?;
         Ok(())
@@ -89,7 +89,7 @@ mod tests {
     use tokio::net::TcpListener;
 
     use super::*;
-    use crate::net::isolated_runtime::Apart;
+    use crate::net::isolated_runtime::IsolatedRuntime;
 
     async fn connected() -> (Socket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
@@ -119,7 +119,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_that_was_moved_needs_its_first_runtime_no_more() {
-        let apart = Apart::start("first").await.expect("a thread starts");
+        let isolated = IsolatedRuntime::start("first").await.expect("a thread starts");
         let (mut socket, _) = {
             let mut task = tokio::task::JoinSet::new();
             let greeted = async {
@@ -127,16 +127,16 @@ mod tests {
                 far.write_all(b"beat").await.expect("it is open");
                 (socket, far)
             };
-            task.spawn_on(greeted, apart.runtime());
+            task.spawn_on(greeted, isolated.runtime());
             task.join_next().await.expect("there is one").expect("it does not panic")
         };
-        socket.move_here().expect("a descriptor is free");
-        drop(apart);
+        socket.move_to_current_runtime().expect("a descriptor is free");
+        drop(isolated);
         assert_eq!(socket.read(&mut [0; 16]).await.expect("it is watched"), 4);
     }
 
     #[tokio::test]
-    async fn whoever_can_look_does_not_keep_the_connection_open() {
+    async fn a_backlog_handle_does_not_keep_the_connection_open() {
         let (socket, mut far) = connected().await;
         let backlog = socket.backlog();
         drop(socket);

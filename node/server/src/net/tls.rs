@@ -23,19 +23,19 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 
-use self::stream::Secured;
+use self::stream::RevocableStream;
 
 /// Established connections queued for the server. Matches the connection limiter's pool, because a server on a busy
 /// thread drains the queue only once per scheduler round.
 pub(crate) const WAITING_MAX: usize = 512;
 
 /// Backoff after a failed accept, usually for lack of file descriptors, which tends to persist.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 
 /// Stream of established TLS connections. Dropping it drops the listener.
 #[derive(Debug)]
 pub(crate) struct Handshakes<C> {
-    done: mpsc::Receiver<Secured<C>>,
+    done: mpsc::Receiver<RevocableStream<C>>,
     _task: JoinSet<()>,
 }
 
@@ -45,15 +45,15 @@ impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> Handshakes<C> {
     where
         S: Stream<Item = io::Result<C>> + Send + 'static,
     {
-        let (through, done) = mpsc::channel(WAITING_MAX);
+        let (established, done) = mpsc::channel(WAITING_MAX);
         let mut task = JoinSet::new();
-        task.spawn(shake_hands(incoming, Present::of(identity)?, Host { register, through }));
+        task.spawn(accept_loop(incoming, CurrentConfig::of(identity)?, ConnectionSink { register, established }));
         Ok(Self { done, _task: task })
     }
 }
 
 impl<C> Stream for Handshakes<C> {
-    type Item = io::Result<Secured<C>>;
+    type Item = io::Result<RevocableStream<C>>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         self.done.poll_recv(context).map(|connection| connection.map(Ok))
@@ -61,12 +61,12 @@ impl<C> Stream for Handshakes<C> {
 }
 
 /// The server configuration, rebuilt when the identity changes.
-struct Present {
+struct CurrentConfig {
     identity: watch::Receiver<Arc<Identity>>,
     tls: Arc<ServerConfig>,
 }
 
-impl Present {
+impl CurrentConfig {
     fn of(identity: &CurrentIdentity) -> Result<Self, Error> {
         let mut identity = identity.watch();
         let tls = identity.borrow_and_update().server_tls()?;
@@ -86,12 +86,12 @@ impl Present {
 }
 
 /// Receives the connections whose handshake succeeded.
-struct Host<C> {
+struct ConnectionSink<C> {
     register: Arc<Register>,
-    through: mpsc::Sender<Secured<C>>,
+    established: mpsc::Sender<RevocableStream<C>>,
 }
 
-async fn shake_hands<S, C>(incoming: S, mut present: Present, host: Host<C>)
+async fn accept_loop<S, C>(incoming: S, mut config: CurrentConfig, sink: ConnectionSink<C>)
 where
     S: Stream<Item = io::Result<C>>,
     C: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -107,13 +107,13 @@ where
             }
             connection = incoming.next() => match connection {
                 Some(Ok(connection)) => {
-                    let (register, through) = (Arc::clone(&host.register), host.through.clone());
-                    let (acceptor, own) = (present.acceptor(), present.identity.clone());
-                    handshakes.spawn(shake_hand(connection, acceptor, own, Host { register, through }));
+                    let (register, established) = (Arc::clone(&sink.register), sink.established.clone());
+                    let (acceptor, own) = (config.acceptor(), config.identity.clone());
+                    handshakes.spawn(handshake(connection, acceptor, own, ConnectionSink { register, established }));
                 }
                 Some(Err(error)) => {
                     tracing::warn!(%error, "a connection could not be taken");
-                    sleep(PAUSE).await;
+                    sleep(ACCEPT_BACKOFF).await;
                 }
                 None => return,
             },
@@ -121,13 +121,17 @@ where
     }
 }
 
-async fn shake_hand<C>(connection: C, acceptor: TlsAcceptor, own: watch::Receiver<Arc<Identity>>, host: Host<C>)
-where
+async fn handshake<C>(
+    connection: C,
+    acceptor: TlsAcceptor,
+    own: watch::Receiver<Arc<Identity>>,
+    sink: ConnectionSink<C>,
+) where
     C: AsyncRead + AsyncWrite + Unpin,
 {
     match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
         Ok(Ok(stream)) => {
-            if host.through.send(Secured::new(stream, &host.register, own)).await.is_err() {
+            if sink.established.send(RevocableStream::new(stream, &sink.register, own)).await.is_err() {
                 tracing::debug!("a connection came while the port was being closed");
             }
         }

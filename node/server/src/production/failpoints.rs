@@ -23,7 +23,7 @@ const FILE_BYTES_MAX: u64 = 1024;
 static LABORATORY: OnceLock<PathBuf> = OnceLock::new();
 
 /// Enables failpoints for the rest of this process's life.
-pub(crate) fn obey(data_dir: &Path) {
+pub(crate) fn enable(data_dir: &Path) {
     // The first node of a process decides: a laboratory has one process for each.
     LABORATORY.get_or_init(|| data_dir.join(FOLDER));
 }

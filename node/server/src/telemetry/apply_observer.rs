@@ -23,7 +23,7 @@ const DIGEST_EVERY: u64 = 16;
 const QUEUE_BYTES: usize = 4 * 1024 * 1024;
 
 /// How long a write may block on a full buffer before the process aborts.
-const PATIENCE: Duration = Duration::from_secs(5);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One record, sent as a line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,33 +58,33 @@ pub enum Said {
 }
 
 /// A controller's connection to the test harness.
-pub struct Testimony {
+pub struct SocketObserver {
     controller: ControllerId,
     socket: PathBuf,
-    voice: Mutex<Voice>,
+    writer: Mutex<Writer>,
 }
 
-struct Voice {
+struct Writer {
     stream: UnixStream,
     /// Whether the starting log index has been reported.
-    is_placed: bool,
+    has_reported: bool,
 }
 
-impl Testimony {
+impl SocketObserver {
     /// Connects to the laboratory.
     pub(crate) fn open(controller: ControllerId, socket: &Path) -> io::Result<Arc<Self>> {
         let stream = UnixStream::connect(socket)?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_write_timeout(Some(WRITE_TIMEOUT))?;
         rustix::net::sockopt::set_socket_send_buffer_size(&stream, QUEUE_BYTES)?;
-        let voice = Mutex::new(Voice { stream, is_placed: false });
-        Ok(Arc::new(Self { controller, socket: socket.into(), voice }))
+        let writer = Mutex::new(Writer { stream, has_reported: false });
+        Ok(Arc::new(Self { controller, socket: socket.into(), writer }))
     }
 
     /// Reports the starting log index, unless an earlier record has established it.
     pub(crate) fn runs(&self, applied: LogIndex) {
-        let mut voice = self.voice();
-        if !voice.is_placed {
-            self.say(&mut voice, now(), Said::Runs { applied });
+        let mut writer = self.writer();
+        if !writer.has_reported {
+            self.report(&mut writer, now(), Said::Runs { applied });
         }
     }
 
@@ -96,7 +96,7 @@ impl Testimony {
             for Moment { sequence, at, host, kind, .. } in controller.moments_from(next) {
                 next = sequence + 1;
                 if is_off_order(&kind) {
-                    self.say(&mut self.voice(), nanos(at), Said::OffSent { host });
+                    self.report(&mut self.writer(), nanos(at), Said::OffSent { host });
                 }
             }
             if newest.wait_for(|newest| *newest >= next).await.is_err() {
@@ -105,10 +105,10 @@ impl Testimony {
         }
     }
 
-    fn say(&self, voice: &mut Voice, at_ns: u64, said: Said) {
-        voice.is_placed = true;
-        let line = Line { at_ns, controller: self.controller, said };
-        if let Err(error) = tell(&voice.stream, &line) {
+    fn report(&self, writer: &mut Writer, at_ns: u64, said: Said) {
+        writer.has_reported = true;
+        let record = Line { at_ns, controller: self.controller, said };
+        if let Err(error) = write_record(&writer.stream, &record) {
             tracing::error!(
                 socket = %self.socket.display(),
                 %error,
@@ -119,17 +119,17 @@ impl Testimony {
         }
     }
 
-    fn voice(&self) -> MutexGuard<'_, Voice> {
-        self.voice.lock().unwrap_or_else(PoisonError::into_inner)
+    fn writer(&self) -> MutexGuard<'_, Writer> {
+        self.writer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Witness for Testimony {
+impl Witness for SocketObserver {
     fn applied(&self, passage: &Passage<'_>) {
         let Passage { at, term, entry, events, state } = passage;
-        let mut voice = self.voice();
-        if !voice.is_placed {
-            self.say(&mut voice, now(), Said::Runs { applied: LogIndex(at.0.saturating_sub(1)) });
+        let mut writer = self.writer();
+        if !writer.has_reported {
+            self.report(&mut writer, now(), Said::Runs { applied: LogIndex(at.0.saturating_sub(1)) });
         }
         let said = Said::Applied {
             index: *at,
@@ -137,24 +137,24 @@ impl Witness for Testimony {
             events: events.to_vec(),
             digest: (at.0 % DIGEST_EVERY == 0).then(|| state.digest().to_string()),
         };
-        self.say(&mut voice, now(), said);
+        self.report(&mut writer, now(), said);
         assert_eq!(state.check(), [], "the state contradicts itself behind {at}");
     }
 
     fn installed(&self, at: LogIndex, _state: &State) {
-        self.say(&mut self.voice(), now(), Said::Installed { index: at });
+        self.report(&mut self.writer(), now(), Said::Installed { index: at });
     }
 }
 
-impl fmt::Debug for Testimony {
+impl fmt::Debug for SocketObserver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Testimony").field("socket", &self.socket).finish_non_exhaustive()
+        f.debug_struct("SocketObserver").field("socket", &self.socket).finish_non_exhaustive()
     }
 }
 
 /// Returns at once while the kernel has room.
-fn tell(mut stream: &UnixStream, line: &Line) -> io::Result<()> {
-    let mut text = serde_json::to_vec(line)?;
+fn write_record(mut stream: &UnixStream, record: &Line) -> io::Result<()> {
+    let mut text = serde_json::to_vec(record)?;
     text.push(b'\n');
     stream.write_all(&text)
 }
@@ -202,35 +202,35 @@ mod tests {
     use super::*;
 
     #[test]
-    fn where_a_controller_goes_on_is_told_once_and_before_what_it_applies() {
+    fn the_starting_index_is_reported_once_and_first() {
         let place = tempfile::tempdir().expect("a directory");
         let socket = place.path().join("witness");
         let listener = UnixListener::bind(&socket).expect("a socket");
-        let testimony = Testimony::open(ControllerId(2), &socket).expect("somebody listens");
+        let observer = SocketObserver::open(ControllerId(2), &socket).expect("somebody listens");
         let mut lines = BufReader::new(listener.accept().expect("a connection").0).lines();
-        let mut heard = || -> Line {
-            let line = lines.next().expect("a line").expect("it can be read");
-            serde_json::from_str(&line).expect("it is a line")
+        let mut receive = || -> Line {
+            let record = lines.next().expect("a line").expect("it can be read");
+            serde_json::from_str(&record).expect("it is a line")
         };
         let state = State::default();
         let entry = quorumfence_raft::Said::Blank;
         let term = quorumfence_raft::Term(3);
-        testimony.applied(&Passage { at: LogIndex(8), term, entry, events: &[], state: &state });
-        testimony.runs(LogIndex(1));
-        testimony.applied(&Passage { at: LogIndex(9), term, entry, events: &[], state: &state });
-        let first = heard();
+        observer.applied(&Passage { at: LogIndex(8), term, entry, events: &[], state: &state });
+        observer.runs(LogIndex(1));
+        observer.applied(&Passage { at: LogIndex(9), term, entry, events: &[], state: &state });
+        let first = receive();
         assert_eq!((first.controller, first.said), (ControllerId(2), Said::Runs { applied: LogIndex(7) }));
         let content = hash("3 Blank");
         for index in [8, 9] {
             let said = Said::Applied { index: LogIndex(index), content, events: Vec::new(), digest: None };
-            assert_eq!(heard().said, said);
+            assert_eq!(receive().said, said);
         }
     }
 
     #[test]
-    fn a_witness_that_does_not_listen_is_an_error() {
+    fn a_missing_socket_is_an_error() {
         let place = tempfile::tempdir().expect("a directory");
-        let error = Testimony::open(ControllerId(1), &place.path().join("nosuch")).expect_err("nobody listens");
+        let error = SocketObserver::open(ControllerId(1), &place.path().join("nosuch")).expect_err("nobody listens");
         assert_eq!(error.kind(), io::ErrorKind::NotFound);
     }
 }

@@ -21,13 +21,13 @@ use super::trace::otlp::{ExportRequest, KeyValue, Resource, ResourceSpans, Scope
 const SPANS_MAX: usize = 4096;
 
 /// Delay that batches spans which end close together.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_DELAY: Duration = Duration::from_secs(1);
 
 /// Timeout of one export request.
-const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Pause after a collector did not answer.
-const AGAIN: Duration = Duration::from_secs(10);
+const RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Client of an OTLP collector.
 #[derive(Debug)]
@@ -74,7 +74,7 @@ impl Collector {
         let mut tracer = Tracer::new(cluster, controller.replica().id());
         let leadership = controller.replica().leadership();
         let mut newest = controller.moments();
-        let (mut next, mut spans, mut is_away) = (first, Vec::new(), false);
+        let (mut next, mut spans, mut is_down) = (first, Vec::new(), false);
         loop {
             for moment in controller.moments_from(next) {
                 next = moment.sequence + 1;
@@ -83,24 +83,24 @@ impl Collector {
             }
             spans.drain(..spans.len().saturating_sub(SPANS_MAX));
             match self.send(&spans).await {
-                Ok(()) => (spans, is_away) = (Vec::new(), false),
+                Ok(()) => (spans, is_down) = (Vec::new(), false),
                 Err(error @ Error::Refused(_)) => {
                     tracing::warn!(collector = %self.endpoint, %error, spans = spans.len(), "traces are lost");
                     spans.clear();
                 }
                 Err(error) => {
-                    if !is_away {
+                    if !is_down {
                         tracing::warn!(collector = %self.endpoint, %error, "traces wait for their collector");
                     }
-                    is_away = true;
-                    sleep(AGAIN).await;
+                    is_down = true;
+                    sleep(RETRY_DELAY).await;
                     continue;
                 }
             }
             if newest.wait_for(|newest| *newest >= next).await.is_err() {
                 return;
             }
-            sleep(GATHER).await;
+            sleep(BATCH_DELAY).await;
         }
     }
 
@@ -116,7 +116,7 @@ impl Collector {
             .header(header::CONTENT_TYPE, "application/x-protobuf")
             .body(Body::from(ExportRequest { resource_spans }.encode_to_vec()))
             .expect("every part of it is well formed");
-        let answer = timeout(ANSWER_LIMIT, self.client.request(request)).await.map_err(|_| Error::TimedOut)?;
+        let answer = timeout(EXPORT_TIMEOUT, self.client.request(request)).await.map_err(|_| Error::TimedOut)?;
         let status = answer.map_err(Error::Unreachable)?.status();
         match status {
             _ if status.is_success() => Ok(()),

@@ -26,7 +26,7 @@ use sha2::{Digest, Sha256};
 use self::otlp::{KeyValue, Span, SpanEvent, SpanKind, Status};
 
 /// Events per span: a fence that waits days for an operator is retried thousands of times.
-const SAID_MAX: usize = 128;
+const SPAN_EVENTS_MAX: usize = 128;
 
 /// The unfinished spans of each host's newest fence.
 #[derive(Debug)]
@@ -42,7 +42,7 @@ struct Fence {
     me: ControllerId,
     trace: Vec<u8>,
     /// Committed events not yet attached to a span.
-    said: Vec<SpanEvent>,
+    events: Vec<SpanEvent>,
     proven: Option<WallMillis>,
     /// This controller's current attempt.
     attempt: Option<Attempt>,
@@ -68,10 +68,10 @@ impl Tracer {
     pub(crate) fn take(&mut self, moment: &Moment, leads: bool) -> Vec<Span> {
         match &moment.kind {
             Kind::Committed { event, .. } => self.committed(moment, event, leads),
-            Kind::OffSent { device, .. } => self.done(moment, device, "off ordered"),
-            Kind::OffAccepted { device } => self.done(moment, device, "order accepted"),
-            Kind::OffRead { device } => self.done(moment, device, "off read"),
-            Kind::OffConfirmed { device } => self.done(moment, device, "off read in a second session"),
+            Kind::OffSent { device, .. } => self.device_step(moment, device, "off ordered"),
+            Kind::OffAccepted { device } => self.device_step(moment, device, "order accepted"),
+            Kind::OffRead { device } => self.device_step(moment, device, "off read"),
+            Kind::OffConfirmed { device } => self.device_step(moment, device, "off read in a second session"),
             Kind::StartOrdered { instance, .. } => {
                 if let (Some(fence), Some(token)) = (self.fences.get_mut(&moment.host), moment.token) {
                     fence.starts.insert((*instance, token), moment.wall);
@@ -88,7 +88,7 @@ impl Tracer {
     fn committed(&mut self, moment: &Moment, event: &Event, leads: bool) -> Vec<Span> {
         if let Event::RecoveryPlanned { from, .. } = event {
             // Its token is the assignment's.
-            self.fences.get_mut(from).into_iter().for_each(|fence| fence.say(moment, event));
+            self.fences.get_mut(from).into_iter().for_each(|fence| fence.add_event(moment, event));
             return Vec::new();
         }
         let (Event::FenceDecided { host, token }
@@ -107,30 +107,30 @@ impl Tracer {
         } else if known.token > *token {
             return Vec::new();
         }
-        known.say(moment, event);
+        known.add_event(moment, event);
         if let Event::PermitGranted { executor, level, attempt, .. } = event {
-            let unanswered = known.attempted(moment, Some("another permit was granted before there was a result"));
+            let unanswered = known.end_attempt(moment, Some("another permit was granted before there was a result"));
             let attempt = Attempt { since: moment.wall, level: *level, number: *attempt, devices: BTreeMap::new() };
             known.attempt = (*executor == me).then_some(attempt);
             return unanswered;
         }
         if let Event::FenceAttemptFailed { .. } = event {
-            return known.attempted(moment, Some(&event.to_string()));
+            return known.end_attempt(moment, Some(&event.to_string()));
         }
         if let Event::HostFenced { .. } = event {
             known.proven = Some(moment.wall);
-            let mut spans = known.attempted(moment, None);
-            spans.extend(known.told(moment, Chapter::Fence).filter(|_| leads));
+            let mut spans = known.end_attempt(moment, None);
+            spans.extend(known.end_phase(moment, Phase::Fence).filter(|_| leads));
             return spans;
         }
         if let Event::RecoveryFinished { .. } = event {
-            return known.told(moment, Chapter::Recovery).filter(|_| leads).into_iter().collect();
+            return known.end_phase(moment, Phase::Recovery).filter(|_| leads).into_iter().collect();
         }
         Vec::new()
     }
 
     /// Notes what was done at a device of the host that is being switched off.
-    fn done(&mut self, moment: &Moment, device: &str, what: &str) -> Vec<Span> {
+    fn device_step(&mut self, moment: &Moment, device: &str, what: &str) -> Vec<Span> {
         if let Some(attempt) = self.fences.get_mut(&moment.host).and_then(|fence| fence.attempt.as_mut()) {
             let event = SpanEvent { time_unix_nano: nanos(moment.wall), name: what.into() };
             attempt.devices.entry(device.into()).or_default().push(event);
@@ -148,14 +148,14 @@ impl Tracer {
             Outcome::Unknown(doubt) => Some(doubt.to_string()),
         };
         let attributes = vec![KeyValue::text("quorumfence.instance", id), KeyValue::text("quorumfence.target", to)];
-        let span = fence.part(moment, "start", since);
+        let span = fence.child_span(moment, "start", since);
         Some(Span { kind: SpanKind::Client.into(), attributes, status: failed.map(Status::error), ..span })
     }
 }
 
 /// The spans that the leader exports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Chapter {
+enum Phase {
     /// From the decision to the proof.
     Fence,
     /// From the proof until every instance runs or is parked.
@@ -165,17 +165,17 @@ enum Chapter {
 impl Fence {
     fn new(cluster: ClusterId, me: ControllerId, token: Token) -> Self {
         let trace = name(&[&cluster.0, &token.0.0.to_be_bytes()], 16);
-        Self { token, me, trace, said: Vec::new(), proven: None, attempt: None, starts: BTreeMap::new() }
+        Self { token, me, trace, events: Vec::new(), proven: None, attempt: None, starts: BTreeMap::new() }
     }
 
-    fn say(&mut self, moment: &Moment, event: &Event) {
-        if self.said.len() < SAID_MAX {
-            self.said.push(SpanEvent { time_unix_nano: nanos(moment.wall), name: event.to_string() });
+    fn add_event(&mut self, moment: &Moment, event: &Event) {
+        if self.events.len() < SPAN_EVENTS_MAX {
+            self.events.push(SpanEvent { time_unix_nano: nanos(moment.wall), name: event.to_string() });
         }
     }
 
     /// Returns a child of the root span that ends at this event.
-    fn part(&self, moment: &Moment, what: &str, since: WallMillis) -> Span {
+    fn child_span(&self, moment: &Moment, what: &str, since: WallMillis) -> Span {
         // Sequence numbers restart with the process, so the time is included.
         let which = [self.me.0, moment.sequence, moment.at.0].map(u64::to_be_bytes).concat();
         Span {
@@ -196,14 +196,14 @@ impl Fence {
     }
 
     /// Ends this controller's own attempt, if there is one.
-    fn attempted(&mut self, moment: &Moment, failed: Option<&str>) -> Vec<Span> {
+    fn end_attempt(&mut self, moment: &Moment, failed: Option<&str>) -> Vec<Span> {
         let Some(Attempt { since, level, number, devices }) = self.attempt.take() else { return Vec::new() };
         let attributes = vec![
             KeyValue::number("quorumfence.attempt", number.into()),
             KeyValue::number("quorumfence.level", u64::from(level) + 1),
         ];
         let status = failed.map(Status::error);
-        let attempt = Span { attributes, status, ..self.part(moment, "attempt", since) };
+        let attempt = Span { attributes, status, ..self.child_span(moment, "attempt", since) };
         let mut spans = vec![attempt];
         for (device, events) in devices {
             let attributes = vec![KeyValue::text("server.address", &device)];
@@ -217,33 +217,33 @@ impl Fence {
                 end_time_unix_nano: ended.max(begun),
                 attributes,
                 events,
-                ..self.part(moment, "switch off", since)
+                ..self.child_span(moment, "switch off", since)
             });
         }
         spans
     }
 
     /// Ends the span of a phase, with the committed events that belong to it.
-    fn told(&mut self, moment: &Moment, chapter: Chapter) -> Option<Span> {
-        let events = std::mem::take(&mut self.said);
+    fn end_phase(&mut self, moment: &Moment, phase: Phase) -> Option<Span> {
+        let events = std::mem::take(&mut self.events);
         let first = events.first()?.time_unix_nano;
         let attributes = vec![
             KeyValue::text("quorumfence.host", &moment.host),
             KeyValue::number("quorumfence.token", self.token.0.0),
         ];
-        let span = match chapter {
-            Chapter::Fence => Span {
+        let span = match phase {
+            Phase::Fence => Span {
                 span_id: self.root(),
                 parent_span_id: Vec::new(),
                 start_time_unix_nano: first.min(nanos(moment.wall)),
-                ..self.part(moment, "fence", moment.wall)
+                ..self.child_span(moment, "fence", moment.wall)
             },
             // What was parked and starts later is another recovery, which begins with its plan.
-            Chapter::Recovery => {
+            Phase::Recovery => {
                 let since = self.proven.take().map_or(first, nanos);
                 Span {
                     start_time_unix_nano: since.min(nanos(moment.wall)),
-                    ..self.part(moment, "recovery", moment.wall)
+                    ..self.child_span(moment, "recovery", moment.wall)
                 }
             }
         };

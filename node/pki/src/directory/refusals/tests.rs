@@ -19,8 +19,8 @@ fn refused(number: u64) -> Refused {
     Refused { instance: InstanceId(instance), token: Token(LogIndex(number)), refusal: Some(Refusal::NotAssigned) }
 }
 
-fn open(path: &Path, boot: BootId) -> (Refusals, Vec<Refused>) {
-    Refusals::open(path.into(), boot).expect("it can be read")
+fn open(path: &Path, boot: BootId) -> (RefusalJournal, Vec<Refused>) {
+    RefusalJournal::open(path.into(), boot).expect("it can be read")
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_list_that_was_cut_leaves_the_one_before_it() {
     spoil(0);
     assert_eq!(open(&path, BOOT).1, [refused(1)]);
     spoil(1);
-    let error = Refusals::open(path.clone(), BOOT).expect_err("nothing is whole");
+    let error = RefusalJournal::open(path.clone(), BOOT).expect_err("nothing is whole");
     assert!(error.to_string().ends_with("reboot the host, move the file away, and start the agent again"), "{error}");
 }
 
@@ -89,9 +89,9 @@ fn a_list_that_was_cut_leaves_the_one_before_it() {
 fn what_cannot_be_read_is_not_taken_for_nothing() {
     let (folder, path) = place();
     write(&path, "").expect("it can be written");
-    assert!(matches!(Refusals::open(path, BOOT), Err(Error::Damaged { .. })), "an empty file");
+    assert!(matches!(RefusalJournal::open(path, BOOT), Err(Error::Damaged { .. })), "an empty file");
     let through_a_file = folder.path().join("refusals").join("refusals");
-    assert!(matches!(Refusals::open(through_a_file, BOOT), Err(Error::Io { action: "open", .. })), "ENOTDIR");
+    assert!(matches!(RefusalJournal::open(through_a_file, BOOT), Err(Error::Io { action: "open", .. })), "ENOTDIR");
     let directory = folder.path().to_path_buf();
-    assert!(matches!(Refusals::open(directory, BOOT), Err(Error::Io { action: "read", .. })), "EISDIR");
+    assert!(matches!(RefusalJournal::open(directory, BOOT), Err(Error::Io { action: "read", .. })), "EISDIR");
 }

@@ -11,23 +11,23 @@ use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 /// Older releases cannot unseal, so definitions stay plaintext until the cluster version rules those out. The last
 /// plaintext report is then replayed sealed, as after a reconnect, so that no controller keeps it.
 #[derive(Debug, Default)]
-pub(super) struct Seal {
-    in_clear: Option<Arc<AgentReport>>,
+pub(super) struct DefinitionSealer {
+    plaintext: Option<Arc<AgentReport>>,
 }
 
-impl Seal {
+impl DefinitionSealer {
     /// Returns the messages to hand to the controller under cluster version `version`.
     pub(super) fn pass(&mut self, key: &ClusterKey, version: Version, message: AgentMessage) -> Vec<AgentMessage> {
         match (version >= Version::SEALS_DEFINITIONS, message) {
             (true, AgentMessage::Report(report)) => {
-                self.in_clear = None;
+                self.plaintext = None;
                 vec![sealed(key, version, report)]
             }
             (true, other) => {
-                self.in_clear.take().map(|report| sealed(key, version, report)).into_iter().chain([other]).collect()
+                self.plaintext.take().map(|report| sealed(key, version, report)).into_iter().chain([other]).collect()
             }
             (false, AgentMessage::Report(report)) => {
-                self.in_clear = Some(Arc::clone(&report));
+                self.plaintext = Some(Arc::clone(&report));
                 vec![AgentMessage::Report(report)]
             }
             (false, other) => vec![other],
@@ -52,7 +52,7 @@ fn sealed(key: &ClusterKey, version: Version, report: Arc<AgentReport>) -> Agent
 
 /// Unseals the definition in an order. On failure the order is logged and dropped; the leader resends it until it
 /// is answered.
-pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
+pub(super) fn unseal_order(key: &ClusterKey, message: ControllerMessage) -> Option<ControllerMessage> {
     let mut order = match message {
         ControllerMessage::Order(order) => order,
         ack @ ControllerMessage::Ack(_) => return Some(ack),
@@ -75,7 +75,7 @@ pub(super) fn opened(key: &ClusterKey, message: ControllerMessage) -> Option<Con
 }
 
 /// Unseals the definition for a requested start. On failure it is left out: the host may have its own.
-pub(super) fn opened_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
+pub(super) fn unseal_holding(key: &ClusterKey, instance: InstanceId, mut holding: Holding) -> Holding {
     if let Some(guest) = holding.guest.as_mut() {
         guest.definition = key.open_definition(instance, &guest.definition).unwrap_or_default();
     }
@@ -137,7 +137,7 @@ mod tests {
                 reason: Default::default(),
             })
         };
-        let (mut seal, key) = (Seal::default(), key(1));
+        let (mut seal, key) = (DefinitionSealer::default(), key(1));
         let closed = list(&key.seal_definition(vm, "<domain/>"));
         assert_eq!(seal.pass(&key, Version::FIRST, list("<domain/>")), [list("<domain/>")]);
         assert_eq!(seal.pass(&key, Version::FIRST, answer()), [answer()]);
@@ -158,12 +158,12 @@ mod tests {
     #[test]
     fn an_order_carries_what_the_agent_said_or_is_not_sent() {
         let sealed = key(1).seal_definition(InstanceId([1; 16]), "<domain/>");
-        assert_eq!(opened(&key(1), start(&sealed)), Some(start("<domain/>")));
+        assert_eq!(unseal_order(&key(1), start(&sealed)), Some(start("<domain/>")));
         assert_eq!(
-            opened(&key(1), start("<domain/>")),
+            unseal_order(&key(1), start("<domain/>")),
             Some(start("<domain/>")),
             "it was kept before definitions were sealed"
         );
-        assert_eq!(opened(&key(2), start(&sealed)), None);
+        assert_eq!(unseal_order(&key(2), start(&sealed)), None);
     }
 }

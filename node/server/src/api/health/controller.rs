@@ -12,51 +12,54 @@ use crate::api::{Node, metrics};
 
 /// A loop idle for this long is hung. Installing a large snapshot takes less; a supervisor should still probe more
 /// than once before it kills the process.
-const LIVE_WITHIN: Millis = Millis(3000);
+const LIVENESS_TIMEOUT: Millis = Millis(3000);
 
 /// The same for the agent thread, whose tick queues behind every host: a restart would only make them all reconnect.
-const LISTENS_WITHIN: Millis = Millis(30_000);
+const AGENT_THREAD_TIMEOUT: Millis = Millis(30_000);
 
 /// A healthy quorum confirms a read in milliseconds, and probes time out after a second by default.
-const READY_WITHIN: Duration = Duration::from_millis(900);
+const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
 
 impl<E: Environment> Watched for Node<E> {
     async fn live(&self) -> Vec<Check> {
         let replica = self.controller.replica().clone();
-        let pulse = async move { E::Runtime::timeout(LIVE_WITHIN.into(), replica.pulse()).await }.boxed().await;
+        let pulse = async move { E::Runtime::timeout(LIVENESS_TIMEOUT.into(), replica.pulse()).await }.boxed().await;
         let hangs = match pulse {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
-            Err(_) => Some(format!("consensus or the loop that applies entries did not answer within {LIVE_WITHIN}")),
+            Err(_) => {
+                Some(format!("consensus or the loop that applies entries did not answer within {LIVENESS_TIMEOUT}"))
+            }
         };
         let idle = self.controller.idle();
-        let watches_none = (idle > LIVE_WITHIN).then(|| format!("the loop that judges hosts last ran {idle} ago"));
+        let detector_stalled =
+            (idle > LIVENESS_TIMEOUT).then(|| format!("the loop that judges hosts last ran {idle} ago"));
         let deaf = self.controller.deaf();
-        let hears_none =
-            (deaf > LISTENS_WITHIN).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
+        let agent_thread_stalled =
+            (deaf > AGENT_THREAD_TIMEOUT).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
         vec![
             Check { name: "entries are applied", trouble: hangs },
-            Check { name: "hosts are watched", trouble: watches_none.or(hears_none) },
+            Check { name: "hosts are watched", trouble: detector_stalled.or(agent_thread_stalled) },
         ]
     }
 
     /// Uses a quorum read, because a partitioned follower remembers its last leader indefinitely.
     async fn ready(&self) -> Vec<Check> {
         let replica = self.controller.replica().clone();
-        let read = async move { E::Runtime::timeout(READY_WITHIN, replica.linearizable()).await }.boxed().await;
+        let read = async move { E::Runtime::timeout(READINESS_TIMEOUT, replica.linearizable()).await }.boxed().await;
         let read = read.unwrap_or(Err(ReadError::TimedOut));
         let stopped = (read == Err(ReadError::Stopped)).then(|| "it stopped, and the process ends".into());
-        let unled = read.err().map(|error| error.to_string());
+        let no_leader = read.err().map(|error| error.to_string());
         let status = self.controller.replica().status();
         // Where the read was confirmed, what was committed before it is applied.
-        let behind = unled.is_some() && status.applied < status.committed;
+        let behind = no_leader.is_some() && status.applied < status.committed;
         let behind = behind.then(|| {
             let index = |place: Option<LogIndex>| place.map_or(0, |place| place.0);
             format!("entry {} is committed and {} is the last applied", index(status.committed), index(status.applied))
         });
         vec![
             Check { name: "replica runs", trouble: stopped },
-            Check { name: "leader known", trouble: unled },
+            Check { name: "leader known", trouble: no_leader },
             Check { name: "log applied", trouble: behind },
             Check { name: "fencing devices answer", trouble: self.no_device_answers() },
             super::certificate(&self.identity),
@@ -72,11 +75,14 @@ impl<E: Environment> Node<E> {
     /// One dead BMC is its host's problem, and raises an alert. If none answers, this controller is cut off.
     fn no_device_answers(&self) -> Option<String> {
         let sights = self.controller.sights();
-        let looks: Vec<bool> =
+        let results: Vec<bool> =
             sights.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
-        let none_answers = !looks.is_empty() && !looks.contains(&true);
+        let none_answers = !results.is_empty() && !results.contains(&true);
         none_answers.then(|| {
-            format!("the devices of none of {} host(s) answered the last slow look; check the way to them", looks.len())
+            format!(
+                "the devices of none of {} host(s) answered the last slow look; check the way to them",
+                results.len()
+            )
         })
     }
 }

@@ -21,19 +21,19 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::validity::Validity;
 use quorumfence_raft::Status;
 
-use self::coverage::Cover;
-use super::{Kind, Metric, Samples, expiry, seconds};
+use self::coverage::Coverage;
+use super::{Metric, MetricType, Samples, expiry, seconds};
 use crate::api::Node;
 use crate::service::problems;
 use crate::service::problems::{Now, Problems};
 
 /// Renders the controller's metrics. Must be called inside the environment's runtime.
 pub(crate) fn text<E: Environment>(node: &Node<E>) -> String {
-    super::text(METRICS, &Reading::of(node))
+    super::text(METRICS, &Scrape::of(node))
 }
 
 /// A copy of the data for one scrape, so that no lock is held while rendering.
-struct Reading {
+struct Scrape {
     laboratory: bool,
     certificate: Validity,
     raft: Status,
@@ -61,7 +61,7 @@ struct Facts {
     fences_that_need_a_human: usize,
     instances_protected: usize,
     instances_parked: usize,
-    cover: Cover,
+    cover: Coverage,
     guests: guests::GuestCounts,
     holds: hosts::Holds,
 }
@@ -74,7 +74,7 @@ struct HostFacts {
     silence_max: Millis,
 }
 
-impl Reading {
+impl Scrape {
     fn of<E: Environment>(node: &Node<E>) -> Self {
         let replica = node.controller.replica();
         let raft = replica.status();
@@ -113,7 +113,7 @@ impl Facts {
         let mut facts = Self {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
             hosts: hosts.collect(),
-            cover: Cover::of(state),
+            cover: Coverage::of(state),
             guests: guests::GuestCounts::of(state),
             holds: hosts::Holds::of(state),
             ..Self::default()
@@ -147,129 +147,129 @@ fn state_name(state: HostState) -> &'static str {
     }
 }
 
-const METRICS: &[Metric<Reading>] = &[
+const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_build_info",
-        kind: Kind::Info,
+        kind: MetricType::Info,
         help: "The version that runs.",
         read: |_, samples| samples.labelled([("version", env!("CARGO_PKG_VERSION"))], 1),
     },
     Metric {
         name: "quorumfence_laboratory",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 where simulated hosts are let in and this controller can be held at any step. Never in production.",
-        read: |reading, samples| samples.value(u8::from(reading.laboratory)),
+        read: |scrape, samples| samples.value(u8::from(scrape.laboratory)),
     },
     Metric {
         name: "quorumfence_certificate_expiry_timestamp_seconds",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "When this node's own certificate ends, in seconds since 1970. Two thirds into its life it is renewed.",
-        read: |reading, samples| samples.value(expiry(reading.certificate)),
+        read: |scrape, samples| samples.value(expiry(scrape.certificate)),
     },
     Metric {
         name: "quorumfence_raft_term",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "The term of this controller. It grows with every election.",
-        read: |reading, samples| samples.value(reading.raft.term),
+        read: |scrape, samples| samples.value(scrape.raft.term),
     },
     Metric {
         name: "quorumfence_raft_is_leader",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 where this controller leads and a quorum answers it.",
-        read: |reading, samples| samples.value(u8::from(reading.raft.leads)),
+        read: |scrape, samples| samples.value(u8::from(scrape.raft.leads)),
     },
     Metric {
         name: "quorumfence_raft_leader_changes_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "How often this controller saw another one lead than before, since its start.",
-        read: |reading, samples| samples.value(reading.noticed.leader_changes),
+        read: |scrape, samples| samples.value(scrape.noticed.leader_changes),
     },
     Metric {
         name: "quorumfence_raft_commit_index",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "The last log entry that this controller knows to be committed.",
-        read: |reading, samples| samples.value(reading.raft.committed.map_or(0, |index| index.0)),
+        read: |scrape, samples| samples.value(scrape.raft.committed.map_or(0, |index| index.0)),
     },
     Metric {
         name: "quorumfence_raft_applied_index",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "The last log entry that this controller has applied.",
-        read: |reading, samples| samples.value(reading.raft.applied.map_or(0, |index| index.0)),
+        read: |scrape, samples| samples.value(scrape.raft.applied.map_or(0, |index| index.0)),
     },
     Metric {
         name: "quorumfence_raft_snapshot_index",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "The last log entry in this controller's newest snapshot.",
-        read: |reading, samples| samples.value(reading.raft.snapshot.map_or(0, |index| index.0)),
+        read: |scrape, samples| samples.value(scrape.raft.snapshot.map_or(0, |index| index.0)),
     },
     Metric {
         name: "quorumfence_raft_snapshot_seconds",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "How long this controller's last snapshot took, from reading the state until it was on the disk.",
-        read: |reading, samples| reading.snapshot_time.iter().for_each(|time| samples.value(time.as_secs_f64())),
+        read: |scrape, samples| scrape.snapshot_time.iter().for_each(|time| samples.value(time.as_secs_f64())),
     },
     Metric {
         name: "quorumfence_raft_voters",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Controllers that vote.",
-        read: |reading, samples| samples.value(reading.raft.voters.len()),
+        read: |scrape, samples| samples.value(scrape.raft.voters.len()),
     },
     Metric {
         name: "quorumfence_raft_voters_answering",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Voters that answer the leader, with itself. Told by the leader.",
-        read: |reading, samples| {
-            if let Some(answering) = reading.answering {
+        read: |scrape, samples| {
+            if let Some(answering) = scrape.answering {
                 samples.value(answering);
             }
         },
     },
     Metric {
         name: "quorumfence_raft_last_contact_seconds",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Time since a quorum last acknowledged the leader. Told by the leader, also by one that lost its quorum.",
-        read: |reading, samples| {
-            if let Some(silence) = reading.quorum_silence {
+        read: |scrape, samples| {
+            if let Some(silence) = scrape.quorum_silence {
                 samples.value(silence.as_secs_f64());
             }
         },
     },
     Metric {
         name: "quorumfence_raft_follower_lag_entries",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Log entries that another controller lacks. Told by the leader.",
-        read: |reading, samples| {
-            for (id, follower) in reading.raft.followers.iter().filter(|_| reading.raft.leads) {
+        read: |scrape, samples| {
+            for (id, follower) in scrape.raft.followers.iter().filter(|_| scrape.raft.leads) {
                 samples.labelled([("controller", &id.to_string())], follower.lag);
             }
         },
     },
     Metric {
         name: "quorumfence_armed",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 while the cluster may fence, 0 while it only observes.",
-        read: |reading, samples| {
-            if let Some((armed, _)) = reading.facts.guard {
+        read: |scrape, samples| {
+            if let Some((armed, _)) = scrape.facts.guard {
                 samples.value(u8::from(armed));
             }
         },
     },
     Metric {
         name: "quorumfence_storm_brake_closed",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 while the storm brake holds every fence back. Only 'quorumfence arm' opens it.",
-        read: |reading, samples| {
-            if let Some((_, closed)) = reading.facts.guard {
+        read: |scrape, samples| {
+            if let Some((_, closed)) = scrape.facts.guard {
                 samples.value(u8::from(closed));
             }
         },
     },
     Metric {
         name: "quorumfence_host_state",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 for the state that the log gives a host, 0 for the others.",
-        read: |reading, samples| {
-            for host in &reading.facts.hosts {
+        read: |scrape, samples| {
+            for host in &scrape.facts.hosts {
                 for state in HOST_STATES {
                     samples.labelled([("host", host.id.as_str()), ("state", state)], u8::from(state == host.state));
                 }
@@ -278,21 +278,21 @@ const METRICS: &[Metric<Reading>] = &[
     },
     Metric {
         name: "quorumfence_host_maintenance",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 for a host in maintenance; others have no sample.",
-        read: |reading, samples| {
-            for host in reading.facts.hosts.iter().filter(|host| host.in_maintenance) {
+        read: |scrape, samples| {
+            for host in scrape.facts.hosts.iter().filter(|host| host.in_maintenance) {
                 samples.labelled([("host", host.id.as_str())], 1);
             }
         },
     },
     Metric {
         name: "quorumfence_host_suspicion",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "A host's silence as a share of the silence that condemns it: above 1 this controller may vote against it.",
-        read: |reading, samples| {
-            for host in &reading.facts.hosts {
-                if let Some(age) = reading.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
+        read: |scrape, samples| {
+            for host in &scrape.facts.hosts {
+                if let Some(age) = scrape.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
                     let share = seconds(age) / seconds(host.silence_max);
                     samples.labelled([("host", host.id.as_str()), ("channel", "heartbeat")], share);
                 }
@@ -301,10 +301,10 @@ const METRICS: &[Metric<Reading>] = &[
     },
     Metric {
         name: "quorumfence_heartbeat_age_seconds",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Time since this controller last heard a host's agent.",
-        read: |reading, samples| {
-            for (host, sight) in &reading.sights {
+        read: |scrape, samples| {
+            for (host, sight) in &scrape.sights {
                 if let Some(age) = sight.heartbeat_age {
                     samples.labelled([("host", host.as_str())], seconds(age));
                 }
@@ -313,22 +313,22 @@ const METRICS: &[Metric<Reading>] = &[
     },
     Metric {
         name: "quorumfence_heartbeat_gap_seconds",
-        kind: Kind::Histogram,
+        kind: MetricType::Histogram,
         help: "Time between two heartbeats of one boot, of all hosts, as this controller heard them.",
-        read: |reading, samples| histogram(&reading.noticed.heartbeat_gaps, samples),
+        read: |scrape, samples| histogram(&scrape.noticed.heartbeat_gaps, samples),
     },
     Metric {
         name: "quorumfence_verdicts_withheld_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "How often a silent host was not condemned because its heartbeats, calls or probes waited for this controller.",
-        read: |reading, samples| samples.value(reading.noticed.verdicts_withheld),
+        read: |scrape, samples| samples.value(scrape.noticed.verdicts_withheld),
     },
     Metric {
         name: "quorumfence_bmc_reachable",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "1 where every fencing device of some level answered this controller's last slow look, once a minute.",
-        read: |reading, samples| {
-            for (host, sight) in &reading.sights {
+        read: |scrape, samples| {
+            for (host, sight) in &scrape.sights {
                 if let Some(readiness) = &sight.readiness {
                     samples.labelled([("host", host.as_str())], u8::from(readiness.is_fenceable()));
                 }
@@ -337,10 +337,10 @@ const METRICS: &[Metric<Reading>] = &[
     },
     Metric {
         name: "quorumfence_bmc_last_verified_timestamp_seconds",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "When this controller last found a host fenceable since its start, in seconds since 1970.",
-        read: |reading, samples| {
-            for (host, sight) in &reading.sights {
+        read: |scrape, samples| {
+            for (host, sight) in &scrape.sights {
                 if let Some(at) = sight.readiness.as_ref().and_then(|readiness| readiness.fenceable_at) {
                     samples.labelled([("host", host.as_str())], at.0 / 1000);
                 }
@@ -349,18 +349,18 @@ const METRICS: &[Metric<Reading>] = &[
     },
     Metric {
         name: "quorumfence_fences_open",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Fences without a proof: devices are being asked, or a person is needed.",
-        read: |reading, samples| {
-            samples.labelled([("stage", "working")], reading.facts.fences_working);
-            samples.labelled([("stage", "needs_human")], reading.facts.fences_that_need_a_human);
+        read: |scrape, samples| {
+            samples.labelled([("stage", "working")], scrape.facts.fences_working);
+            samples.labelled([("stage", "needs_human")], scrape.facts.fences_that_need_a_human);
         },
     },
     Metric {
         name: "quorumfence_fence_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "Fences that ended, by their proof. Counted from the replicated events since this controller's start.",
-        read: |reading, samples| {
+        read: |scrape, samples| {
             // IPMI is the one driver that this program has.
             let proofs = [
                 ("ipmi", "power_off", ProofClass::PowerOffVerified),
@@ -368,54 +368,54 @@ const METRICS: &[Metric<Reading>] = &[
                 ("none", "human", ProofClass::Human),
             ];
             for (driver, result, class) in proofs {
-                let count = reading.tally.proven.get(&class).copied().unwrap_or(0);
+                let count = scrape.tally.proven.get(&class).copied().unwrap_or(0);
                 samples.labelled([("driver", driver), ("result", result)], count);
             }
         },
     },
     Metric {
         name: "quorumfence_fence_attempts_failed_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "Attempts that proved no host off. Counted from the replicated events since this controller's start.",
-        read: |reading, samples| {
-            samples.labelled([("why", "refused")], reading.tally.attempts_refused);
-            samples.labelled([("why", "unclear")], reading.tally.attempts_unclear);
+        read: |scrape, samples| {
+            samples.labelled([("why", "refused")], scrape.tally.attempts_refused);
+            samples.labelled([("why", "unclear")], scrape.tally.attempts_unclear);
         },
     },
     Metric {
         name: "quorumfence_fence_duration_seconds",
-        kind: Kind::Histogram,
+        kind: MetricType::Histogram,
         help: "From a fence's decision to its proof. Counted from the replicated events since this controller's start.",
-        read: |reading, samples| histogram(&reading.tally.fence_durations, samples),
+        read: |scrape, samples| histogram(&scrape.tally.fence_durations, samples),
     },
     Metric {
         name: "quorumfence_instances_protected",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Instances that are started elsewhere when their host dies.",
-        read: |reading, samples| samples.value(reading.facts.instances_protected),
+        read: |scrape, samples| samples.value(scrape.facts.instances_protected),
     },
     Metric {
         name: "quorumfence_instances_parked",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Instances of dead hosts that found no place yet.",
-        read: |reading, samples| samples.value(reading.facts.instances_parked),
+        read: |scrape, samples| samples.value(scrape.facts.instances_parked),
     },
     Metric {
         name: "quorumfence_recovery_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "What became of recoveries. Counted from the replicated events since this controller's start.",
-        read: |reading, samples| {
-            samples.labelled([("result", "started")], reading.tally.started);
-            samples.labelled([("result", "refused")], reading.tally.starts_refused);
-            samples.labelled([("result", "parked")], reading.tally.parked);
+        read: |scrape, samples| {
+            samples.labelled([("result", "started")], scrape.tally.started);
+            samples.labelled([("result", "refused")], scrape.tally.starts_refused);
+            samples.labelled([("result", "parked")], scrape.tally.parked);
         },
     },
     Metric {
         name: "quorumfence_recovery_vms",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Instances of fenced hosts that do not run elsewhere yet, by what became of them so far.",
-        read: |reading, samples| {
-            for (result, count) in reading.facts.cover.recoveries.named() {
+        read: |scrape, samples| {
+            for (result, count) in scrape.facts.cover.recoveries.named() {
                 samples.labelled([("result", result)], count);
             }
         },
@@ -434,40 +434,40 @@ const METRICS: &[Metric<Reading>] = &[
     hosts::BOOT_ID_KNOWN,
     Metric {
         name: "quorumfence_vms_unprotected",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Running instances that would stay down if their host died, by the first reason. Not Nova's.",
-        read: |reading, samples| {
-            for (reason, count) in reading.facts.cover.unprotected.named() {
+        read: |scrape, samples| {
+            for (reason, count) in scrape.facts.cover.unprotected.named() {
                 samples.labelled([("reason", reason)], count);
             }
         },
     },
     Metric {
         name: "quorumfence_capacity_host_failures_tolerated",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Hosts that a segment may lose at once with memory left for all protected instances, 8 at most.",
-        read: |reading, samples| {
-            for (segment, losses) in reading.facts.cover.losses_tolerated() {
+        read: |scrape, samples| {
+            for (segment, losses) in scrape.facts.cover.losses_tolerated() {
                 samples.labelled([("segment", segment.as_str())], losses);
             }
         },
     },
     Metric {
         name: "quorumfence_hosts_blocked",
-        kind: Kind::Gauge,
+        kind: MetricType::Gauge,
         help: "Hosts that are not fenced, recovered or admitted, by what holds it back. Told by the leader.",
-        read: |reading, samples| {
-            for (reason, hosts) in newly_blocked(&Report::default(), &reading.report) {
+        read: |scrape, samples| {
+            for (reason, hosts) in newly_blocked(&Report::default(), &scrape.report) {
                 samples.labelled([("reason", reason)], hosts);
             }
         },
     },
     Metric {
         name: "quorumfence_decision_blocked_total",
-        kind: Kind::Counter,
+        kind: MetricType::Counter,
         help: "How often something began to hold a host back while this controller led.",
-        read: |reading, samples| {
-            for (reason, count) in &reading.noticed.blocked {
+        read: |scrape, samples| {
+            for (reason, count) in &scrape.noticed.blocked {
                 samples.labelled([("reason", *reason)], *count);
             }
         },

@@ -16,29 +16,29 @@ use crate::api::masakari::{self, Desk, Doors};
 use crate::api::{Node, health};
 use crate::config::{self, OpenStack};
 use crate::net::http;
-use crate::net::http::{Claim, Port, Site};
-use crate::net::https::{Certificate, Files, with_causes};
+use crate::net::http::{Binding, Port, Site};
+use crate::net::https::{CertificateReloader, TlsFiles, with_causes};
 use crate::telemetry::exporter::Collector;
 
 /// HTTP ports that are bound but not served yet.
 pub(crate) struct HttpPorts {
-    monitoring: Option<Claim>,
+    monitoring: Option<Binding>,
     masakari: Option<MasakariPort>,
     collector: Option<String>,
 }
 
 struct MasakariPort {
-    claim: Claim,
+    binding: Binding,
     platform: Platform,
     asks_keystone: bool,
     takes_certificates: bool,
     tokens: Option<Tokens>,
-    files: Option<Files>,
+    files: Option<TlsFiles>,
 }
 
 /// The running HTTP services. Dropping this stops them.
 #[derive(Debug)]
-pub(crate) struct Serving<E: Wired> {
+pub(crate) struct HttpServices<E: Wired> {
     node: Arc<Node<E>>,
     cloud: Option<Arc<Nova>>,
     monitoring: Option<Port>,
@@ -49,7 +49,7 @@ pub(crate) struct Serving<E: Wired> {
 
 impl HttpPorts {
     pub(crate) async fn take(config: &config::Controller) -> Result<Self, Error> {
-        let monitoring = Port::claim(None, config.metrics_listen.as_deref()).await?;
+        let monitoring = Port::bind(None, config.metrics_listen.as_deref()).await?;
         // Not fatal: after a site-wide power cut, one bad file would otherwise stop every controller.
         let masakari = MasakariPort::take(None, config).await.unwrap_or_else(|error| {
             let why = with_causes(&error);
@@ -60,18 +60,18 @@ impl HttpPorts {
     }
 
     /// Starts the services.
-    pub(crate) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> Serving<E> {
+    pub(crate) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> HttpServices<E> {
         let (node, traces) = (Arc::clone(node), JoinSet::new());
-        let mut serving = Serving { node, cloud, monitoring: None, masakari: None, collector: None, traces };
+        let mut serving = HttpServices { node, cloud, monitoring: None, masakari: None, collector: None, traces };
         serving.change(self, 1);
         serving
     }
 }
 
-impl<E: Wired> Serving<E> {
+impl<E: Wired> HttpServices<E> {
     /// Applies a configuration and rereads its files, all or nothing.
     pub(crate) async fn reload(&mut self, config: &config::Controller) -> Result<(), Error> {
-        let monitoring = Port::claim(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
+        let monitoring = Port::bind(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
         let masakari = match MasakariPort::take(self.masakari.as_ref(), config).await {
             // Removing the last token must revoke it.
             Err(Error::Masakari(why @ tokens::Error::Empty { .. })) => {
@@ -84,25 +84,25 @@ impl<E: Wired> Serving<E> {
             files.check().map_err(Error::Https)?;
         }
         // Earlier events went to the previous collector, if there was one.
-        let first_moment = *self.node.controller.moments().borrow() + 1;
-        self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_moment);
+        let first_event = *self.node.controller.moments().borrow() + 1;
+        self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_event);
         Ok(())
     }
 
-    fn change(&mut self, ports: HttpPorts, first_moment: u64) {
+    fn change(&mut self, ports: HttpPorts, first_event: u64) {
         let (monitoring, masakari) = (self.monitoring.take(), self.masakari.take());
-        let health = || Site::plain(health::routes(Arc::clone(&self.node)), http::Callers::Probes);
-        self.monitoring = ports.monitoring.map(|claim| claim.serve(monitoring, health()));
+        let health = || Site::plain(health::routes(Arc::clone(&self.node)), http::ClientKind::Probes);
+        self.monitoring = ports.monitoring.map(|binding| binding.serve(monitoring, health()));
         self.masakari = ports.masakari.map(|port| {
-            let MasakariPort { claim, platform, asks_keystone, takes_certificates, tokens, files } = port;
+            let MasakariPort { binding, platform, asks_keystone, takes_certificates, tokens, files } = port;
             let keystone = self.cloud.clone().filter(|_| asks_keystone).map(Keystone::of);
             let doors = Doors { tokens, takes_certificates, keystone };
             let routes = masakari::routes(Desk::new(Arc::clone(&self.node), doors, platform));
             let site = match files {
-                Some(files) => Site::secured(routes, http::Callers::Clients, Certificate::open(files)),
-                None => Site::plain(routes, http::Callers::Clients),
+                Some(files) => Site::secured(routes, http::ClientKind::Clients, CertificateReloader::open(files)),
+                None => Site::plain(routes, http::ClientKind::Clients),
             };
-            claim.serve(masakari, site)
+            binding.serve(masakari, site)
         });
         if self.collector == ports.collector {
             return;
@@ -111,21 +111,21 @@ impl<E: Wired> Serving<E> {
         if let Some(endpoint) = &self.collector {
             let ControllerDescription { cluster, cluster_name, controller } = &self.node.description;
             let collector = Collector::new(endpoint, cluster_name, *controller);
-            self.traces.spawn(collector.follow(self.node.controller.clone(), *cluster, first_moment));
+            self.traces.spawn(collector.follow(self.node.controller.clone(), *cluster, first_event));
         }
     }
 }
 
 impl MasakariPort {
     async fn take(present: Option<&Port>, config: &config::Controller) -> Result<Option<Self>, Error> {
-        let Some(claim) = Port::claim(present, config.masakari_listen.as_deref()).await? else { return Ok(None) };
+        let Some(binding) = Port::bind(present, config.masakari_listen.as_deref()).await? else { return Ok(None) };
         let tokens = config.masakari_tokens.as_deref().map(Tokens::read).transpose()?;
         let client_ca = config.masakari_client_ca.clone();
         let takes_certificates = client_ca.is_some();
         let files = config.masakari_certificate.clone().zip(config.masakari_key.clone());
-        let files = files.map(|(certificate, key)| Files { certificate, key, client_ca });
+        let files = files.map(|(certificate, key)| TlsFiles { certificate, key, client_ca });
         let platform = config.openstack.as_ref().map_or(Platform::Libvirt, OpenStack::platform);
         let asks_keystone = config.masakari_keystone;
-        Ok(Some(Self { claim, platform, asks_keystone, takes_certificates, tokens, files }))
+        Ok(Some(Self { binding, platform, asks_keystone, takes_certificates, tokens, files }))
     }
 }

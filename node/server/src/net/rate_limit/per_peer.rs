@@ -28,9 +28,9 @@ const COSTLY: [&str; 9] = [
 
 /// Rate limiter state by member and method. It outlives connections, or reconnecting would reset it.
 #[derive(Debug, Default)]
-pub(crate) struct Rates(BTreeMap<(Peer, Option<&'static str>), Instant>);
+pub(crate) struct PeerRateLimiter(BTreeMap<(Peer, Option<&'static str>), Instant>);
 
-impl Rates {
+impl PeerRateLimiter {
     /// Returns the delay for a request that arrives at `now`, or why it is refused.
     pub(crate) fn wait(&mut self, peer: &Peer, path: &str, now: Instant) -> Result<Duration, Status> {
         let method = path.strip_prefix("/fencing.v1.Cluster/");
@@ -56,7 +56,7 @@ impl Rates {
     }
 
     /// Drops the entries whose burst allowance is full again.
-    pub(crate) fn forget(&mut self, now: Instant) {
+    pub(crate) fn prune(&mut self, now: Instant) {
         self.0.retain(|_, taken_until| *taken_until > now);
     }
 }
@@ -69,14 +69,14 @@ mod tests {
     const DISARM: &str = "/fencing.v1.Cluster/Disarm";
 
     /// Returns how many simultaneous requests are admitted, up to 250,000.
-    fn taken(rates: &mut Rates, peer: &str, path: &str, now: Instant) -> usize {
+    fn taken(rates: &mut PeerRateLimiter, peer: &str, path: &str, now: Instant) -> usize {
         let peer = peer.parse().expect("a member");
         (0..250_000).take_while(|_| rates.wait(&peer, path, now).is_ok()).count()
     }
 
     #[test]
     fn a_flood_counts_against_its_own_person_and_question_alone() {
-        let (mut rates, now) = (Rates::default(), Instant::now());
+        let (mut rates, now) = (PeerRateLimiter::default(), Instant::now());
         let floods = [
             ("ada.operator", HOSTS),
             ("ada.operator", DISARM),
@@ -91,15 +91,15 @@ mod tests {
             [216, 200_016, 216, 56, 2016, 56, 250_000]
         );
         let later = now + Duration::from_secs(1);
-        rates.forget(later);
+        rates.prune(later);
         assert_eq!(taken(&mut rates, "ada.operator", HOSTS, later), 100);
-        rates.forget(later + rate_limit::ADVANCE * 2);
+        rates.prune(later + rate_limit::BURST * 2);
         assert_eq!(rates.0, BTreeMap::new());
     }
 
     #[test]
-    fn whoever_waits_for_each_answer_is_slowed_and_never_refused() {
-        let (mut rates, began, peer) = (Rates::default(), Instant::now(), Peer::Reader("wall".into()));
+    fn a_sequential_client_is_delayed_and_never_refused() {
+        let (mut rates, began, peer) = (PeerRateLimiter::default(), Instant::now(), Peer::Reader("wall".into()));
         let ended = (0..240).fold(began, |now, _| now + rates.wait(&peer, HOSTS, now).expect("it waits"));
         assert_eq!(ended - began, Duration::from_secs(10));
     }

@@ -18,31 +18,31 @@ use tokio_rustls::server::TlsStream;
 use tonic::transport::server::{Connected, TcpConnectInfo};
 
 /// An established TLS connection.
-pub(crate) struct Secured<C> {
+pub(crate) struct RevocableStream<C> {
     stream: TlsStream<C>,
     /// Completes when the connection must close. `None` if the peer has no certificate, or one already revoked.
     cut: Option<BoxFuture<'static, ()>>,
     is_cut: bool,
 }
 
-impl<C> Secured<C> {
+impl<C> RevocableStream<C> {
     /// `own` MUST NOT have seen a newer identity than the one used in the handshake.
     pub(crate) fn new(stream: TlsStream<C>, register: &Register, own: watch::Receiver<Arc<Identity>>) -> Self {
         let chain = stream.get_ref().1.peer_certificates();
         let cut = chain.and_then(|chain| {
-            let (revoked, retired) = (register.came(chain.first()?)?, retired(chain.to_vec(), own));
+            let (revoked, retired) = (register.track_connection(chain.first()?)?, retired(chain.to_vec(), own));
             Some(select(revoked.boxed(), retired.boxed()).map(drop).boxed())
         });
         Self { stream, cut, is_cut: false }
     }
 
     /// Returns the connection under the TLS.
-    pub(crate) fn below(&self) -> &C {
+    pub(crate) fn inner(&self) -> &C {
         self.stream.get_ref().0
     }
 
     /// Returns whether the peer negotiated the agent protocol rather than gRPC.
-    pub(crate) fn is_line(&self) -> bool {
+    pub(crate) fn is_agent_protocol(&self) -> bool {
         self.stream.get_ref().1.alpn_protocol() == Some(AGENT_PROTOCOL)
     }
 }
@@ -63,7 +63,7 @@ async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<A
     std::future::pending::<()>().await;
 }
 
-impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for Secured<C> {
+impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for RevocableStream<C> {
     type ConnectInfo = Presented;
 
     fn connect_info(&self) -> Presented {
@@ -72,7 +72,7 @@ impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for Secured<C> {
 }
 
 /// Servers read continuously, so closing is implemented in the read path.
-impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<C> {
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for RevocableStream<C> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         if this.cut.as_mut().is_some_and(|cut| cut.poll_unpin(cx).is_ready()) {
@@ -85,7 +85,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncRead for Secured<C> {
     }
 }
 
-impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Secured<C> {
+impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for RevocableStream<C> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.get_mut().stream).poll_write(cx, buf)
     }

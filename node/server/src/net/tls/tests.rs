@@ -164,7 +164,7 @@ async fn members_hear_each_other_unless_a_whole_rotation_lies_between_them() {
 }
 
 #[tokio::test]
-async fn a_retired_authority_opens_nothing_and_only_agents_keep_their_lines() {
+async fn a_retired_ca_is_refused_and_only_agents_keep_their_connections() {
     let old = authority();
     let (beside, alone) = successor(&old);
     let identity = CurrentIdentity::new(member(&beside, &controller(1)));

@@ -49,7 +49,7 @@ fn finished() -> Kind {
 }
 
 /// A fence whose first attempt is controller 2's, and fails.
-fn story() -> Vec<Kind> {
+fn scenario() -> Vec<Kind> {
     let device = || "bmc".to_owned();
     vec![
         decided(),
@@ -66,7 +66,7 @@ fn story() -> Vec<Kind> {
     ]
 }
 
-fn told(me: ControllerId, leads: bool, kinds: Vec<Kind>) -> Vec<Span> {
+fn exported(me: ControllerId, leads: bool, kinds: Vec<Kind>) -> Vec<Span> {
     let mut tracer = Tracer::new(CLUSTER, me);
     moments(kinds).iter().flat_map(|moment| tracer.take(moment, leads)).collect()
 }
@@ -90,8 +90,8 @@ fn outline(spans: &[Span]) -> Vec<(String, String, u64, u64, usize)> {
 
 #[test]
 fn a_fence_is_one_trace_from_its_decision_to_the_last_start() {
-    let spans = told(ME, true, story());
-    let row = |name: &str, parent: &str, since, until, said| (name.into(), parent.into(), since, until, said);
+    let spans = exported(ME, true, scenario());
+    let row = |name: &str, parent: &str, since, until, events| (name.into(), parent.into(), since, until, events);
     let expected = [
         row("attempt", "fence", 40, 80, 0),
         row("switch off", "attempt", 50, 70, 3),
@@ -105,15 +105,15 @@ fn a_fence_is_one_trace_from_its_decision_to_the_last_start() {
 }
 
 #[test]
-fn each_controller_tells_its_own_part_of_the_same_trace() {
-    let leader = told(ME, true, story());
-    let other = told(ControllerId(2), false, story()[..4].to_vec());
+fn each_controller_exports_its_own_part_of_the_same_trace() {
+    let leader = exported(ME, true, scenario());
+    let other = exported(ControllerId(2), false, scenario()[..4].to_vec());
     let [attempt] = &other[..] else { panic!("{other:?}") };
     let root = leader.iter().find(|span| span.name == "fence").expect("the leader tells it");
     assert_eq!((&attempt.trace_id, &attempt.parent_span_id), (&root.trace_id, &root.span_id));
     let why = attempt.status.as_ref().map(|status| status.message.as_str());
     assert_eq!(why, Some("level 1 did not prove a off, token #41: unknown, no answer before the deadline"));
-    assert_eq!(told(ControllerId(3), false, vec![decided(), permit(ME, 1), fenced(), finished()]), []);
+    assert_eq!(exported(ControllerId(3), false, vec![decided(), permit(ME, 1), fenced(), finished()]), []);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn a_later_fence_of_a_host_is_another_trace_and_an_earlier_one_adds_nothing_to_i
     let again = committed(Event::FenceDecided { host: host("a"), token: later });
     let proof = Proof::PowerOffVerified { level: 0, ordered: false };
     let proven = committed(Event::HostFenced { host: host("a"), token: later, proof });
-    let spans = told(ME, true, vec![decided(), fenced(), again, finished(), proven]);
+    let spans = exported(ME, true, vec![decided(), fenced(), again, finished(), proven]);
     let expected = [("fence".into(), String::new(), 10, 20, 2), ("fence".into(), String::new(), 30, 50, 2)];
     assert_eq!(outline(&spans), expected);
     assert_ne!(spans[0].trace_id, spans[1].trace_id);
@@ -132,7 +132,7 @@ fn a_later_fence_of_a_host_is_another_trace_and_an_earlier_one_adds_nothing_to_i
 fn a_start_that_was_refused_or_got_lost_says_why() {
     let lost = Kind::StartAnswered { instance: VM, to: host("b"), outcome: Outcome::Unknown(Doubt::Unreachable) };
     let ordered = Kind::StartOrdered { instance: VM, to: host("b"), since_proof: None };
-    let spans = told(ME, false, vec![decided(), fenced(), ordered, lost]);
+    let spans = exported(ME, false, vec![decided(), fenced(), ordered, lost]);
     let status = spans[0].status.clone().expect("it failed");
     assert_eq!(status, Status::error(Doubt::Unreachable.to_string()));
 }

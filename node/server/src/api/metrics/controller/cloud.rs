@@ -2,25 +2,25 @@
 
 use quorumfence_drivers::hypervisor::nova::traffic::BOUNDS_SECONDS;
 
-use super::{Kind, Metric, Reading};
+use super::{Metric, MetricType, Scrape};
 
-pub(super) const REQUESTS: Metric<Reading> = Metric {
+pub(super) const REQUESTS: Metric<Scrape> = Metric {
     name: "quorumfence_cloud_api_requests_total",
-    kind: Kind::Counter,
+    kind: MetricType::Counter,
     help: "Requests of this controller to Nova and Keystone, by the status of the answer; 'none' where none came.",
-    read: |reading, samples| {
-        for ((asked, status), requests) in &reading.traffic {
+    read: |scrape, samples| {
+        for ((asked, status), requests) in &scrape.traffic {
             samples.labelled([("op", asked), ("code", &code(*status))], requests.count);
         }
     },
 };
 
-pub(super) const DURATIONS: Metric<Reading> = Metric {
+pub(super) const DURATIONS: Metric<Scrape> = Metric {
     name: "quorumfence_cloud_api_request_duration_seconds",
-    kind: Kind::Histogram,
+    kind: MetricType::Histogram,
     help: "How long requests to Nova and Keystone took, until they were answered or given up.",
-    read: |reading, samples| {
-        for ((asked, status), requests) in &reading.traffic {
+    read: |scrape, samples| {
+        for ((asked, status), requests) in &scrape.traffic {
             let code = code(*status);
             let [op, code] = [("op", asked.as_str()), ("code", code.as_str())];
             for (bound, count) in BOUNDS_SECONDS.into_iter().zip(requests.within) {

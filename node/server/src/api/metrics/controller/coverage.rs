@@ -10,7 +10,7 @@ use quorumfence_machine::{
 
 /// What a scrape copies about instances.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Cover {
+pub(super) struct Coverage {
     pub(super) unprotected: Unprotected,
     pub(super) recoveries: Recoveries,
     /// The hosts that take instances, in the order of their names.
@@ -54,7 +54,7 @@ struct Guest {
     memory_mib: u64,
 }
 
-impl Cover {
+impl Coverage {
     pub(super) fn of(state: &State) -> Self {
         let mut cover = Self { recoveries: Recoveries::of(state), ..Self::default() };
         let hosts = state.hosts().map(|host| {

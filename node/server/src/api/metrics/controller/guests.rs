@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{Cluster, ProblemKind, State};
 
-use super::{Kind, Metric, Reading};
+use super::{Metric, MetricType, Scrape};
 
 /// What a scrape takes out of the state about guests.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -26,37 +26,37 @@ impl GuestCounts {
     }
 }
 
-pub(super) const PROBLEMS: Metric<Reading> = Metric {
+pub(super) const PROBLEMS: Metric<Scrape> = Metric {
     name: "quorumfence_guest_problems",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "libvirt guests that run twice, are down, are misconfigured or cannot leave their host.",
-    read: |reading, samples| {
-        for (kind, count) in ProblemKind::ALL.into_iter().zip(reading.facts.guests.problems) {
+    read: |scrape, samples| {
+        for (kind, count) in ProblemKind::ALL.into_iter().zip(scrape.facts.guests.problems) {
             samples.labelled([("problem", kind.name())], count);
         }
     },
 };
 
-pub(super) const COPIES_STOPPED: Metric<Reading> = Metric {
+pub(super) const COPIES_STOPPED: Metric<Scrape> = Metric {
     name: "quorumfence_guest_copies_stopped_total",
-    kind: Kind::Counter,
+    kind: MetricType::Counter,
     help: "Copies of guests that were stopped on returning hosts since this controller's start.",
-    read: |reading, samples| {
-        samples.labelled([("copy", "second")], reading.tally.second_copies_stopped);
-        samples.labelled([("copy", "only")], reading.tally.only_copies_stopped);
+    read: |scrape, samples| {
+        samples.labelled([("copy", "second")], scrape.tally.second_copies_stopped);
+        samples.labelled([("copy", "only")], scrape.tally.only_copies_stopped);
     },
 };
 
-pub(super) const STATE_LEFT: Metric<Reading> = Metric {
+pub(super) const STATE_LEFT: Metric<Scrape> = Metric {
     name: "quorumfence_guest_state_left_behind_total",
-    kind: Kind::Counter,
+    kind: MetricType::Counter,
     help: "Recoveries since this controller's start that left state on a guest's former host.",
-    read: |reading, samples| samples.value(reading.tally.state_left_behind),
+    read: |scrape, samples| samples.value(scrape.tally.state_left_behind),
 };
 
-pub(super) const WITHOUT_GUARD: Metric<Reading> = Metric {
+pub(super) const WITHOUT_GUARD: Metric<Scrape> = Metric {
     name: "quorumfence_hosts_without_start_guard",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "Hosts that are up and whose libvirt has not loaded the start guard, once the cluster has been armed.",
-    read: |reading, samples| samples.value(reading.facts.guests.hosts_without_guard),
+    read: |scrape, samples| samples.value(scrape.facts.guests.hosts_without_guard),
 };

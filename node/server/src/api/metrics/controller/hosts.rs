@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{Host, SegmentId, State};
 
-use super::{Kind, Metric, Reading, seconds};
+use super::{Metric, MetricType, Scrape, seconds};
 use crate::service::problems::Problem;
 
 /// What a scrape takes out of the state about the things that hold fences back.
@@ -35,25 +35,25 @@ impl Holds {
 }
 
 /// Returns every problem with its labels.
-fn problems(reading: &Reading) -> impl Iterator<Item = ([(&str, &str); 2], &Problem)> {
-    reading.problems.iter().flat_map(|(host, problems)| {
+fn problems(scrape: &Scrape) -> impl Iterator<Item = ([(&str, &str); 2], &Problem)> {
+    scrape.problems.iter().flat_map(|(host, problems)| {
         problems.iter().map(|problem| ([("host", host.as_str()), ("problem", problem.kind.name())], problem))
     })
 }
 
-pub(super) const PROBLEM: Metric<Reading> = Metric {
+pub(super) const PROBLEM: Metric<Scrape> = Metric {
     name: "quorumfence_host_problem",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "1 for each problem that a host has, such as silent, rebooting or unfenceable; others have no sample.",
-    read: |reading, samples| problems(reading).for_each(|(labels, _)| samples.labelled(labels, 1)),
+    read: |scrape, samples| problems(scrape).for_each(|(labels, _)| samples.labelled(labels, 1)),
 };
 
-pub(super) const PROBLEM_DURATION: Metric<Reading> = Metric {
+pub(super) const PROBLEM_DURATION: Metric<Scrape> = Metric {
     name: "quorumfence_host_problem_seconds",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "How long a host has had a problem, where that is known. Take the maximum: a follower may lag.",
-    read: |reading, samples| {
-        for (labels, problem) in problems(reading) {
+    read: |scrape, samples| {
+        for (labels, problem) in problems(scrape) {
             if let Some(lasted) = problem.lasted {
                 samples.labelled(labels, seconds(lasted));
             }
@@ -61,49 +61,49 @@ pub(super) const PROBLEM_DURATION: Metric<Reading> = Metric {
     },
 };
 
-pub(super) const NEEDS_PERSON: Metric<Reading> = Metric {
+pub(super) const NEEDS_PERSON: Metric<Scrape> = Metric {
     name: "quorumfence_host_needs_person",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "1 for each problem of a host that is not planned and that the cluster will not resolve by itself.",
-    read: |reading, samples| {
-        for (labels, _) in problems(reading).filter(|(_, problem)| problem.needs_person) {
+    read: |scrape, samples| {
+        for (labels, _) in problems(scrape).filter(|(_, problem)| problem.needs_person) {
             samples.labelled(labels, 1);
         }
     },
 };
 
-pub(super) const FENCES_PAUSED: Metric<Reading> = Metric {
+pub(super) const FENCES_PAUSED: Metric<Scrape> = Metric {
     name: "quorumfence_fences_paused",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "Open fences for which no power-off is sent, and which are about to be withdrawn.",
-    read: |reading, samples| samples.value(reading.facts.holds.fences_paused),
+    read: |scrape, samples| samples.value(scrape.facts.holds.fences_paused),
 };
 
-pub(super) const SEGMENT_ENABLED: Metric<Reading> = Metric {
+pub(super) const SEGMENT_ENABLED: Metric<Scrape> = Metric {
     name: "quorumfence_segment_enabled",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "1 while HA is on for a segment, 0 while it is switched off.",
-    read: |reading, samples| {
-        for (segment, enabled) in &reading.facts.holds.enabled {
+    read: |scrape, samples| {
+        for (segment, enabled) in &scrape.facts.holds.enabled {
             samples.labelled([("segment", segment.as_str())], u8::from(*enabled));
         }
     },
 };
 
-pub(super) const LOSSES_ALLOWED: Metric<Reading> = Metric {
+pub(super) const LOSSES_ALLOWED: Metric<Scrape> = Metric {
     name: "quorumfence_segment_losses_allowed",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "Hosts that a segment may still lose before its minimum healthy share holds a fence back.",
-    read: |reading, samples| {
-        for (segment, losses) in &reading.facts.holds.losses_allowed {
+    read: |scrape, samples| {
+        for (segment, losses) in &scrape.facts.holds.losses_allowed {
             samples.labelled([("segment", segment.as_str())], losses);
         }
     },
 };
 
-pub(super) const BOOT_ID_KNOWN: Metric<Reading> = Metric {
+pub(super) const BOOT_ID_KNOWN: Metric<Scrape> = Metric {
     name: "quorumfence_boot_id_known",
-    kind: Kind::Gauge,
+    kind: MetricType::Gauge,
     help: "1 if this controller could read the boot id of its machine, by which it recognises the host that it runs on.",
-    read: |reading, samples| samples.value(u8::from(reading.knows_boot)),
+    read: |scrape, samples| samples.value(u8::from(scrape.knows_boot)),
 };

@@ -2,15 +2,15 @@
 
 use quorumfence_node_core::controller::{DURATIONS as BOUNDS, Tally};
 
-use super::{Kind, Metric, Reading, seconds};
+use super::{Metric, MetricType, Scrape, seconds};
 
-pub(super) const DURATIONS: Metric<Reading> = Metric {
+pub(super) const DURATIONS: Metric<Scrape> = Metric {
     name: "quorumfence_recovery_duration_seconds",
-    kind: Kind::Histogram,
+    kind: MetricType::Histogram,
     help: "Phases of recoveries: detect, decide and fence for each host, place and boot for each instance. 'recover' is from a \
            fence's decision until its instances are started or parked, where one was started.",
-    read: |reading, samples| {
-        let Tally { phases, fence_durations, recovery_durations, .. } = &reading.tally;
+    read: |scrape, samples| {
+        let Tally { phases, fence_durations, recovery_durations, .. } = &scrape.tally;
         let phases = [
             ("detect", &phases.detect),
             ("decide", &phases.decide),

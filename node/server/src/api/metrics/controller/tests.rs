@@ -91,11 +91,11 @@ fn timed<T>(mut work: impl FnMut() -> T) -> (T, f64) {
 }
 
 #[test]
-fn a_scrape_tells_of_ten_thousand_hosts() {
+fn a_scrape_covers_ten_thousand_hosts() {
     let (log, board) = (large(), board());
     let (facts, state_held) = timed(|| Facts::of(&log.state));
     let (sights, board_held) = timed(|| board.glimpses(Millis(2500)));
-    let reading = Reading {
+    let scrape = Scrape {
         laboratory: false,
         certificate: Validity { signed: SystemTime::UNIX_EPOCH, ends: SystemTime::UNIX_EPOCH + Duration::from_secs(7) },
         raft: leader(),
@@ -111,7 +111,7 @@ fn a_scrape_tells_of_ten_thousand_hosts() {
         snapshot_time: None,
         traffic: [(("GET servers".into(), None), Requests { count: 3, ..Requests::default() })].into(),
     };
-    let (text, written) = timed(|| super::super::text(METRICS, &reading));
+    let (text, written) = timed(|| super::super::text(METRICS, &scrape));
     println!(
         "{HOSTS} hosts and {} instances: the state is held for {:.1} ms and the board for {:.1} ms; {:.1} MB are written in \
          {:.1} ms",
@@ -176,7 +176,7 @@ fn maintenance() -> Maintenance {
     Maintenance { reason: "test".into(), since: LogIndex(1) }
 }
 
-fn tolerated(cover: &Cover) -> Option<usize> {
+fn tolerated(cover: &Coverage) -> Option<usize> {
     cover.losses_tolerated().next().map(|(_, losses)| losses)
 }
 
@@ -202,9 +202,9 @@ fn as_many_losses_are_tolerated_as_the_planner_says() {
             row.state = if below(10) == 0 { InstanceState::Stopped } else { row.state };
         }
         let planned = capacity(&fleet.segment, &fleet.hosts, &fleet.instances);
-        let told = tolerated(&Cover::of(&fleet.state()));
-        assert_eq!(told, (planned.protected > 0).then_some(planned.losses), "round {round}");
-        seen.extend(told);
+        let reported = tolerated(&Coverage::of(&fleet.state()));
+        assert_eq!(reported, (planned.protected > 0).then_some(planned.losses), "round {round}");
+        seen.extend(reported);
     }
     assert_eq!(seen, (0..=LOSSES_MAX).collect());
 }
@@ -216,7 +216,7 @@ fn room_that_the_method_does_not_use_tolerates_no_loss() {
         fleet.segment.method = method;
         fleet.instances.iter_mut().for_each(|row| row.memory_mib = 1);
         fleet.hosts.iter_mut().for_each(|host| host.service.reserve = reserve.clone());
-        tolerated(&Cover::of(&fleet.state()))
+        tolerated(&Coverage::of(&fleet.state()))
     };
     assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::No)), [1, 0, 1, 1].map(Some));
     assert_eq!(RecoveryMethod::ALL.map(|method| tolerated(method, Reserve::Reserved)), [0, 1, 1, 1].map(Some));
@@ -226,12 +226,12 @@ fn room_that_the_method_does_not_use_tolerates_no_loss() {
 fn one_instance_that_fits_nowhere_else_is_found_among_ten_thousand_hosts() {
     let mut fleet = Fleet::of(HOSTS);
     let state = fleet.state();
-    let (cover, held) = timed(|| Cover::of(&state));
+    let (cover, held) = timed(|| Coverage::of(&state));
     let (losses, tried) = timed(|| tolerated(&cover));
     println!("{HOSTS} hosts: the state is held for {:.1} ms, losses are tried in {:.1} ms", held * 1e3, tried * 1e3);
     assert_eq!(losses, Some(LOSSES_MAX));
     fleet.instances[HOSTS - 1].memory_mib = 15_500;
-    assert_eq!(tolerated(&Cover::of(&fleet.state())), Some(0));
+    assert_eq!(tolerated(&Coverage::of(&fleet.state())), Some(0));
 }
 
 #[test]
@@ -239,9 +239,9 @@ fn an_instance_that_would_stay_down_or_is_down_is_counted_once() {
     let check = |change: fn(&mut Fleet), expected: &[(&str, usize)]| {
         let mut fleet = Fleet::of(1);
         change(&mut fleet);
-        let cover = Cover::of(&fleet.state());
-        let told = cover.unprotected.named().into_iter().chain(cover.recoveries.named());
-        assert_eq!(told.filter(|(_, count)| *count > 0).collect::<Vec<_>>(), expected);
+        let cover = Coverage::of(&fleet.state());
+        let reported = cover.unprotected.named().into_iter().chain(cover.recoveries.named());
+        assert_eq!(reported.filter(|(_, count)| *count > 0).collect::<Vec<_>>(), expected);
     };
     check(|_| {}, &[]);
     check(
@@ -297,6 +297,6 @@ fn what_nova_leaves_on_a_host_is_counted_until_that_is_back() {
         fleet.hosts[0].state = state;
         let state = State::from_records([Record::Host(fleet.hosts[0].clone()), Record::Evacuation(evacuation.clone())]);
         let expected = [("waiting", count), ("starting", 0), ("parked", 0), ("stays", count)];
-        assert_eq!(Cover::of(&state).recoveries.named(), expected);
+        assert_eq!(Coverage::of(&state).recoveries.named(), expected);
     }
 }
