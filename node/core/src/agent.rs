@@ -162,8 +162,8 @@ impl<E: AgentEnvironment> Agent<E> {
         });
         let inputs = JournalInputs { unsaved: refused, controllers: shared.controllers.subscribe() };
         let tasks = vec![
-            E::Runtime::spawn(shared.stop.clone().guard("keeper", journal::run(Arc::clone(&shared), inputs))),
-            E::Runtime::spawn(shared.stop.clone().guard("links", connection::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("journal", journal::run(Arc::clone(&shared), inputs))),
+            E::Runtime::spawn(shared.stop.clone().guard("connection", connection::run(Arc::clone(&shared)))),
             E::Runtime::spawn(shared.stop.clone().guard("orders", orders::run(Arc::clone(&shared), taken))),
             E::Runtime::spawn(shared.stop.clone().guard("inventory", inventory::run(Arc::clone(&shared)))),
         ];
@@ -307,11 +307,11 @@ impl<E: AgentEnvironment> Shared<E> {
     }
 
     fn outbound(&self) -> MutexGuard<'_, BTreeMap<ControllerId, ConnectionHandle>> {
-        self.outbound.lock().expect("nothing panics while it holds the lines")
+        self.outbound.lock().expect("nothing panics while it holds the connections")
     }
 
     fn activity(&self) -> MutexGuard<'_, Activity> {
-        self.activity.lock().expect("nothing panics while it holds the signs")
+        self.activity.lock().expect("nothing panics while it holds the activity")
     }
 
     fn starts(&self) -> MutexGuard<'_, BTreeMap<InstanceId, StartRecord>> {

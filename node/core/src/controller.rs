@@ -152,9 +152,11 @@ impl<E: Environment> Controller<E> {
         shared.board().view.boot = boot;
         shared.board().judged = now;
         let tasks = vec![
-            E::Runtime::spawn(shared.stop.clone().guard("watch", failure_detector::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(
+                shared.stop.clone().guard("failure_detector", failure_detector::run(Arc::clone(&shared))),
+            ),
             E::Runtime::spawn(shared.stop.clone().guard("leader", leader::run(Arc::clone(&shared)))),
-            E::Runtime::spawn(shared.stop.clone().guard("deputy", follower_tasks::run(Arc::clone(&shared)))),
+            E::Runtime::spawn(shared.stop.clone().guard("follower_tasks", follower_tasks::run(Arc::clone(&shared)))),
         ];
         Self { shared, tasks: Arc::new(Mutex::new(tasks)) }
     }
@@ -339,7 +341,7 @@ pub struct Shared<E: Environment> {
 impl<E: Environment> Shared<E> {
     /// Locks the local state. Callers that also read the replicated state MUST lock that first.
     pub fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().expect("nothing panics while it holds the board")
+        self.board.lock().expect("nothing panics while it holds the local state")
     }
 
     /// Locks the local state for cleanup, even if a panic poisoned it. No decision may be based on the result.
@@ -389,7 +391,7 @@ impl<E: Environment> Shared<E> {
     }
 
     fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().expect("nothing panics while it holds the tally")
+        self.tally.lock().expect("nothing panics while it holds the counters")
     }
 
     fn followed(&self) -> MutexGuard<'_, u64> {

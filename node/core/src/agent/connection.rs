@@ -90,7 +90,7 @@ async fn run_connection<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Pee
         ended = shared.link.attend(peer, outbound, deliver) => ended.map_or_else(|error| error.to_string(), |()| "closed".into()),
         why = connection.exchange() => why.to_owned(),
     };
-    tracing::debug!(host = %shared.host, controller = %peer, %ended, "a line to a controller ended");
+    tracing::debug!(host = %shared.host, controller = %peer, %ended, "a controller connection ended");
     connection.acknowledged.is_some()
 }
 

@@ -71,7 +71,7 @@ async fn serve<E: AgentEnvironment>(shared: Arc<Shared<E>>, inputs: JournalInput
                 if save(&shared).await {
                     refused.into_iter().for_each(|PendingAnswer { to, answer }| shared.answer(to, answer));
                 } else {
-                    tracing::error!(host = %shared.host, refusals = refused.len(), "refusals cannot be kept, so they are not answered; look at the disk of this host");
+                    tracing::error!(host = %shared.host, refusals = refused.len(), "cannot save refused orders, so they stay unanswered; check this host's disk");
                 }
             }
             changed = controllers.changed() => {
@@ -95,7 +95,7 @@ async fn save<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
         let saved = E::Runtime::spawn_blocking(move || (writer.keep)(&list)).await;
         E::pass(Point::AgentAfterKeep).await;
         saved.unwrap_or_else(|error| {
-            tracing::error!(%error, "the thread that keeps refusals failed");
+            tracing::error!(%error, "the thread that saves refusals failed");
             false
         })
     }
@@ -121,9 +121,9 @@ fn set_can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
         return;
     }
     if can {
-        tracing::info!(host = %shared.host, "refusals are kept again, so this host may be given instances");
+        tracing::info!(host = %shared.host, "the refusal journal is writable again; this host can be a recovery target");
     } else {
-        tracing::error!(host = %shared.host, "refusals are not kept, so this host is given no instances; look at its disk");
+        tracing::error!(host = %shared.host, "cannot write the refusal journal, so this host is no recovery target; check its disk");
     }
     shared.report.send_if_modified(|last| {
         let Some(report) = last else { return false };
@@ -135,6 +135,6 @@ fn set_can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
 async fn save_controller_list<E: AgentEnvironment>(shared: &Arc<Shared<E>>, controllers: Arc<Controllers>) {
     let writer = Arc::clone(shared);
     if let Err(error) = E::Runtime::spawn_blocking(move || (writer.found)(&controllers)).await {
-        tracing::error!(%error, "the thread that remembers controllers failed");
+        tracing::error!(%error, "the thread that saves the controller list failed");
     }
 }

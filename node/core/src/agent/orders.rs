@@ -136,7 +136,7 @@ async fn execute<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outco
     }
     E::pass(before).await;
     let Some(left) = shared.machine().give(&instance, token, shared.clock.now()) else {
-        tracing::warn!(host = %shared.host, %instance, %token, "this process was held up: the order is done already, or the log must be asked again");
+        tracing::warn!(host = %shared.host, %instance, %token, "the agent was delayed and skips this order; it is either done or must be confirmed again");
         return Outcome::Unknown(Doubt::Timeout);
     };
     let execution = async {

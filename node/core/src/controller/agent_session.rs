@@ -48,7 +48,7 @@ impl<E: Environment> Drop for Attendance<E> {
 
 impl<E: Environment> fmt::Debug for Attendance<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Attendance").field("host", &self.host).finish_non_exhaustive()
+        f.debug_struct("AgentSession").field("host", &self.host).finish_non_exhaustive()
     }
 }
 
@@ -236,7 +236,7 @@ impl<E: Environment> Attendance<E> {
             (inventory::differs(state, &self.host, &report), known, listed)
         });
         if !has_changed && inventory::contradict(machine, report.system_uuid) {
-            tracing::warn!(host = %self.host, "the agent reports from another machine than the host's; it is not heard until the host is fenced and enrolled again");
+            tracing::warn!(host = %self.host, "the agent's system UUID differs from the enrolled host's; its reports are ignored until the host is fenced and enrolled again");
         }
         if has_changed {
             self.shared.board().queue_report(&self.host, report);

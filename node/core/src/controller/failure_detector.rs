@@ -165,7 +165,7 @@ impl<E: Environment> FailureDetector<E> {
 
     fn tick(&mut self, now: Millis) {
         if now - self.last_judgement > self.tick.times(TICKS_MISSED_MAX) {
-            tracing::warn!(paused = %(now - self.last_judgement), "this controller did not run; silence from before does not count");
+            tracing::warn!(paused = %(now - self.last_judgement), "this controller was paused; heartbeat timeouts start over");
             self.shared.board().view.since = now;
         }
         self.follow_members(now);

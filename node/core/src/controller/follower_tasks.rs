@@ -118,9 +118,9 @@ fn forward<E: Environment>(replica: Replica<E>, host: HostId, report: Arc<AgentR
         let change = Change::AgentReport { host: host.clone(), report };
         let proposed = replica.propose(Actor::Agent(host.clone()), None, change);
         match E::Runtime::timeout(REPORT_DEADLINE.into(), proposed).await {
-            Ok(Ok((at, _))) => tracing::info!(%host, %at, "a report that the leader did not bring is in the log"),
-            Ok(Err(error)) => tracing::info!(%host, %error, "a report that the leader did not bring is not in the log"),
-            Err(_) => tracing::info!(%host, "nobody took a report that the leader did not bring"),
+            Ok(Ok((at, _))) => tracing::info!(%host, %at, "forwarded an overdue agent report"),
+            Ok(Err(error)) => tracing::info!(%host, %error, "could not forward an overdue agent report"),
+            Err(_) => tracing::info!(%host, "forwarding an overdue agent report timed out"),
         }
     }
     .boxed()
@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_turn_is_due_as_long_after_it_was_first_seen_as_the_clusters_clock_says() {
+    fn an_assignment_is_due_as_long_after_it_was_first_seen_as_the_clusters_clock_says() {
         let mut assignments = Assignments::default();
         let work = |number, not_before| Work::Fence(attempt(number, not_before));
         let take = |assignments: &mut Assignments, number, clock, now| {

@@ -182,7 +182,7 @@ impl<E: Environment> LeaderTerm<E> {
             state.cluster().is_none_or(|cluster| cluster.voters.is_empty() || cluster.voters.contains(&me))
         });
         if !votes {
-            self.start_handover("this leader has no vote; it hands over", None);
+            self.start_handover("this leader is not a voter; transferring leadership", None);
         }
     }
 
@@ -233,7 +233,7 @@ impl<E: Environment> LeaderTerm<E> {
                 && self.may_hand_over(now)
             {
                 self.start_handover(
-                    "the host under this leader is lost; it hands over before that is fenced",
+                    "this leader's own host is lost; transferring leadership before the fence",
                     Some(to),
                 );
             }
@@ -315,7 +315,7 @@ fn hand_over<E: Environment>(
     async move {
         tracing::warn!(controller = %replica.id(), "{why}");
         if let Err(error) = replica.hand_over(to).await {
-            tracing::warn!(%error, "nobody took the leadership over; it is tried again");
+            tracing::warn!(%error, "the leadership transfer failed; retrying");
             E::Runtime::sleep(HANDOVER_PAUSE).await;
         }
     }
@@ -325,9 +325,9 @@ fn hand_over<E: Environment>(
 /// Completes a membership change. The caller retries on failure.
 fn finish_change<E: Environment>(replica: Replica<E>) -> BoxFuture<'static, ()> {
     async move {
-        tracing::warn!(controller = %replica.id(), "an earlier leader left a change of the voters half done; it is ended");
+        tracing::warn!(controller = %replica.id(), "completing a membership change that an earlier leader left unfinished");
         if let Err(error) = replica.finish_change().await {
-            tracing::warn!(%error, "the change of the voters is not ended; it is tried again");
+            tracing::warn!(%error, "could not complete the membership change; retrying");
         }
     }
     .boxed()

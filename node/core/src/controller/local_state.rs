@@ -294,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_state_held_once_is_news_again_when_an_older_list_was_committed_late() {
+    fn a_settled_report_is_requeued_when_an_older_list_was_committed_late() {
         let mut board = Board::default();
         board.queue_report(&host("a"), report(5));
         board.settle(&host("a"), report(9), Some(Millis(1)));
@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_agent_said_over_a_former_line_is_not_taken_out_again() {
+    fn a_report_of_an_earlier_session_is_not_requeued() {
         for leaves in [false, true] {
             let mut board = Board::default();
             let session_id = board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());

@@ -158,7 +158,7 @@ impl Timeline {
     }
 
     fn events(&self) -> MutexGuard<'_, VecDeque<Moment>> {
-        self.events.lock().expect("nothing panics while it holds the moments")
+        self.events.lock().expect("nothing panics while it holds the timeline")
     }
 }
 

@@ -78,7 +78,7 @@ pub(super) async fn wait<E: Environment>(shared: &Shared<E>, role: ExecutorRole,
             let free = || shared.replica.read(|state| free_from(state, work, me));
             let reach = |moment| log::wait_for_cluster_time(shared, moment);
             wait_for_takeover(free, reach, |time| E::Runtime::sleep(time.into())).await;
-            tracing::info!(host = %work.host, token = %work.token, attempt = work.attempt, "the leader stands in for a voter that is away");
+            tracing::info!(host = %work.host, token = %work.token, attempt = work.attempt, "the leader takes over a fence attempt from an unresponsive voter");
         }
         ExecutorRole::Assignee { due } => {
             sleep_until(shared, due).await;

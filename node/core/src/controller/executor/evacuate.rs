@@ -169,7 +169,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
     if let (Some(nova), Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear)) = (nova, &outcome)
         && let Outcome::Observed(Some(fault)) = nova.fault(&work, FAULT_DEADLINE).await
     {
-        tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed, and this is what Nova said last");
+        tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed; see Nova's last fault");
     }
     tracing::info!(host = %work.host, %instance, %token, ?outcome, "an evacuation ended");
     let result = Change::EvacuationResult { token, instance, intent, outcome, is_settled };
@@ -189,7 +189,7 @@ async fn service_is_reporting<E: Environment>(nova: &E::Evacuator, host: &HostId
 
 pub(super) fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> Option<&'a E::Evacuator> {
     if shared.nova.is_none() {
-        tracing::error!(%host, "the instances of this host are Nova's, and this leader's configuration has no [openstack]");
+        tracing::error!(%host, "cannot recover this Nova host's instances: this leader's configuration has no [openstack] section");
     }
     shared.nova.as_deref()
 }
@@ -207,11 +207,11 @@ pub(super) async fn request_intent<E: Environment>(
     match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent.clone()).await {
         Ok((_, Reply::Permit(at))) => Some(Intent { at, until: asked + (life - deadline), deadline }),
         Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_) | Reply::ReadPermit(_)))) => {
-            tracing::error!(%host, %at, ?reply, "an intent was answered by something else");
+            tracing::error!(%host, %at, ?reply, "unexpected reply to an intent");
             None
         }
         Err(error) => {
-            tracing::warn!(%host, %intent, %error, "no intent to have Nova change anything");
+            tracing::warn!(%host, %intent, %error, "the intent was not confirmed, so Nova is not called");
             None
         }
     }
@@ -240,7 +240,7 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Ev
     let Some(to) = to else { return Called::NotSent };
     if disks == Disks::GivenUp {
         let EvacuateWork { host, instance, token, .. } = work;
-        tracing::warn!(%host, %instance, %token, "Nova is asked to move it also without its disks, which its owner gave up");
+        tracing::warn!(%host, %instance, %token, "Nova is asked to move this instance also without its disks, as its owner allowed");
     }
     nova.evacuate(work, to.as_ref(), &intent.send_deadline(shared), intent.deadline.into()).await
 }

@@ -66,11 +66,11 @@ async fn ask_permit<E: Environment>(shared: &Shared<E>, work: &FenceWork, settin
             read_only: reply == Reply::ReadPermit(at),
         }),
         Ok((at, reply @ (Reply::Done | Reply::Controller(_) | Reply::Fence(_)))) => {
-            tracing::error!(host = %work.host, token = %work.token, %at, ?reply, "a permit was answered by something else");
+            tracing::error!(host = %work.host, token = %work.token, %at, ?reply, "unexpected reply to a permit request");
             None
         }
         Err(error) => {
-            tracing::warn!(host = %work.host, token = %work.token, %error, "no permit");
+            tracing::warn!(host = %work.host, token = %work.token, %error, "no permit was obtained, so this attempt sends nothing");
             None
         }
     }

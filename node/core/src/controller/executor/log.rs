@@ -34,7 +34,7 @@ pub(crate) async fn report_result<E: Environment>(shared: &Shared<E>, change: Ch
         match shared.replica.propose(by.clone(), Some(request), change.clone()).await {
             Ok(_) => return,
             Err(ProposeError::Rejected(rejected)) => {
-                tracing::info!(%rejected, "a result came too late to count");
+                tracing::info!(%rejected, "a result was rejected as out of date");
                 return;
             }
             Err(ProposeError::Stopped) => return,

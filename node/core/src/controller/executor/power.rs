@@ -22,7 +22,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork)
     let grant = change(HostStep::PowerPermit { job: work.job, executor, life: settings.permit_life });
     let permit = match shared.replica.propose(Actor::Controller(executor), None, grant).await {
         Ok((at, _)) => at,
-        Err(error) => return tracing::warn!(host = %work.host, power = %work.power, %error, "no permit"),
+        Err(error) => {
+            return tracing::warn!(host = %work.host, power = %work.power, %error, "no permit was obtained, so this attempt sends nothing");
+        }
     };
     let answer = settings.device_deadline.into();
     let outcomes = join_all(work.devices.iter().map(|device| switch(&shared, &work, device, until, answer))).await;

@@ -23,9 +23,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
     let (clock, polled_at) = (shared.clock.clone(), shared.clock.now());
     let is_fresh = Leave::new(move || Duration::from(clock.now() - polled_at) < POLL_MAX_AGE);
     let step = match nova.condition(&work, POLL_DEADLINE).await {
-        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => {
-            RestartStep::NewTimelineEvent(mark)
-        }
+        Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
         Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, nova, &work, is_fresh).await,
         Outcome::Observed(Condition::Runs { mark }) => RestartStep::Runs(mark),
         Outcome::Observed(Condition::Ended(ending)) => RestartStep::End(ending),
@@ -46,7 +44,7 @@ async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &Re
         Leave::new(move || in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host)));
     let called = nova.remedy(work, &send_deadline, intent.deadline.into()).await;
     let (instance, remedy) = (work.restart.instance, work.restart.remedy);
-    tracing::info!(host = %work.host, %instance, %remedy, ?called, "Nova was asked to mend an instance that crashed");
+    tracing::info!(host = %work.host, %instance, %remedy, ?called, "asked Nova to restart a crashed instance");
     match called {
         Called::Taken | Called::Unknown => {}
         Called::Refused(_) | Called::NotSent => {

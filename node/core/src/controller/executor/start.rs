@@ -90,7 +90,7 @@ impl<E: Environment> AnswerWaiter<E> {
     }
 
     async fn next(&mut self) -> Answer {
-        self.answers.recv().await.expect("this place holds a sender")
+        self.answers.recv().await.expect("the waiter holds a sender")
     }
 }
 

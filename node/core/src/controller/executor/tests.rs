@@ -158,12 +158,12 @@ fn an_attempt_is_its_executors_and_the_leader_has_the_rest() {
     assert_eq!(assigned_attempts(&fencing.log.state, OTHER, None), std::slice::from_ref(&attempt));
     assert_eq!(assigned_attempts(&fencing.log.state, THIRD, None), []);
     let all = || vec![Work::Fence(attempt.clone()), fence(1, 1), stop(1)];
-    assert_eq!(leader_work(all(), ME), all(), "it stands in, should controller 2 be away");
-    assert_eq!(leader_work(all(), OTHER), [fence(1, 1), stop(1)], "it is its own deputy");
+    assert_eq!(leader_work(all(), ME), all(), "it takes over, should controller 2 be away");
+    assert_eq!(leader_work(all(), OTHER), [fence(1, 1), stop(1)], "it runs its own attempt as the assignee");
 }
 
 #[test]
-fn nobody_cuts_the_power_under_its_own_feet() {
+fn a_controller_does_not_fence_its_own_host() {
     let fencing = Fencing::begun();
     let fenced = fencing.log.state.fences().next().unwrap().boot;
     assert!(fenced.is_some(), "the host was admitted");
@@ -217,7 +217,7 @@ fn waits(mut meanwhile: impl FnMut(&mut Fencing)) -> (Vec<Wait>, Fencing) {
 }
 
 #[test]
-fn the_leader_stands_in_for_a_voter_that_asks_for_no_permit_in_time() {
+fn the_leader_takes_over_from_a_voter_that_asks_for_no_permit_in_time() {
     let (waits, fencing) = waits(|_| {});
     let due = fencing.attempt().not_before;
     assert_eq!(waits, [Wait::Until(due), Wait::For(Millis(2000)), Wait::Until(due)]);

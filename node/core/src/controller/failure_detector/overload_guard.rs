@@ -133,7 +133,7 @@ impl OverloadGuard {
             silent = self.withheld.len(),
             callers = self.recent_connects.len(),
             hung_up = self.mass_disconnected.len(),
-            "hosts are silent that may only be waiting for this controller, so it does not condemn them yet. After an outage this \
+            "silent hosts may only be waiting for this controller, so it does not vote them dead yet. After an outage this \
              passes; if it goes on, give the controller more processor time, or find out why agents lose their connections"
         );
     }

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn an_order_is_overdue_when_the_leader_had_its_time_and_only_where_the_agent_attends() {
+    fn an_order_is_overdue_when_the_leader_had_its_time_and_only_where_the_agent_is_connected() {
         let mut board = Board::default();
         board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
         let mut timers = TakeoverTimers::default();

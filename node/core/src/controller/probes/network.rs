@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn once_all_were_asked_whoever_answers_is_asked_again_before_its_silence_condemns_it() {
+    fn once_all_were_asked_a_host_that_answers_is_probed_again_before_its_failure_timeout() {
         for name in ["h0000", "h0100", "h0199"] {
             assert!(longest_gap(|id| *id == host(name)) < Millis(3000), "{name}");
         }

@@ -57,7 +57,7 @@ impl Fixture {
 }
 
 #[test]
-fn a_host_is_not_silent_for_as_long_as_its_words_wait_and_is_counted_once() {
+fn a_host_is_not_silent_for_as_long_as_its_data_is_unread_and_is_counted_once() {
     let mut fixture = Fixture::new();
     fixture.add_session("a", Backlog::new(|| true));
     for now in [0, 20_000, 600_000] {
@@ -74,13 +74,13 @@ fn what_a_bmc_says_counts_whatever_waits() {
 }
 
 #[test]
-fn a_host_is_not_condemned_before_it_was_probed() {
+fn a_host_is_not_voted_dead_before_it_was_probed() {
     let mut fixture = Fixture { unprobed: Some(host("b")), ..Fixture::new() };
     assert_eq!(fixture.voted_dead(0), ["a"]);
 }
 
 #[test]
-fn an_agent_that_was_kept_waiting_and_hung_up_has_time_to_call_again() {
+fn an_agent_that_was_kept_waiting_and_disconnected_has_time_to_reconnect() {
     let mut fixture = Fixture::new();
     fixture.board.disconnected.insert(host("a"), Disconnect { at: Millis::ZERO, was_kept_waiting: true });
     assert_eq!(fixture.voted_dead(15_000), ["b"]);
@@ -89,7 +89,7 @@ fn an_agent_that_was_kept_waiting_and_hung_up_has_time_to_call_again() {
 
 /// When thousands of hosts reconnect, the last get through more than five seconds after the first half.
 #[test]
-fn a_host_without_a_line_is_not_condemned_until_the_crowd_is_through() {
+fn a_host_without_a_connection_is_not_voted_dead_until_the_storm_is_over() {
     let mut fixture = Fixture::new();
     for second in 0..60 {
         fixture.others_connect(second * STORM_HOSTS..(second + 1) * STORM_HOSTS);
@@ -100,7 +100,7 @@ fn a_host_without_a_line_is_not_condemned_until_the_crowd_is_through() {
 }
 
 #[test]
-fn a_crowd_that_never_stops_calling_holds_a_verdict_back_for_five_minutes() {
+fn an_endless_storm_holds_a_verdict_back_for_five_minutes() {
     let mut fixture = Fixture::new();
     let first = (0..600).find(|second| {
         fixture.others_connect(0..STORM_HOSTS);
@@ -110,7 +110,7 @@ fn a_crowd_that_never_stops_calling_holds_a_verdict_back_for_five_minutes() {
 }
 
 #[test]
-fn a_host_without_a_line_has_time_to_call_again_after_calls_were_taken_late() {
+fn a_host_without_a_connection_has_time_to_reconnect_after_acceptor_lag() {
     let mut fixture = Fixture::new();
     let ticks = [(0, 500), (0, 501), (5500, 5501), (5500, 5502)].map(|(acceptor_ran_at, now)| {
         fixture.board.acceptor_ran_at = Some(Millis(acceptor_ran_at));
@@ -120,7 +120,7 @@ fn a_host_without_a_line_has_time_to_call_again_after_calls_were_taken_late() {
 }
 
 #[test]
-fn calls_that_are_always_taken_late_excuse_for_five_minutes_and_a_crowd_after_that_excuses_again() {
+fn constant_acceptor_lag_excuses_for_five_minutes_and_a_later_storm_excuses_again() {
     let mut fixture = Fixture::new();
     fixture.board.acceptor_ran_at = Some(Millis::ZERO);
     assert_eq!((1..600).find(|second| fixture.voted_dead(second * 1000) == ["a", "b"]), Some(302));
@@ -129,7 +129,7 @@ fn calls_that_are_always_taken_late_excuse_for_five_minutes_and_a_crowd_after_th
 }
 
 #[test]
-fn a_few_agents_are_no_crowd_however_often_they_call() {
+fn a_few_agents_are_no_storm_however_often_they_reconnect() {
     let mut fixture = Fixture::new();
     for now in 0..100 {
         // With `b` they are one short.
@@ -139,7 +139,7 @@ fn a_few_agents_are_no_crowd_however_often_they_call() {
 }
 
 #[test]
-fn who_hung_up_in_a_crowd_is_excused_for_five_minutes_also_when_the_others_are_back() {
+fn a_host_in_a_mass_disconnect_is_excused_for_five_minutes_also_when_the_others_are_back() {
     let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS - 1);
     assert_eq!(fixture.voted_dead(3000), ["b"]);
     for (number, now) in (0..STORM_HOSTS - 1).zip((4000..).step_by(1000)) {
@@ -151,12 +151,12 @@ fn who_hung_up_in_a_crowd_is_excused_for_five_minutes_also_when_the_others_are_b
 }
 
 #[test]
-fn who_hung_up_with_fewer_is_condemned_at_once() {
+fn a_host_that_disconnected_with_fewer_is_voted_dead_at_once() {
     assert_eq!(Fixture::a_disconnects_with(STORM_HOSTS - 2).voted_dead(3000), ["a", "b"]);
 }
 
 #[test]
-fn a_crowd_that_hung_up_excuses_nobody_else() {
+fn a_mass_disconnect_excuses_no_other_host() {
     let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS);
     fixture.board.disconnected.remove(&host("a"));
     assert_eq!(fixture.voted_dead(3000), ["a", "b"]);

@@ -59,7 +59,7 @@ fn refused_credentials_are_not_tried_again_until_the_enrolment_changes() {
 }
 
 #[test]
-fn enrolment_that_changed_during_the_look_is_not_blamed() {
+fn enrolment_that_changed_during_the_probe_is_not_blamed() {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
     let mut scheduler = Scheduler::default();
@@ -74,7 +74,7 @@ fn enrolment_that_changed_during_the_look_is_not_blamed() {
 }
 
 #[test]
-fn looks_at_once_are_limited_and_one_per_host() {
+fn concurrent_probes_are_limited_and_one_per_host() {
     let names: Vec<String> = (0..20).map(|number| format!("h{number:02}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let log = Log::of(&names);
