@@ -50,7 +50,7 @@ impl Lesson {
         match self {
             Self::PowerCut => "power-cut: a host loses its power; its guests run elsewhere once it was read off twice",
             Self::Partition => "partition: a host lives but is cut off; it is off before anything starts elsewhere",
-            Self::BmcDead => "bmc-dead: a host and its BMC lose their power; nothing moves until a person vouches",
+            Self::BmcDead => "bmc-dead: a host and its BMC lose their power; nothing moves until a person confirms",
             Self::HostReturns => {
                 "host-returns: libvirt-guests resumes guests that run elsewhere; the start guard refuses"
             }

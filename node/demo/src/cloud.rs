@@ -36,7 +36,7 @@ impl Cloud {
         bootstrap::bootstrap_bare(&mut testbed, &shell, profile).await?;
         console.print(&format!(
             "\nClients of the Masakari API find another simulated cloud, with the hosts compute01 to compute08 and no segment yet, at\n  \
-             http://{ADDRESS}/v1\nIt asks nobody for a token, and answers this machine alone. What clients make is seen with\n  \
+             http://{ADDRESS}/v1\nIt needs no token and listens on loopback only. To see what clients create:\n  \
              export QUORUMFENCE_CONTEXT={}",
             shell.context().display()
         ))?;

@@ -190,7 +190,7 @@ pub(super) async fn until(
 async fn follow(context: Context, id: ControllerId, timelines: Arc<Mutex<Timelines>>) {
     loop {
         if let Err(status) = listen(&context, id, &timelines).await {
-            tracing::debug!(controller = %id, reason = status.message(), "a controller tells no moments");
+            tracing::debug!(controller = %id, reason = status.message(), "cannot follow a controller's timeline");
         }
         sleep(RECONNECT_DELAY).await;
     }
@@ -214,5 +214,5 @@ async fn dial(context: &Context, id: ControllerId) -> Result<Channel, Status> {
 }
 
 fn lock(timelines: &Mutex<Timelines>) -> MutexGuard<'_, Timelines> {
-    timelines.lock().expect("nobody panics while holding the moments")
+    timelines.lock().expect("nobody panics while holding the timeline")
 }

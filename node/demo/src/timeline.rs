@@ -393,7 +393,7 @@ impl Figures {
             lines.push(("fault -> last guest's machine starts elsewhere", format!("{time} ms")));
         }
         let first_line = self.fault_to_first_line_ms.map(|time| time.to_string());
-        lines.push(("fault -> last guest runs elsewhere, by its own word", ms(first_line)));
+        lines.push(("fault -> last guest runs elsewhere, by its console", ms(first_line)));
         match self.vote_to_order_ms {
             Some(time) => lines.push(("added: deciding vote -> off on the wire", format!("{time} ms"))),
             None => lines.push((

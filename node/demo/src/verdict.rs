@@ -122,7 +122,7 @@ pub(super) fn judge<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result
     ];
     if let Some(released) = record.released {
         let early = lost.iter().flat_map(|history| history.early(victim, Some(released), "was confirmed dead"));
-        checks.push(check("still", "nothing moved before a person vouched", early));
+        checks.push(check("still", "nothing moved before a person confirmed", early));
     }
     let rows = guests.iter().flat_map(|history| history.runs.iter().map(|run| history.row(run, record.fault)));
     Ok(Judgement { checks, runs: rows.collect() })

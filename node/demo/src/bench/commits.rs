@@ -96,7 +96,7 @@ impl Target for Commits {
             // The state machine says so after the entry was applied.
             Err(status) if is_committed(&status) => Ok(()),
             Err(status) => Err(status),
-            Ok(_) => Err(Status::internal("the cluster knows a join token that nobody can have made")),
+            Ok(_) => Err(Status::internal("the cluster knows a join token that cannot exist")),
         }
     }
 }

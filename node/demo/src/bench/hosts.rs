@@ -220,7 +220,7 @@ impl Fleet {
             let Some(last) = heartbeat_at.get(majority - 1) else {
                 return Err(Failure::new(
                     Exit::Failed,
-                    format!("{host} never spoke to a majority; the machine is too busy"),
+                    format!("{host} never reached a majority; the machine is too busy"),
                 ));
             };
             // A host lost earlier was voted dead while its last heartbeat was unread, and counts as wrongly lost.

@@ -98,7 +98,7 @@ impl Load {
             all.failed += results.failed;
             all.why = all.why.or(results.why);
         }
-        let no_reply = || Status::unavailable("nobody had an answer in time");
+        let no_reply = || Status::unavailable("no request was answered in time");
         figures(all.answers, all.failed, self.lasts).ok_or_else(|| all.why.unwrap_or_else(no_reply))
     }
 }

@@ -47,7 +47,7 @@ mod tests {
     }
 
     #[test]
-    fn runs_one_after_the_other_are_innocent() {
+    fn runs_one_after_the_other_do_not_overlap() {
         check(&[], None);
         check(&[(Some(0), 2000, 9000)], None);
         check(&[(Some(0), 2000, 9000), (Some(9100), 11_000, 20_000), (None, 20_100, 30_000)], None);
@@ -55,14 +55,14 @@ mod tests {
     }
 
     #[test]
-    fn two_runs_at_once_are_convicted() {
+    fn two_runs_at_once_overlap() {
         check(&[(Some(0), 2000, 9000), (Some(7000), 8000, 20_000)], Some((0, 1)));
         check(&[(Some(0), 2000, 9000), (None, 8000, 8200)], Some((0, 1)));
         check(&[(Some(0), 2000, 3000), (Some(4000), 6000, 9000), (Some(5000), 7000, 8000)], Some((1, 2)));
     }
 
     #[test]
-    fn a_run_whose_qemu_started_before_the_other_ended_is_convicted_although_no_lines_interleave() {
+    fn a_run_whose_qemu_started_before_the_other_ended_overlaps_although_no_lines_interleave() {
         check(&[(Some(0), 2000, 9000), (Some(8000), 10_000, 20_000)], Some((0, 1)));
     }
 }

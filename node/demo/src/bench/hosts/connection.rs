@@ -193,7 +193,7 @@ impl Connection {
     pub(super) async fn run(self, dials: Arc<Semaphore>) {
         while self.host.is_active() {
             let Err(error) = self.serve(&dials).await;
-            tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a line ended");
+            tracing::debug!(host = %self.host.id, controller = %self.controller, %error, "a connection ended");
             sleep(RECONNECT_DELAY).await;
         }
     }

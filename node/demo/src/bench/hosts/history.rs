@@ -92,7 +92,7 @@ impl History {
         count: impl Fn(&Summary) -> u64,
     ) -> Result<(), Failure> {
         let count = async || match self.follower.try_join_next() {
-            Some(_) => Err(Failure::new(Exit::Failed, "the controller that told of the hosts ended")),
+            Some(_) => Err(Failure::new(Exit::Failed, "the controller's event stream ended")),
             None => Ok(count(&lock(&self.summary))),
         };
         super::wait_for_count(what, wanted, bar, count).await
@@ -125,5 +125,5 @@ impl Summary {
 }
 
 fn lock(summary: &Mutex<Summary>) -> MutexGuard<'_, Summary> {
-    summary.lock().expect("nothing panics while it holds what was told")
+    summary.lock().expect("nothing panics while it holds the summary")
 }

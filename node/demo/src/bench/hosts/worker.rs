@@ -131,7 +131,7 @@ impl Worker {
     async fn order<T: DeserializeOwned>(&mut self, order: &Order) -> Result<T, Failure> {
         write(&mut self.orders, order).await?;
         let reply = read(&mut self.replies).await?;
-        reply.ok_or_else(|| Failure::new(Exit::Failed, "a process that played agents has ended"))
+        reply.ok_or_else(|| Failure::new(Exit::Failed, "a worker process of simulated agents exited"))
     }
 }
 
@@ -240,5 +240,5 @@ async fn read<T: DeserializeOwned>(pipe: &mut (impl AsyncBufRead + Unpin)) -> Re
 }
 
 fn failed(error: impl std::error::Error + 'static) -> Failure {
-    Failure::new(Exit::Failed, "the simulated agents cannot be played").because(Some(&error))
+    Failure::new(Exit::Failed, "cannot run the simulated agents").because(Some(&error))
 }
