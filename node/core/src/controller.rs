@@ -338,6 +338,12 @@ pub struct Shared<E: Environment> {
     tally: Mutex<Tally>,
 }
 
+impl<E: Environment> fmt::Debug for Shared<E> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Shared").field("id", &self.replica.id()).finish_non_exhaustive()
+    }
+}
+
 impl<E: Environment> Shared<E> {
     /// Locks the local state. Callers that also read the replicated state MUST lock that first.
     pub fn board(&self) -> MutexGuard<'_, Board> {
