@@ -69,13 +69,13 @@ pub enum Error {
     #[error("the signing request's key is not ECDSA P-256; make the request with this program")]
     RequestKey,
     /// The member's name is not a valid DNS name.
-    #[error("'{name}' cannot stand in a certificate because it is no DNS name; choose another name")]
+    #[error("'{name}' cannot be used in a certificate because it is not a valid DNS name; choose another name")]
     Name {
         /// The DNS name that the certificate would carry.
         name: String,
     },
     /// The clock is set before 1970.
-    #[error("this machine's clock stands before 1970, so no certificate would be valid; set the clock")]
+    #[error("this machine's clock is set before 1970, so no certificate would be valid; set the clock")]
     Clock,
     /// The key could not be sealed or unsealed.
     #[error(
@@ -83,13 +83,11 @@ pub enum Error {
     )]
     Sealed(#[from] quorumfence_drivers::secret::Error),
     /// The new CA has the current CA's key.
-    #[error(
-        "this authority has the key of the one that signs already, so nothing would be replaced; bring another one"
-    )]
+    #[error("this authority has the same key as the current one, so nothing would be replaced; use another one")]
     SameKey,
     /// Cross-signing failed, so members would reject the new CA's certificates.
     #[error(
-        "the present authority cannot vouch for this one, so members would be shut out; bring one with a plain name"
+        "the current authority cannot cross-sign this one, so members would be locked out; use one with a simpler subject name"
     )]
     CrossSignFailed,
     /// No random bytes.

@@ -59,7 +59,7 @@ pub enum Error {
         found: &'static str,
     },
     /// The directory has no `identity.toml`.
-    #[error("{} holds no {IDENTITY}, so no member lives there; run 'quorumfence cluster init' or join one", path.display())]
+    #[error("{} holds no {IDENTITY}, so it is not a member's data directory; run 'quorumfence cluster init' or join a cluster", path.display())]
     NoMember {
         /// The directory.
         path: PathBuf,
@@ -96,7 +96,7 @@ pub enum Error {
         found: Peer,
     },
     /// A TOML file is malformed.
-    #[error("{} cannot be understood; restore it from a copy", path.display())]
+    #[error("{} is malformed; restore it from a copy", path.display())]
     Toml {
         /// The file.
         path: PathBuf,
@@ -137,7 +137,7 @@ pub enum Error {
         credential: PathBuf,
     },
     /// The cluster key is damaged.
-    #[error("{} does not hold 64 hexadecimal digits; copy the file from another controller", path.display())]
+    #[error("{} does not hold 64 lower-case hexadecimal digits; copy the file from another controller", path.display())]
     ClusterKey {
         /// The file.
         path: PathBuf,

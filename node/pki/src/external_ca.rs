@@ -25,7 +25,7 @@ pub enum Error {
     #[error(transparent)]
     File(#[from] file::Error),
     /// The file does not contain exactly one certificate.
-    #[error("{} holds {count} certificates in PEM form; give the authority's alone, because every member trusts what is there", path.display())]
+    #[error("{} holds {count} certificates in PEM form; give only the CA certificate, because every member will trust it", path.display())]
     Count {
         /// The file.
         path: PathBuf,
@@ -39,13 +39,13 @@ pub enum Error {
         path: PathBuf,
     },
     /// The certificate is not a CA certificate.
-    #[error("{} is no authority's certificate: its 'basicConstraints' or 'keyUsage' does not let it sign others", path.display())]
+    #[error("{} is not a CA certificate: its 'basicConstraints' or 'keyUsage' does not let it sign others", path.display())]
     NotAnAuthority {
         /// The file.
         path: PathBuf,
     },
     /// The CA expires too soon.
-    #[error("the authority in {} ends on {ends}, which is before some of the first certificates that it signs; bring one that lasts longer", path.display())]
+    #[error("the authority in {} expires on {ends}, before some certificates that it would sign; use one that is valid for more than a year", path.display())]
     ExpiresSoon {
         /// The file.
         path: PathBuf,
@@ -65,7 +65,7 @@ pub enum Error {
     #[error(transparent)]
     Authority(#[from] authority::Error),
     /// A trial certificate signed by the CA is invalid.
-    #[error("the authority in {} cannot vouch for members, whose names are such as 'controller-1'; bring one that may sign any name", path.display())]
+    #[error("the authority in {} cannot sign member names such as 'controller-1'; use one that may sign any name", path.display())]
     CannotSign {
         /// The file.
         path: PathBuf,

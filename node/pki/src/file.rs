@@ -30,7 +30,7 @@ pub enum Error {
         mode: u32,
     },
     /// The file is far too large for what it should be.
-    #[error("{} is larger than {FILE_BYTES_MAX} bytes, so it is not what belongs there", path.display())]
+    #[error("{} is larger than {FILE_BYTES_MAX} bytes, which is the limit; check that it is the right file", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -148,7 +148,7 @@ pub(super) fn is_absent(path: &Path) -> bool {
 
 fn read_secret(path: &Path, forbidden: fn(&Metadata) -> u32) -> Result<String, Error> {
     let file = open(path)?;
-    let metadata = file.metadata().map_err(|source| Error::Io { action: "look at", path: path.into(), source })?;
+    let metadata = file.metadata().map_err(|source| Error::Io { action: "inspect", path: path.into(), source })?;
     let mode = metadata.permissions().mode() & 0o7777;
     if mode & forbidden(&metadata) != 0 {
         return Err(Error::NotPrivate { path: path.into(), mode });

@@ -56,7 +56,7 @@ pub enum Error {
     #[error("the private key does not belong to the certificate; restore both files from the same copy")]
     KeyMismatch,
     /// A key or signing request could not be made.
-    #[error("no key and signing request could be made")]
+    #[error("cannot generate a key and a signing request")]
     Request(#[source] rcgen::Error),
     /// The authority did not sign.
     #[error(transparent)]
@@ -84,9 +84,7 @@ pub enum Error {
         found: Peer,
     },
     /// A CA that is not the one that was pinned.
-    #[error(
-        "the certificate came with the authority {found}, not with {expected}, which was compared before; nothing was kept"
-    )]
+    #[error("the certificate came with the authority {found}, not with {expected}, which was pinned; nothing was kept")]
     OtherAuthority {
         /// The pinned one.
         expected: Fingerprint,
@@ -103,7 +101,7 @@ pub enum Error {
         source: rustls::Error,
     },
     /// The clock is set before 1970.
-    #[error("this machine's clock stands before 1970, so no certificate is valid; set the clock")]
+    #[error("this machine's clock is set before 1970, so no certificate is valid; set the clock")]
     Clock,
     /// The certificate had expired when the connection was opened.
     #[error(transparent)]

@@ -31,7 +31,7 @@ pub enum Error {
     )]
     File(#[from] file::Error),
     /// The file is malformed.
-    #[error("{} is no operator context", path.display())]
+    #[error("{} is not a valid operator context", path.display())]
     Toml {
         /// The file.
         path: PathBuf,

@@ -63,7 +63,7 @@ pub enum Error {
         found: Fingerprint,
     },
     /// The server's certificate does not name a controller.
-    #[error("{address} shows a certificate that is no controller's; check the address")]
+    #[error("{address} did not present a controller's certificate; check the address")]
     NotAController {
         /// The address.
         address: String,

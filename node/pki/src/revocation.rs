@@ -85,7 +85,7 @@ impl Register {
         (!is_refused).then_some(async move {
             let cut = said.wait_for(|said| refusal(said, &bearer).is_some()).await.is_ok();
             if cut {
-                tracing::warn!(member = %bearer.peer, "its certificate was revoked, so its connection is cut");
+                tracing::warn!(member = %bearer.peer, "closing the connection of a member whose certificate was revoked");
             } else {
                 // The node is shutting down, which closes the connection.
                 std::future::pending::<()>().await;

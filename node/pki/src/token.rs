@@ -33,10 +33,10 @@ pub enum Error {
     )]
     Form,
     /// The CA hash is malformed.
-    #[error("the join token's first part is no hash of an authority; copy the whole line again")]
+    #[error("the join token's first part is not a CA fingerprint; copy the whole line again")]
     Authority(#[source] FingerprintError),
     /// The id is malformed.
-    #[error("the join token's id is no name; copy the whole line again")]
+    #[error("the join token's id is malformed; copy the whole line again")]
     Id(#[source] ParseError),
     /// The secret is malformed.
     #[error("the join token's secret does not have {} hexadecimal digits; copy the whole line again", 2 * SECRET_BYTES)]

@@ -55,7 +55,7 @@ impl AgentEnvironment for Production {
     }
 }
 
-#[expect(clippy::disallowed_methods, reason = "this is the environment that others get their chance from")]
+#[expect(clippy::disallowed_methods, reason = "this is the environment that others get their randomness from")]
 fn random_u64() -> u64 {
     rand::random()
 }

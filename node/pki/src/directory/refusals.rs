@@ -49,7 +49,7 @@ pub enum Error {
     },
     /// No slot is intact.
     #[error(
-        "{} cannot be understood, so nobody knows which orders this host refused; reboot the host, move the file away, \
+        "{} is damaged, so the orders that this host refused are unknown; reboot the host, move the file away, \
          and start the agent again",
         path.display()
     )]
@@ -61,7 +61,7 @@ pub enum Error {
         source: Option<serde_json::Error>,
     },
     /// The list does not fit in a slot.
-    #[error("{count} refusals do not fit into {}, so the last are not kept; reboot the host when its instances left it", path.display())]
+    #[error("{count} refusals do not fit into {}, so the newest are not stored; move the host's instances away and reboot it", path.display())]
     TooMany {
         /// How many there are.
         count: usize,
@@ -102,7 +102,7 @@ impl RefusalJournal {
     /// Stores the whole list durably.
     pub fn keep(&mut self, refusals: &[Refused]) -> Result<(), Error> {
         let stored = Stored { sequence: self.sequence + 1, boot: self.boot, refusals: refusals.to_vec() };
-        let text = serde_json::to_vec(&stored).map_err(|source| self.io("encode what belongs into", source.into()))?;
+        let text = serde_json::to_vec(&stored).map_err(|source| self.io("encode the contents of", source.into()))?;
         if text.len() > TEXT_BYTES_MAX {
             return Err(Error::TooMany { count: refusals.len(), path: self.path.clone() });
         }

@@ -35,7 +35,7 @@ const HANDSHAKE_ALLOWANCE: Duration = Duration::from_secs(1);
 // After an outage, the failure detector must wait until agents have had time to reconnect.
 const _: () = assert!(
     CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_TIMEOUT.as_millis() + HANDSHAKE_ALLOWANCE.as_millis(),
-    "an agent may need longer to call again than the judges wait"
+    "an agent may need longer to reconnect than the failure detector waits"
 );
 
 /// Queued ownership queries per connection; an agent makes no more at once.
@@ -59,7 +59,7 @@ impl TlsLink {
     }
 
     fn open(&self) -> MutexGuard<'_, BTreeMap<ControllerId, mpsc::Sender<Question>>> {
-        self.open.lock().expect("nothing panics while it holds the lines")
+        self.open.lock().expect("nothing panics while it holds the connections")
     }
 
     /// Opens a connection for gRPC.
@@ -83,7 +83,7 @@ impl TlsLink {
 
     async fn query(&self, controller: &Peer, instance: InstanceId) -> Result<pb::HolderAnswer, LinkError> {
         let (reply, answer) = oneshot::channel();
-        let ended = || LinkError("the line ended".into());
+        let ended = || LinkError("the connection closed".into());
         let open = self.open().get(&controller.id).filter(|connection| !connection.is_closed()).cloned();
         if let Some(connection) = open {
             connection.send((instance, reply)).await.map_err(|_| ended())?;
@@ -94,7 +94,9 @@ impl TlsLink {
         match frames.receive::<pb::ControllerFrame>().await.map_err(link_error)?.kind {
             Some(controller_frame::Kind::Answer(answer)) => Ok(answer),
             Some(controller_frame::Kind::Refusal(why)) => Err(LinkError(why)),
-            Some(controller_frame::Kind::Message(_)) | None => Err(LinkError("it said something else".into())),
+            Some(controller_frame::Kind::Message(_)) | None => {
+                Err(LinkError("the controller sent an unexpected frame".into()))
+            }
         }
     }
 }
@@ -130,14 +132,14 @@ impl Link for TlsLink {
             Ok(Some(holder_answer::Kind::Holding(reply))) => reply,
             Ok(None) => return Outcome::Unknown(Doubt::Garbled),
             Ok(Some(holder_answer::Kind::Doubt(reason))) | Err(LinkError(reason)) => {
-                tracing::debug!(controller = %controller.id, reason, "no quorum told who holds an instance");
+                tracing::debug!(controller = %controller.id, reason, "no quorum confirmed an instance's owner");
                 return Outcome::Unknown(Doubt::Unreachable);
             }
         };
         match reply.try_into() {
             Ok(holding) => Outcome::Observed(holding),
             Err(error) => {
-                tracing::warn!(controller = %controller.id, %error, "a controller's answer is not understood");
+                tracing::warn!(controller = %controller.id, %error, "a controller sent a malformed answer");
                 Outcome::Unknown(Doubt::Garbled)
             }
         }
@@ -199,11 +201,11 @@ async fn receive_loop(
             Some(controller_frame::Kind::Answer(answer)) => {
                 let reply = pending.by_number().remove(&answer.number);
                 if reply.is_none_or(|reply| reply.send(answer).is_err()) {
-                    tracing::debug!("an answer came after its question was given up");
+                    tracing::debug!("received the answer to an abandoned query");
                 }
             }
             Some(controller_frame::Kind::Refusal(reason)) => {
-                tracing::error!(reason, "a controller does not let this agent attend");
+                tracing::error!(reason, "a controller refused this agent's connection");
                 return Err(LinkError(reason));
             }
             None => {}

@@ -47,7 +47,7 @@ impl<S: AsyncRead + Unpin> Frames<S> {
             // Read-ahead is small, so few messages remain to be handled once a revocation closes the stream.
             let wanted = end.max(IDLE_BUFFER_BYTES) - self.buffer.len();
             if (&mut self.stream).take(wanted as u64).read_buf(&mut self.buffer).await? == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the other end closed the line"));
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the peer closed the connection"));
             }
         }
     }
@@ -75,7 +75,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Frames<S> {
 
 fn check_length(length: usize) -> io::Result<usize> {
     if length > CONTROL_MESSAGE_BYTES_MAX {
-        let why = format!("a message has {length} bytes, and a line carries at most {CONTROL_MESSAGE_BYTES_MAX}");
+        let why =
+            format!("a message has {length} bytes, and the agent protocol allows at most {CONTROL_MESSAGE_BYTES_MAX}");
         return Err(io::Error::new(io::ErrorKind::InvalidData, why));
     }
     Ok(length)

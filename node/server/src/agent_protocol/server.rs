@@ -57,9 +57,9 @@ enum CloseReason {
     Malformed(#[from] convert::Error),
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the agent neither speaks nor listens")]
+    #[error("the agent timed out")]
     TimedOut,
-    #[error("the agent has called again, or this controller stops")]
+    #[error("the agent reconnected, or this controller is stopping")]
     SessionEnded,
 }
 
@@ -96,7 +96,7 @@ where
             frames.close().await
         };
         if !matches!(timeout(REFUSAL_TIMEOUT, refusal).boxed().await, Ok(Ok(()))) {
-            tracing::debug!("whoever was refused a line may not have read why");
+            tracing::debug!("a refused peer may not have received the reason");
         }
     }
 }
@@ -104,11 +104,15 @@ where
 /// Authenticates the peer as an agent and returns its host.
 async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<HostId, CloseReason> {
     let bearer = presented.bearer().map_err(|error| CloseReason::Refused(error.to_string()))?;
-    let bearer =
-        bearer.ok_or_else(|| CloseReason::Refused("a line needs an agent's certificate, and none was shown".into()))?;
+    let bearer = bearer.ok_or_else(|| {
+        CloseReason::Refused("the agent protocol needs an agent's certificate, and none was shown".into())
+    })?;
     node.register.admit(bearer).map_err(|revoked| CloseReason::Refused(revoked.to_string()))?;
     let Peer::Agent(host) = &bearer.peer else {
-        return Err(CloseReason::Refused(format!("a line is for agents, and the certificate is {}'s", bearer.peer)));
+        return Err(CloseReason::Refused(format!(
+            "this protocol is for agents, and the certificate is {}'s",
+            bearer.peer
+        )));
     };
     let replica = node.controller.replica();
     if replica.read(|state| state.host(host).is_none()) {
@@ -187,8 +191,8 @@ impl<E: Environment> AgentConnection<E> {
         if let AgentMessage::Beat(beat) = &message {
             if beat.laboratory && !self.node.laboratory {
                 return Err(CloseReason::Refused(format!(
-                    "the agent of {} says 'laboratory = true', and this controller is no laboratory's, so the host is not \
-                     heard; take the line out of its configuration",
+                    "the agent of {} says 'laboratory = true', and this controller does not, so its heartbeats are \
+                     refused; remove the key from the agent's configuration",
                     self.host
                 )));
             }
@@ -208,7 +212,7 @@ impl<E: Environment> AgentConnection<E> {
         // A host may have many query-only connections, but one session.
         let most = if self.session.is_some() { QUESTIONS_MAX } else { 1 };
         if self.questions.len() >= most {
-            let kind = holder_answer::Kind::Doubt("as many questions are under way as may be".into());
+            let kind = holder_answer::Kind::Doubt("too many ownership queries are pending".into());
             return Ok(Some(controller_frame::Kind::Answer(pb::HolderAnswer { number, kind: Some(kind) })));
         }
         let (node, host) = (Arc::clone(&self.node), self.host.clone());
@@ -234,10 +238,10 @@ impl<E: Environment> AgentConnection<E> {
         match ended {
             CloseReason::Refused(why) => tracing::error!(%host, "{why}"),
             CloseReason::Malformed(error) => {
-                tracing::warn!(%host, %error, "an agent's message is not understood; its connection is closed");
+                tracing::warn!(%host, %error, "an agent sent a malformed message; closing its connection");
             }
             CloseReason::Io(error) if error.kind() == io::ErrorKind::InvalidData => {
-                tracing::warn!(%host, %error, "what an agent sends is no message; its connection is closed");
+                tracing::warn!(%host, %error, "an agent sent an invalid frame; closing its connection");
             }
             CloseReason::NoQuorum(_) | CloseReason::Io(_) | CloseReason::TimedOut | CloseReason::SessionEnded => {
                 tracing::debug!(%host, reason = %ended, "an agent's connection ended");

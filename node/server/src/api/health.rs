@@ -126,7 +126,7 @@ fn listed(checks: &[Check]) -> String {
             None => writeln!(text, "[+]{name}"),
             Some(trouble) => writeln!(text, "[-]{name}: {trouble}"),
         };
-        line.expect("a String takes every line");
+        line.expect("writing to a String cannot fail");
         text
     })
 }

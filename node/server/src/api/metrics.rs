@@ -79,7 +79,7 @@ impl Samples<'_> {
 }
 
 fn put(text: &mut String, words: std::fmt::Arguments<'_>) {
-    text.write_fmt(words).expect("a String takes every word");
+    text.write_fmt(words).expect("writing to a String cannot fail");
 }
 
 fn escaped(value: &str) -> Cow<'_, str> {

@@ -19,7 +19,7 @@ pub fn check_address(key: &str, address: &str) -> Result<(), String> {
 pub(super) fn check_collector(endpoint: &str) -> Result<(), String> {
     if endpoint.contains('@') {
         return Err(
-            "otlp_endpoint holds a user name or a password, which no collector is sent; write the URL without".into()
+            "otlp_endpoint holds a user name or a password, which is not supported; remove it from the URL".into()
         );
     }
     let url = endpoint.parse::<Uri>().ok();

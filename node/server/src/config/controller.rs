@@ -169,7 +169,7 @@ impl Controller {
         masakari::check(&config).map_err(invalid)?;
         if is_unspecified(&config.advertise) {
             return Err(invalid(format!(
-                "advertise is {}, which nobody can reach; write the address that peers and agents use",
+                "advertise is {}, a wildcard address; write the address that peers and agents use",
                 config.advertise
             )));
         }
@@ -187,12 +187,12 @@ impl Controller {
         }
         if config.certificate_life_seconds.is_some_and(|life| life < CERTIFICATE_LIFE_SECONDS_MIN) {
             return Err(invalid(format!(
-                "certificate_life_seconds is below {CERTIFICATE_LIFE_SECONDS_MIN}, so certificates could end before they are \
+                "certificate_life_seconds is below {CERTIFICATE_LIFE_SECONDS_MIN}, so certificates could expire before they are \
                  renewed; write more, or take it out for 90 days"
             )));
         }
         if config.laboratory_socket.is_some() && !config.laboratory {
-            let message = "laboratory_socket is set, and this is no laboratory; take it out, or add 'laboratory = true' \
+            let message = "laboratory_socket is only for tests; remove it, or add 'laboratory = true' \
                            where nothing real is fenced";
             return Err(invalid(message.into()));
         }

@@ -18,7 +18,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The file exceeds the size limit.
-    #[error("{} is larger than {FILE_BYTES_MAX} bytes, so it is no configuration; name another with --config", path.display())]
+    #[error("{} is larger than {FILE_BYTES_MAX} bytes, the limit for a configuration; name another with --config", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,

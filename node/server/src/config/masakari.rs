@@ -19,8 +19,7 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
         });
     };
     if config.masakari_certificate.is_some() != config.masakari_key.is_some() {
-        let why =
-            "masakari_certificate and masakari_key are two files of one pair; set both of them, or none for plain HTTP";
+        let why = "masakari_certificate and masakari_key belong together; set both, or neither for plain HTTP";
         return Err(why.into());
     }
     if config.masakari_client_ca.is_some() && config.masakari_certificate.is_none() {
@@ -30,7 +29,8 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
     }
     check_address("masakari_listen", address)?;
     if config.masakari_keystone && config.openstack.is_none() {
-        let why = "masakari_keystone is set, and no [openstack] says whose Keystone it is; add it, or take masakari_keystone out";
+        let why =
+            "masakari_keystone is set, but the [openstack] table is missing; add it, or take masakari_keystone out";
         return Err(why.into());
     }
     let is_loopback = address.parse::<SocketAddr>().is_ok_and(|address| address.ip().is_loopback());
@@ -40,7 +40,7 @@ pub(super) fn check(config: &Controller) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "masakari_listen is {address}, where other machines may ask, and nobody has to show a token; add masakari_tokens, \
+        "masakari_listen is {address}, which other machines can reach, but no authentication is set; add masakari_tokens, \
          masakari_client_ca or masakari_keystone, or listen on 127.0.0.1:15868"
     ))
 }

@@ -27,7 +27,7 @@ impl Reload for Controller {
         };
         // Keystone may be the only authentication: no cloud would admit anyone, and a stale one the wrong admins.
         if next.masakari_keystone && !self.masakari_keystone && next.openstack != read.openstack {
-            let why = "masakari_keystone rests on an [openstack] that is not in force; start this controller again";
+            let why = "masakari_keystone needs the changed [openstack] table, which cannot be reloaded; restart this controller";
             return Err(why.into());
         }
         masakari::check(&next)?;

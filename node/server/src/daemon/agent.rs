@@ -57,7 +57,7 @@ pub enum Error {
         joined: HostId,
     },
     /// A system information file cannot be read.
-    #[error("cannot read {}, so this agent cannot tell {what}", path.display())]
+    #[error("cannot read {}, so this agent does not know {what}", path.display())]
     ReadSystemFile {
         /// The file.
         path: PathBuf,
@@ -68,7 +68,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// A system information file is malformed.
-    #[error("{} does not tell {what}", path.display())]
+    #[error("{} is malformed; it should contain {what}", path.display())]
     MalformedSystemFile {
         /// The file.
         path: PathBuf,
@@ -97,7 +97,7 @@ pub enum Error {
     #[error("this agent ends, because {0}; its instances go on. Start it again before its host is taken for dead")]
     Fatal(String),
     /// Signals cannot be received.
-    #[error("signals cannot be received, so nobody could stop this agent in order")]
+    #[error("cannot install the signal handlers that this agent needs to stop gracefully")]
     Signals(#[source] std::io::Error),
 }
 
@@ -133,7 +133,7 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
     let boot = boot(&config.boot_id_file)?;
     if config.laboratory {
         failpoints::enable(&config.data_dir);
-        let warning = "laboratory = true: whoever can write to 'stalls' in its directory holds this agent at any step, and its \
+        let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this agent at any step, and its \
                        hypervisor may be a simulated one; take it out where real instances run";
         tracing::warn!(host = %config.host, directory = %config.data_dir.display(), "{warning}");
     }
@@ -235,7 +235,7 @@ fn hypervisor(config: &config::Agent) -> Result<HostHypervisor, Error> {
     };
     let opened = RemoteHypervisor::open(socket);
     let opened = opened.map_err(|source| Error::NoLaboratory { socket: socket.into(), source })?;
-    tracing::warn!(host = %config.host, "the hypervisor is a laboratory's: nothing real runs here");
+    tracing::warn!(host = %config.host, "the hypervisor is simulated: no real instances run here");
     Ok(HostHypervisor::Laboratory(opened))
 }
 
@@ -274,14 +274,14 @@ fn keep(journal: &Mutex<RefusalJournal>, refusals: &[Refused]) -> bool {
     let kept = journal.lock().expect("nothing panics while it keeps refusals").keep(refusals);
     if let Err(error) = &kept {
         let cause = std::error::Error::source(error).map(ToString::to_string).unwrap_or_default();
-        tracing::error!(%error, cause, "refusals cannot be kept");
+        tracing::error!(%error, cause, "cannot write the refusal journal");
     }
     kept.is_ok()
 }
 
 /// Reads the boot id.
 pub fn boot(path: &Path) -> Result<BootId, Error> {
-    let what = "which boot of this host runs";
+    let what = "the boot id";
     let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::ReadSystemFile {
         path: path.into(),
         what,
@@ -292,7 +292,7 @@ pub fn boot(path: &Path) -> Result<BootId, Error> {
 
 /// Returns `None` if the firmware has no UUID or no SMBIOS tables.
 fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
-    let what = "which machine this is";
+    let what = "the system UUID";
     let text = match input::file_text(path, SYSTEM_FILE_BYTES_MAX) {
         Ok(text) => text,
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -304,7 +304,7 @@ fn system_uuid(path: &Path) -> Result<Option<SystemUuid>, Error> {
 }
 
 fn memory_mib(path: &Path) -> Result<u64, Error> {
-    let what = "how much memory this host has";
+    let what = "the total memory";
     let text = input::file_text(path, SYSTEM_FILE_BYTES_MAX).map_err(|source| Error::ReadSystemFile {
         path: path.into(),
         what,

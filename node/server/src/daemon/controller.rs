@@ -68,7 +68,7 @@ pub enum Error {
     #[error("this controller's certificate cannot be used")]
     Credentials(#[from] CredentialsError),
     /// Its TLS server configuration cannot be built.
-    #[error("this controller's certificate cannot be shown")]
+    #[error("cannot set up TLS with this controller's certificate")]
     Identity(#[from] identity::Error),
     /// A file of its store cannot be made or read.
     #[error("cannot use {}", path.display())]
@@ -87,7 +87,7 @@ pub enum Error {
     Replica(#[source] OpenError),
     /// The apply observer cannot connect.
     #[error(
-        "no laboratory listens at {}, and this controller may not run unseen; start the laboratory first", socket.display()
+        "no laboratory listens at {}, and this controller must report to it; start the laboratory first", socket.display()
     )]
     NoLaboratory {
         /// Its socket.
@@ -112,13 +112,13 @@ pub enum Error {
     #[error("the gRPC server failed")]
     Server(#[source] tonic::transport::Error),
     /// The first start could not bootstrap the cluster.
-    #[error("the cluster could not be founded; start this controller again, it goes on from here")]
+    #[error("the cluster could not be created; restart this controller to resume")]
     Bootstrap(#[source] Box<dyn std::error::Error + Send + Sync>),
     /// The replica or a loop stopped by itself.
-    #[error("this controller takes no part any more: {0}")]
+    #[error("this controller has stopped: {0}")]
     Fatal(String),
     /// Signals cannot be received.
-    #[error("signals cannot be received, so nobody could stop this controller in order")]
+    #[error("cannot install the signal handlers that this controller needs to stop gracefully")]
     Signals(#[source] std::io::Error),
 }
 
@@ -243,7 +243,7 @@ pub async fn start_with<E: Wired>(
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
     if config.laboratory {
-        let warning = "laboratory = true: whoever can write to 'stalls' in its directory holds this controller at any step, \
+        let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this controller at any step, \
                        and agents of simulated hosts are let in; take it out where real hosts are fenced";
         tracing::warn!(directory = %config.data_dir.display(), "{warning}");
     }
@@ -290,7 +290,10 @@ fn spawn_certificate_tasks<E: Wired>(
 fn nova(openstack: &OpenStack) -> Arc<Nova> {
     if let Err(error) = openstack.check() {
         let why = with_causes(&error);
-        tracing::error!(why, "nobody could ask Nova to evacuate a host; correct it, and it is read again");
+        tracing::error!(
+            why,
+            "the OpenStack configuration is unusable, so this controller cannot evacuate hosts; correct it (no restart needed)"
+        );
     }
     Arc::new(openstack.nova())
 }

@@ -16,6 +16,6 @@ pub fn raise_file_limit() {
     if files.current != files.maximum
         && let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files })
     {
-        tracing::warn!(%error, limit = ?files.current, "few connections fit into this process; let LimitNOFILE allow more");
+        tracing::warn!(%error, limit = ?files.current, "cannot raise the open file limit, which caps connections; raise LimitNOFILE");
     }
 }

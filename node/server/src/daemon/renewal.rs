@@ -101,7 +101,7 @@ async fn follow_rotations<E: Environment>(node: &Node<E>) {
     loop {
         sleep(ROTATION_INTERVAL).await;
         if let Err(error) = node.tell_who_renewed().boxed().await {
-            tracing::debug!(%error, "the log has not heard who renewed; it is told again");
+            tracing::debug!(%error, "could not record which members have renewed; retrying");
         }
     }
 }
@@ -172,7 +172,7 @@ async fn announce_certificate(identity: &CurrentIdentity, controllers: impl Fn()
                         foreign.push(controller);
                     }
                     Err(error) => {
-                        tracing::debug!(controller = %controller.id, %error, "it does not know this node's certificate");
+                        tracing::debug!(controller = %controller.id, %error, "could not present this node's certificate to a controller");
                     }
                 }
             }
@@ -245,7 +245,7 @@ fn log_failure(identity: &Identity, error: &(dyn std::error::Error + 'static)) {
         Some(ended) => tracing::error!(%member, %error, cause, "{ended}"),
         None => {
             let until = identity.validity().until();
-            tracing::warn!(%member, until, %error, cause, "the certificate could not be renewed; it is tried again");
+            tracing::warn!(%member, until, %error, cause, "the certificate could not be renewed; retrying");
         }
     }
 }

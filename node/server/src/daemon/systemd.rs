@@ -79,9 +79,9 @@ impl ServiceManager {
         match timeout(watchdog.period(), live).await {
             Ok(checks) if checks.iter().all(|check| check.trouble.is_none()) => notify(&[NotifyState::Watchdog]),
             Ok(checks) => {
-                tracing::warn!(?checks, "this node does not do its work; the service manager may start it again")
+                tracing::warn!(?checks, "a liveness check failed; the service manager may restart this node")
             }
-            Err(_) => tracing::warn!("this node does not answer itself; the service manager may start it again"),
+            Err(_) => tracing::warn!("the liveness checks timed out; the service manager may restart this node"),
         }
     }
 }
@@ -107,11 +107,11 @@ pub(crate) async fn reload<C: Reload, E: std::error::Error + 'static>(
             tracing::info!(in_force = ?differences([&*present, &next]), "the configuration was read again");
             let waiting = differences([&next, &read]);
             if !waiting.is_empty() {
-                tracing::warn!(?waiting, "some keys hold only once this node is started again");
+                tracing::warn!(?waiting, "some keys take effect only after a restart");
             }
             *present = next;
         }
-        Err(why) => tracing::error!(why, "the configuration was not taken; this node goes on with the one that it has"),
+        Err(why) => tracing::error!(why, "the configuration was not reloaded; the previous one stays in effect"),
     }
     notify(&[NotifyState::Ready]);
 }
@@ -123,6 +123,6 @@ pub(crate) fn notify_stopping() {
 
 fn notify(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
-        tracing::warn!(%error, "the service manager does not hear this node, and may start it again");
+        tracing::warn!(%error, "cannot notify the service manager, which may restart this node");
     }
 }

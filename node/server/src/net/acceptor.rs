@@ -67,7 +67,7 @@ pub(crate) async fn serve<E: Environment>(
     let calls = stream::unfold((calls, tasks, isolated), |(mut calls, tasks, isolated)| async move {
         let connection = calls.recv().await?;
         if let Err(error) = connection.inner().socket().move_to_current_runtime() {
-            tracing::warn!(%error, "a connection waits in turn with the agents' lines; raise LimitNOFILE of this controller");
+            tracing::warn!(%error, "a gRPC connection stays on the agent thread and may be slow; raise LimitNOFILE of this controller");
         }
         Some((Ok::<_, Infallible>(connection), (calls, tasks, isolated)))
     });
@@ -106,7 +106,7 @@ async fn dispatch<E: Environment>(
     while let Some(Ok(connection)) = incoming.next().await {
         while let Some(ended) = agents.try_join_next() {
             if let Err(error) = ended {
-                tracing::error!(%error, "an agent's line failed by a mistake of this program");
+                tracing::error!(%error, "an agent connection's task panicked; this is a bug");
             }
         }
         if connection.is_agent_protocol() {

@@ -172,7 +172,7 @@ impl ConnectionLimiter {
     /// Counts an agent connection against its member's quota. If that fails, the protocol server sends the reason.
     pub(crate) fn register_agent_connection(&self, presented: &Presented) {
         if let Err(status) = self.state().identify(presented) {
-            tracing::debug!(reason = status.message(), "somebody who is no member asks for a line");
+            tracing::debug!(reason = status.message(), "an agent connection failed to authenticate");
         }
     }
 
@@ -182,7 +182,7 @@ impl ConnectionLimiter {
 
     fn track(&self, stream: TcpStream, from: SocketAddr) -> LimitedStream {
         if let Err(error) = stream.set_nodelay(true) {
-            tracing::debug!(%from, %error, "small messages may wait");
+            tracing::debug!(%from, %error, "cannot set TCP_NODELAY");
         }
         let close = Arc::new(CloseSignal::default());
         let slot = self.state().acquire(from, Arc::clone(&close));
@@ -206,7 +206,7 @@ impl ConnectionLimiter {
         let permit = Arc::clone(&connection.permits).try_acquire_owned().map_err(|_| {
             let who = connection.member.as_ref().map_or_else(|| "this connection".to_string(), ToString::to_string);
             Status::resource_exhausted(format!(
-                "{who} has as many requests under way as it may, so this one was not looked at; wait for an answer first"
+                "{who} has too many requests in flight, so this one was not processed; wait for a response first"
             ))
         })?;
         let wait =
@@ -266,8 +266,8 @@ impl LimiterState {
                 tracing::warn!(
                     last = %connection.from.ip(),
                     pushed_out = self.pushed_out,
-                    "more connections without a certificate than places, so the oldest are cut; members are not touched. If this \
-                     goes on, shut that address out of the network of the controllers"
+                    "too many connections without a certificate, so the oldest are closed; members are unaffected. If this \
+                     continues, block that address from the controllers' network"
                 );
                 self.warned_at = Some(Instant::now());
                 self.pushed_out = 0;
@@ -344,7 +344,7 @@ impl AcceptLoop {
     /// Evicts a connection when descriptors or memory run out. Other errors concern only one connection.
     async fn handle_accept_error(&self, error: &io::Error) {
         if let Some(Errno::MFILE | Errno::NFILE | Errno::NOBUFS | Errno::NOMEM) = Errno::from_io_error(error) {
-            tracing::error!(%error, "nobody can connect; raise LimitNOFILE of this controller, or free memory");
+            tracing::error!(%error, "cannot accept connections; raise LimitNOFILE of this controller, or free memory");
             let evicted = self.limiter.state().unauthenticated.evict();
             self.limiter.state().close_evicted(evicted);
             sleep(ACCEPT_BACKOFF).await;

@@ -196,7 +196,7 @@ async fn accept(listener: TcpListener, site: watch::Receiver<Site>) {
                     active.insert(slot, (from.ip(), connections.spawn(answer)));
                 }
                 Err(error) => {
-                    tracing::warn!(%error, "somebody could not connect over HTTP");
+                    tracing::warn!(%error, "cannot accept an HTTP connection");
                     sleep(ACCEPT_BACKOFF).await;
                 }
             }
@@ -210,7 +210,7 @@ async fn answer(stream: TcpStream, mut site: watch::Receiver<Site>, others: usiz
         (site.routes.clone(), site.callers, site.tls.clone())
     };
     if let Err(error) = stream.set_nodelay(true) {
-        tracing::debug!(%error, "short answers over HTTP may wait");
+        tracing::debug!(%error, "cannot set TCP_NODELAY on an HTTP connection");
     }
     // Idle keep-alive connections must not cause the eviction of an active one.
     let keep_alive = callers == ClientKind::Clients && others <= CLIENTS_MAX / 2;

@@ -28,19 +28,19 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug, thiserror::Error)]
 enum Error {
     /// A file cannot be read, or others can read the key.
-    #[error("the certificate of HTTPS cannot be read")]
+    #[error("the HTTPS certificate or key cannot be read")]
     File(#[from] file::Error),
     /// The certificate file is malformed.
-    #[error("{} holds no certificate in PEM form; write the server's certificate there, and those that signed it behind it", path.display())]
+    #[error("{} holds no certificate in PEM form; write the server's certificate there, followed by its chain", path.display())]
     NoCertificate { path: PathBuf },
     /// The key file is malformed.
     #[error("{} holds no private key in PEM form; write the key of the certificate there", path.display())]
     NoKey { path: PathBuf },
     /// The client CA file cannot be read.
-    #[error("the authorities that sign certificates of clients cannot be read")]
+    #[error("the client CA file cannot be read")]
     Authorities(#[source] file::Error),
     /// The client CA file is malformed.
-    #[error("{} has something else than certificates of authorities (CA:TRUE) in PEM form, or nothing", path.display())]
+    #[error("{} must contain one or more CA certificates (CA:TRUE) in PEM form, and no others", path.display())]
     NoAuthority { path: PathBuf },
     /// The key does not match the certificate.
     #[error("the key in {} does not fit the certificate in {}", key.display(), certificate.display())]
@@ -128,7 +128,7 @@ impl CertificateReloader {
             Ok(Some(tls)) => {
                 self.last_error.clear();
                 self.shown.send_replace(Some(tls));
-                tracing::info!(certificate = %self.files.certificate.display(), "HTTPS shows this certificate from now on");
+                tracing::info!(certificate = %self.files.certificate.display(), "loaded the HTTPS certificate");
             }
             Err(error) => {
                 if matches!(error, Error::Authorities(_) | Error::NoAuthority { .. }) {
@@ -139,7 +139,8 @@ impl CertificateReloader {
                 let why = with_causes(&error);
                 if self.last_error != why {
                     let is_shown = self.shown.borrow().is_some();
-                    let until = if is_shown { "the last good one is shown" } else { "nobody is answered over HTTPS" };
+                    let until =
+                        if is_shown { "the last good one stays in use" } else { "HTTPS connections are dropped" };
                     tracing::error!(why, "a certificate cannot be used; until it can, {until}");
                     self.last_error = why;
                 }

@@ -78,7 +78,7 @@ impl CurrentConfig {
             let made = self.identity.borrow_and_update().server_tls();
             match made {
                 Ok(tls) => self.tls = tls,
-                Err(error) => tracing::error!(%error, "the renewed certificate cannot be shown; the old one is"),
+                Err(error) => tracing::error!(%error, "the renewed certificate is unusable; the old one stays in use"),
             }
         }
         TlsAcceptor::from(Arc::clone(&self.tls))
@@ -102,7 +102,7 @@ where
         tokio::select! {
             Some(ended) = handshakes.join_next(), if !handshakes.is_empty() => {
                 if let Err(error) = ended {
-                    tracing::error!(%error, "a TLS handshake failed by a mistake of this program");
+                    tracing::error!(%error, "a TLS handshake's task panicked; this is a bug");
                 }
             }
             connection = incoming.next() => match connection {
@@ -112,7 +112,7 @@ where
                     handshakes.spawn(handshake(connection, acceptor, own, ConnectionSink { register, established }));
                 }
                 Some(Err(error)) => {
-                    tracing::warn!(%error, "a connection could not be taken");
+                    tracing::warn!(%error, "cannot accept a connection");
                     sleep(ACCEPT_BACKOFF).await;
                 }
                 None => return,

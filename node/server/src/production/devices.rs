@@ -31,7 +31,7 @@ impl Devices for SealedDevices {
             Driver::Laboratory => return Outcome::Refused(Refusal::Unsupported),
         }
         let Ok(address) = device.address.parse::<SocketAddr>() else {
-            tracing::error!(%host, address = device.address, "a fencing device's address is no IP address and port; enrol the host again");
+            tracing::error!(%host, address = device.address, "a fencing device's address is not an IP address and port; enrol the host again");
             return Outcome::Refused(Refusal::Unsupported);
         };
         let purpose = Purpose { host, address, part: SecretPart::Password };

@@ -31,7 +31,7 @@ pub(crate) fn enable(data_dir: &Path) {
 /// Pauses if the failpoint is set.
 pub(crate) async fn pass(point: Point) {
     let Some(stall) = LABORATORY.get().and_then(|folder| take(folder, point)) else { return };
-    tracing::warn!(%point, ?stall, "the laboratory holds this node at a stall point");
+    tracing::warn!(%point, ?stall, "pausing at a failpoint");
     hold(stall).await;
 }
 

@@ -112,7 +112,7 @@ impl SocketObserver {
             tracing::error!(
                 socket = %self.socket.display(),
                 %error,
-                "The laboratory's witness cannot be told what this controller does. A history with holes proves nothing, \
+                "Cannot write to laboratory_socket. An incomplete history cannot be checked, \
                  so the process stops. Start the laboratory, then this controller."
             );
             std::process::abort();

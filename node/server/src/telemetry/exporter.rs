@@ -90,7 +90,7 @@ impl Collector {
                 }
                 Err(error) => {
                     if !is_down {
-                        tracing::warn!(collector = %self.endpoint, %error, "traces wait for their collector");
+                        tracing::warn!(collector = %self.endpoint, %error, "the collector is unavailable; buffering traces");
                     }
                     is_down = true;
                     sleep(RETRY_DELAY).await;

@@ -13,7 +13,7 @@ const IDLE_MAX: Millis = Millis(60_000);
 impl<E: AgentEnvironment> Watched for AgentNode<E> {
     async fn live(&self) -> Vec<Check> {
         let Status { idle, .. } = self.agent.status();
-        let trouble = (idle > IDLE_MAX).then(|| format!("one has done nothing for {idle}"));
+        let trouble = (idle > IDLE_MAX).then(|| format!("a loop has made no progress for {idle}"));
         vec![Check { name: "loops run", trouble }]
     }
 
@@ -21,7 +21,7 @@ impl<E: AgentEnvironment> Watched for AgentNode<E> {
         let Status { acknowledged, controllers, hypervisor_answers, .. } = self.agent.status();
         let (attended, known) = (acknowledged.len(), controllers.len());
         let too_few = (attended * 2 <= known).then(|| format!("{attended} of {known} answer"));
-        let silent = (!hypervisor_answers).then(|| "it did not list its instances when it was asked last".into());
+        let silent = (!hypervisor_answers).then(|| "the last request to list its instances failed".into());
         vec![
             Check { name: "most controllers answer", trouble: too_few },
             Check { name: "hypervisor answers", trouble: silent },

@@ -32,8 +32,7 @@ impl<E: Environment> Watched for Node<E> {
             }
         };
         let idle = self.controller.idle();
-        let detector_stalled =
-            (idle > LIVENESS_TIMEOUT).then(|| format!("the loop that judges hosts last ran {idle} ago"));
+        let detector_stalled = (idle > LIVENESS_TIMEOUT).then(|| format!("the failure detector last ran {idle} ago"));
         let deaf = self.controller.deaf();
         let agent_thread_stalled =
             (deaf > AGENT_THREAD_TIMEOUT).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
@@ -79,10 +78,7 @@ impl<E: Environment> Node<E> {
             sights.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
         let none_answers = !results.is_empty() && !results.contains(&true);
         none_answers.then(|| {
-            format!(
-                "the devices of none of {} host(s) answered the last slow look; check the way to them",
-                results.len()
-            )
+            format!("none of {} host(s) passed the last fencing device check; check the BMC network", results.len())
         })
     }
 }

@@ -23,25 +23,25 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_build_info",
         kind: MetricType::Info,
-        help: "The version that runs.",
+        help: "Version of the running program.",
         read: |_, samples| samples.labelled([("version", env!("CARGO_PKG_VERSION"))], 1),
     },
     Metric {
         name: "quorumfence_certificate_expiry_timestamp_seconds",
         kind: MetricType::Gauge,
-        help: "When this node's own certificate ends, in seconds since 1970. Two thirds into its life it is renewed.",
+        help: "Expiry of this node's certificate, in Unix time. It is renewed after two thirds of its lifetime.",
         read: |scrape, samples| samples.value(expiry(scrape.certificate)),
     },
     Metric {
         name: "quorumfence_agent_admitted",
         kind: MetricType::Gauge,
-        help: "1 where the log lets this boot of the host run instances.",
+        help: "1 if the cluster has admitted this boot of the host to run instances.",
         read: |scrape, samples| samples.value(u8::from(scrape.status.admitted)),
     },
     Metric {
         name: "quorumfence_agent_lease_left_seconds",
         kind: MetricType::Gauge,
-        help: "What is left of the lease that a majority of the controllers gives by its answers.",
+        help: "Time left on the lease, which heartbeat acknowledgements from a majority of controllers renew.",
         read: |scrape, samples| samples.value(seconds(scrape.status.lease_left)),
     },
     Metric {
@@ -58,7 +58,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_agent_last_answer_seconds",
         kind: MetricType::Gauge,
-        help: "Time since each controller that answers heartbeats answered one.",
+        help: "Time since each responding controller last acknowledged a heartbeat.",
         read: |scrape, samples| {
             for (id, age) in &scrape.status.acknowledged {
                 samples.labelled([("controller", &id.to_string())], seconds(*age));
@@ -68,13 +68,13 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_agent_hypervisor_answers",
         kind: MetricType::Gauge,
-        help: "1 where the hypervisor listed its instances when it was asked last.",
+        help: "1 if the last request to list the hypervisor's instances succeeded.",
         read: |scrape, samples| samples.value(u8::from(scrape.status.hypervisor_answers)),
     },
     Metric {
         name: "quorumfence_agent_instances",
         kind: MetricType::Gauge,
-        help: "Instances that the hypervisor listed last, by what they do.",
+        help: "Instances that the hypervisor listed last, by state.",
         read: |scrape, samples| {
             let states = [
                 ("running", InstanceState::Running),

@@ -151,19 +151,19 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_build_info",
         kind: MetricType::Info,
-        help: "The version that runs.",
+        help: "Version of the running program.",
         read: |_, samples| samples.labelled([("version", env!("CARGO_PKG_VERSION"))], 1),
     },
     Metric {
         name: "quorumfence_laboratory",
         kind: MetricType::Gauge,
-        help: "1 where simulated hosts are let in and this controller can be held at any step. Never in production.",
+        help: "1 if this controller accepts simulated hosts and has failpoints enabled. Never in production.",
         read: |scrape, samples| samples.value(u8::from(scrape.laboratory)),
     },
     Metric {
         name: "quorumfence_certificate_expiry_timestamp_seconds",
         kind: MetricType::Gauge,
-        help: "When this node's own certificate ends, in seconds since 1970. Two thirds into its life it is renewed.",
+        help: "Expiry of this node's certificate, in Unix time. It is renewed after two thirds of its lifetime.",
         read: |scrape, samples| samples.value(expiry(scrape.certificate)),
     },
     Metric {
@@ -175,13 +175,13 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_raft_is_leader",
         kind: MetricType::Gauge,
-        help: "1 where this controller leads and a quorum answers it.",
+        help: "1 if this controller is the leader and a quorum answers it.",
         read: |scrape, samples| samples.value(u8::from(scrape.raft.leads)),
     },
     Metric {
         name: "quorumfence_raft_leader_changes_total",
         kind: MetricType::Counter,
-        help: "How often this controller saw another one lead than before, since its start.",
+        help: "Leader changes that this controller has seen since it started.",
         read: |scrape, samples| samples.value(scrape.noticed.leader_changes),
     },
     Metric {
@@ -217,7 +217,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_raft_voters_answering",
         kind: MetricType::Gauge,
-        help: "Voters that answer the leader, with itself. Told by the leader.",
+        help: "Voters that answer the leader, itself included. Reported by the leader.",
         read: |scrape, samples| {
             if let Some(answering) = scrape.answering {
                 samples.value(answering);
@@ -227,7 +227,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_raft_last_contact_seconds",
         kind: MetricType::Gauge,
-        help: "Time since a quorum last acknowledged the leader. Told by the leader, also by one that lost its quorum.",
+        help: "Time since a quorum last acknowledged the leader. Reported by the leader, also by one that lost its quorum.",
         read: |scrape, samples| {
             if let Some(silence) = scrape.quorum_silence {
                 samples.value(silence.as_secs_f64());
@@ -237,7 +237,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_raft_follower_lag_entries",
         kind: MetricType::Gauge,
-        help: "Log entries that another controller lacks. Told by the leader.",
+        help: "Log entries that another controller lacks. Reported by the leader.",
         read: |scrape, samples| {
             for (id, follower) in scrape.raft.followers.iter().filter(|_| scrape.raft.leads) {
                 samples.labelled([("controller", &id.to_string())], follower.lag);
@@ -257,7 +257,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_storm_brake_closed",
         kind: MetricType::Gauge,
-        help: "1 while the storm brake holds every fence back. Only 'quorumfence arm' opens it.",
+        help: "1 while the storm limit has tripped and blocks all fencing. Only 'quorumfence arm' resets it.",
         read: |scrape, samples| {
             if let Some((_, closed)) = scrape.facts.guard {
                 samples.value(u8::from(closed));
@@ -267,7 +267,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_host_state",
         kind: MetricType::Gauge,
-        help: "1 for the state that the log gives a host, 0 for the others.",
+        help: "1 for a host's current state, 0 for the others.",
         read: |scrape, samples| {
             for host in &scrape.facts.hosts {
                 for state in HOST_STATES {
@@ -289,7 +289,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_host_suspicion",
         kind: MetricType::Gauge,
-        help: "A host's silence as a share of the silence that condemns it: above 1 this controller may vote against it.",
+        help: "A host's heartbeat age divided by its failure timeout. Above 1 this controller may vote it dead.",
         read: |scrape, samples| {
             for host in &scrape.facts.hosts {
                 if let Some(age) = scrape.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
@@ -302,7 +302,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_heartbeat_age_seconds",
         kind: MetricType::Gauge,
-        help: "Time since this controller last heard a host's agent.",
+        help: "Time since this controller last received a host's heartbeat.",
         read: |scrape, samples| {
             for (host, sight) in &scrape.sights {
                 if let Some(age) = sight.heartbeat_age {
@@ -314,19 +314,19 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_heartbeat_gap_seconds",
         kind: MetricType::Histogram,
-        help: "Time between two heartbeats of one boot, of all hosts, as this controller heard them.",
+        help: "Time between two heartbeats of one boot, over all hosts, as received by this controller.",
         read: |scrape, samples| histogram(&scrape.noticed.heartbeat_gaps, samples),
     },
     Metric {
         name: "quorumfence_verdicts_withheld_total",
         kind: MetricType::Counter,
-        help: "How often a silent host was not condemned because its heartbeats, calls or probes waited for this controller.",
+        help: "Dead votes withheld because this controller had a backlog of heartbeats, connections or probes.",
         read: |scrape, samples| samples.value(scrape.noticed.verdicts_withheld),
     },
     Metric {
         name: "quorumfence_bmc_reachable",
         kind: MetricType::Gauge,
-        help: "1 where every fencing device of some level answered this controller's last slow look, once a minute.",
+        help: "1 if all devices of some fencing level passed this controller's last check, which runs once a minute.",
         read: |scrape, samples| {
             for (host, sight) in &scrape.sights {
                 if let Some(readiness) = &sight.readiness {
@@ -350,7 +350,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_fences_open",
         kind: MetricType::Gauge,
-        help: "Fences without a proof: devices are being asked, or a person is needed.",
+        help: "Fences without a proof yet: in progress, or waiting for an operator.",
         read: |scrape, samples| {
             samples.labelled([("stage", "working")], scrape.facts.fences_working);
             samples.labelled([("stage", "needs_human")], scrape.facts.fences_that_need_a_human);
@@ -376,7 +376,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_fence_attempts_failed_total",
         kind: MetricType::Counter,
-        help: "Attempts that proved no host off. Counted from the replicated events since this controller's start.",
+        help: "Fence attempts that failed. Counted from the replicated events since this controller's start.",
         read: |scrape, samples| {
             samples.labelled([("why", "refused")], scrape.tally.attempts_refused);
             samples.labelled([("why", "unclear")], scrape.tally.attempts_unclear);
@@ -397,13 +397,13 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_instances_parked",
         kind: MetricType::Gauge,
-        help: "Instances of dead hosts that found no place yet.",
+        help: "Instances of dead hosts for which no target host has been found yet.",
         read: |scrape, samples| samples.value(scrape.facts.instances_parked),
     },
     Metric {
         name: "quorumfence_recovery_total",
         kind: MetricType::Counter,
-        help: "What became of recoveries. Counted from the replicated events since this controller's start.",
+        help: "Instance recoveries by result. Counted from the replicated events since this controller's start.",
         read: |scrape, samples| {
             samples.labelled([("result", "started")], scrape.tally.started);
             samples.labelled([("result", "refused")], scrape.tally.starts_refused);
@@ -413,7 +413,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_recovery_vms",
         kind: MetricType::Gauge,
-        help: "Instances of fenced hosts that do not run elsewhere yet, by what became of them so far.",
+        help: "Instances of fenced hosts that do not run elsewhere yet, by recovery stage.",
         read: |scrape, samples| {
             for (result, count) in scrape.facts.cover.recoveries.named() {
                 samples.labelled([("result", result)], count);
@@ -435,7 +435,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_vms_unprotected",
         kind: MetricType::Gauge,
-        help: "Running instances that would stay down if their host died, by the first reason. Not Nova's.",
+        help: "Running instances that would stay down if their host died, by the first reason. Excludes Nova.",
         read: |scrape, samples| {
             for (reason, count) in scrape.facts.cover.unprotected.named() {
                 samples.labelled([("reason", reason)], count);
@@ -455,7 +455,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_hosts_blocked",
         kind: MetricType::Gauge,
-        help: "Hosts that are not fenced, recovered or admitted, by what holds it back. Told by the leader.",
+        help: "Hosts that are not fenced, recovered or admitted, by blocking reason. Reported by the leader.",
         read: |scrape, samples| {
             for (reason, hosts) in newly_blocked(&Report::default(), &scrape.report) {
                 samples.labelled([("reason", reason)], hosts);
@@ -465,7 +465,7 @@ const METRICS: &[Metric<Scrape>] = &[
     Metric {
         name: "quorumfence_decision_blocked_total",
         kind: MetricType::Counter,
-        help: "How often something began to hold a host back while this controller led.",
+        help: "Times a decision about a host became blocked while this controller was the leader, by reason.",
         read: |scrape, samples| {
             for (reason, count) in &scrape.noticed.blocked {
                 samples.labelled([("reason", *reason)], *count);

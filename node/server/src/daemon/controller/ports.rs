@@ -53,7 +53,7 @@ impl HttpPorts {
         // Not fatal: after a site-wide power cut, one bad file would otherwise stop every controller.
         let masakari = MasakariPort::take(None, config).await.unwrap_or_else(|error| {
             let why = with_causes(&error);
-            tracing::error!(why, "Masakari's clients are not answered; correct it and reload this controller");
+            tracing::error!(why, "the Masakari API is not served; correct the cause and reload this controller");
             None
         });
         Ok(Self { monitoring, masakari, collector: config.otlp_endpoint.clone() })
@@ -75,7 +75,7 @@ impl<E: Wired> HttpServices<E> {
         let masakari = match MasakariPort::take(self.masakari.as_ref(), config).await {
             // Removing the last token must revoke it.
             Err(Error::Masakari(why @ tokens::Error::Empty { .. })) => {
-                tracing::error!(%why, "Masakari's clients are not answered any more");
+                tracing::error!(%why, "the Masakari API is no longer served");
                 None
             }
             taken => taken?,

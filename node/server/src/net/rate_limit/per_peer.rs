@@ -49,7 +49,7 @@ impl PeerRateLimiter {
         let taken_until = self.0.entry((peer.clone(), costly)).or_insert(now);
         rate_limit::wait(taken_until, per_second, now).ok_or_else(|| {
             Status::resource_exhausted(format!(
-                "{peer} sends more than {per_second} such requests a second, so this one was not looked at; ask less often, or \
+                "{peer} sends more than {per_second} such requests a second, so this one was not processed; ask less often, or \
                  let each program join under a name of its own"
             ))
         })
