@@ -106,7 +106,7 @@ struct LimiterState {
     slot_by_address: BTreeMap<SocketAddr, SlotId>,
     members: BTreeMap<Peer, Member>,
     rates: PeerRateLimiter,
-    register: Arc<Register>,
+    revocations: Arc<Register>,
     /// Evictions since the last warning.
     pushed_out: u64,
     warned_at: Option<Instant>,
@@ -128,14 +128,14 @@ struct Member {
 }
 
 impl ConnectionLimiter {
-    pub(crate) fn new(register: Arc<Register>) -> Self {
+    pub(crate) fn new(revocations: Arc<Register>) -> Self {
         Self(Arc::new(Mutex::new(LimiterState {
             unauthenticated: SlotPool::new(UNAUTHENTICATED_MAX),
             connections: BTreeMap::new(),
             slot_by_address: BTreeMap::new(),
             members: BTreeMap::new(),
             rates: PeerRateLimiter::default(),
-            register,
+            revocations,
             pushed_out: 0,
             warned_at: None,
         })))
@@ -231,7 +231,7 @@ impl LimiterState {
     fn identify(&mut self, presented: &Presented) -> Result<SlotId, Status> {
         let slot = self.slot(presented)?;
         if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
-            self.register.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
+            self.revocations.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
             if self.connections.get(&slot).ok_or_else(closed)?.member.is_none() {
                 self.promote(slot, bearer.peer.clone());
             }
