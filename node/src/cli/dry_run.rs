@@ -72,13 +72,13 @@ pub(super) async fn dry_run_with_effects(
 impl DryRunReport {
     /// Prints it.
     pub(super) fn print(self, globals: &Globals) -> Result<(), Failure> {
-        output::print(globals.output, &[self], |dry_run_report| dry_run_report.iter().map(text).collect())
+        output::print(globals.output, &[self], |report| report.iter().map(text).collect())
     }
 }
 
-pub(super) fn text(dry_run_report: &DryRunReport) -> String {
+pub(super) fn text(report: &DryRunReport) -> String {
     let lines = |lines: &[String]| lines.iter().map(|line| format!("  {line}\n")).collect::<String>();
-    let DryRunReport { events, next } = dry_run_report;
+    let DryRunReport { events, next } = report;
     if events.is_empty() {
         return "Nothing was changed, and nothing would be: the cluster is already in that state.\n".into();
     }

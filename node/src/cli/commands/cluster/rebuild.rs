@@ -110,7 +110,7 @@ impl Rebuild {
     }
 
     /// Returns what the restore would do, or why it would be refused. Writes nothing.
-    pub(super) async fn print_dry_run(&self, options: &RebuildArgs) -> Result<DryRunReport, Failure> {
+    pub(super) async fn dry_run(&self, options: &RebuildArgs) -> Result<DryRunReport, Failure> {
         let Backup { at, members, state, .. } = &self.backup;
         let (cluster, own) = (&self.description.cluster_name, self.own.id);
         options.dead.require(own, &members.peers).await?;

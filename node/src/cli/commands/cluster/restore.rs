@@ -37,9 +37,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let rebuild = Rebuild::new(&args.data_dir, backup::open(&args.file)?, trust_mode)?;
     let place = controller::place_in(&rebuild.store);
     if args.dry_run.is_wanted {
-        let dry_run_report = rebuild.print_dry_run(&args.options).await?;
+        let report = rebuild.dry_run(&args.options).await?;
         place.require_empty().map_err(|error| Failure::of(Exit::Failed, &error))?;
-        return dry_run_report.print(globals);
+        return report.print(globals);
     }
     rebuild.confirm(&args.options, "this backup", globals).await?;
     let how = if args.new_cluster { " as a new cluster" } else { "" };

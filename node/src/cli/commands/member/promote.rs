@@ -42,6 +42,6 @@ pub(super) async fn print_dry_run(controller: ControllerId, waits: bool, globals
             let events = vec![format!("{controller} votes, once this has changed: {}", failure.message)];
             DryRunReport { events, ..DryRunReport::default() }.print(globals)
         }
-        dry_run_report => dry_run_report?.print(globals),
+        report => report?.print(globals),
     }
 }

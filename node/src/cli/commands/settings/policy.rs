@@ -209,8 +209,8 @@ pub(super) async fn print_settings_dry_run(
     to: Settings,
 ) -> Result<(), Failure> {
     let events = differences(&from, &to);
-    let dry_run_report = dry_run_report(client, Wish::Change(Change::SettingsSet { settings: to }.into())).await?;
-    DryRunReport { events, ..dry_run_report }.print(globals)
+    let report = dry_run_report(client, Wish::Change(Change::SettingsSet { settings: to }.into())).await?;
+    DryRunReport { events, ..report }.print(globals)
 }
 
 /// Returns which settings change, one a line.
