@@ -110,18 +110,18 @@ impl Remote {
     }
 
     /// Returns all timeline events since `from`, sorted by wall clock.
-    pub(super) fn moments(&self, from: WallMillis) -> Vec<(ControllerId, Moment)> {
+    pub(super) fn timeline(&self, from: WallMillis) -> Vec<(ControllerId, Moment)> {
         let timelines = lock(&self.timelines);
         let recent = timelines.iter().filter(|(_, moment)| moment.wall >= from);
-        let mut moments: Vec<_> = recent.map(|((id, _), moment)| (*id, moment.clone())).collect();
-        moments.sort_by_key(|(id, moment)| (moment.wall, *id, moment.sequence));
-        moments
+        let mut timeline: Vec<_> = recent.map(|((id, _), moment)| (*id, moment.clone())).collect();
+        timeline.sort_by_key(|(id, moment)| (moment.wall, *id, moment.sequence));
+        timeline
     }
 
     /// Returns the entries about hosts that were committed since `from`, each event once, in the order of the log.
     pub(super) fn committed(&self, from: WallMillis) -> Vec<Committed> {
         let mut entries: Vec<Committed> = Vec::new();
-        for (_, moment) in self.moments(from) {
+        for (_, moment) in self.timeline(from) {
             let Kind::Committed { at, event } = moment.kind else { continue };
             if !entries.iter().any(|known| known.at == at && known.event == event) {
                 entries.push(Committed { at, wall: moment.wall, event });
@@ -200,8 +200,8 @@ async fn listen(context: &Context, id: ControllerId, timelines: &Mutex<Timelines
     let channel = dial(context, id).await?;
     let from = lock(timelines).range((id, 0)..=(id, u64::MAX)).next_back().map_or(0, |((_, newest), _)| newest + 1);
     let request = pb::MomentListRequest { from, follow: true };
-    let mut moments = TimingClient::new(channel).moment_list(request).await?.into_inner();
-    while let Some(moment) = moments.message().await? {
+    let mut timeline = TimingClient::new(channel).moment_list(request).await?.into_inner();
+    while let Some(moment) = timeline.message().await? {
         let moment = from_wire(moment)?;
         lock(timelines).insert((id, moment.sequence), moment);
     }

@@ -106,10 +106,10 @@ pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Ve
         guests: demo.testbed.guests().iter().map(|guest| (guest.instance, guest)).collect(),
     };
     let since = WallMillis(record.fault.0.saturating_sub(BEFORE));
-    let moments = demo.remote.moments(since);
+    let timeline = demo.remote.timeline(since);
     let mut entries = record.notes.clone();
-    entries.extend(last_heartbeat(&moments, &names, record.fault));
-    entries.extend(moments.iter().filter_map(|(id, moment)| names.local_entry(*id, moment)));
+    entries.extend(last_heartbeat(&timeline, &names, record.fault));
+    entries.extend(timeline.iter().filter_map(|(id, moment)| names.local_entry(*id, moment)));
     entries.extend(demo.remote.committed(record.fault).iter().filter_map(|entry| names.committed_entry(entry)));
     if let Some(off) = demo.testbed.off_at(&demo.victim)? {
         // Two clocks are rounded to milliseconds: the chassis may seem to go off right before the fault.
@@ -154,8 +154,8 @@ fn causes_come_first(entries: &mut [Entry]) {
     }
 }
 
-fn last_heartbeat(moments: &[(ControllerId, Moment)], names: &Names<'_>, fault: WallMillis) -> Option<Entry> {
-    let heard: Vec<&(ControllerId, Moment)> = moments
+fn last_heartbeat(timeline: &[(ControllerId, Moment)], names: &Names<'_>, fault: WallMillis) -> Option<Entry> {
+    let heard: Vec<&(ControllerId, Moment)> = timeline
         .iter()
         .filter(|(_, moment)| moment.host == *names.victim && moment.kind == Kind::LastHeartbeat)
         .collect();
@@ -345,10 +345,10 @@ impl Figures {
     pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord, entries: &[Entry]) -> Self {
         let last = |step| entries.iter().filter(|entry| entry.step == step).map(|entry| entry.since_fault_ms).max();
         let first = |step| entries.iter().find(|entry| entry.step == step).map(|entry| entry.wall_ms);
-        let moments = demo.remote.moments(record.fault);
+        let timeline = demo.remote.timeline(record.fault);
         let mut vote_to_order: Option<Millis> = None;
         let mut proof_to_start: Option<Millis> = None;
-        for (_, moment) in moments.iter().filter(|(_, moment)| moment.host == demo.victim) {
+        for (_, moment) in timeline.iter().filter(|(_, moment)| moment.host == demo.victim) {
             match &moment.kind {
                 Kind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
                 Kind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
