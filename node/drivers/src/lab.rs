@@ -34,7 +34,7 @@ pub struct Laboratory {
     world: Arc<Mutex<World>>,
     opened: Instant,
     /// How long a BMC takes to answer, and a hypervisor to start an instance.
-    pace: Pace,
+    latency: Pace,
 }
 
 /// How long simulated parts take.
@@ -56,8 +56,8 @@ impl Default for Pace {
 
 impl Laboratory {
     /// Opens an empty laboratory. Its clock is the runtime's, so it runs in virtual time where the runtime does.
-    pub fn open(pace: Pace) -> Self {
-        Self { world: Arc::default(), opened: Instant::now(), pace }
+    pub fn open(latency: Pace) -> Self {
+        Self { world: Arc::default(), opened: Instant::now(), latency }
     }
 
     /// Adds a host, powered on in its first boot.

@@ -16,7 +16,7 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
 use super::lab::{Lab, failed, write};
-use super::service::PATIENCE;
+use super::service::TIMEOUT;
 use super::watching::{Port, eventually, join, watched};
 
 /// Two thirds of it are enough for a renewal on a busy machine.
@@ -92,7 +92,7 @@ fn nodes_renew_their_certificates_while_they_run_and_one_that_came_too_late_says
 
 /// Asks the first controller for the next certificate, and drops it.
 async fn renew(identity: &Identity, known: &str) -> Result<(), tonic::Status> {
-    let channel = connect(known, identity.client_tls(&Peer::Controller(ControllerId(1))), PATIENCE).await?;
+    let channel = connect(known, identity.client_tls(&Peer::Controller(ControllerId(1))), TIMEOUT).await?;
     let csr_pem = PendingIdentity::generate().expect("a key").request_pem().into();
     RenewalClient::new(channel).renew(pb::RenewRequest { csr_pem }).await.map(drop)
 }
@@ -128,10 +128,10 @@ async fn an_expired_certificate_is_good_for_renewal_only_and_not_once_it_is_too_
 
     let ended = expired.validity().ended(expired.peer(), SystemTime::now()).expect("it has").to_string();
     let controller = quorumfence_raft::Peer { id: ControllerId(1), address: known.clone() };
-    let mut line = Frames::new(open_line(&expired, &controller, PATIENCE).await.expect("a handshake"));
+    let mut line = Frames::new(open_line(&expired, &controller, TIMEOUT).await.expect("a handshake"));
     let answer = line.receive::<pb::ControllerFrame>().await.expect("an answer");
     assert_eq!(answer.kind, Some(pb::controller_frame::Kind::Refusal(ended.clone())));
-    let channel = connect(&known, expired.client_tls(&Peer::Controller(controller.id)), PATIENCE).await;
+    let channel = connect(&known, expired.client_tls(&Peer::Controller(controller.id)), TIMEOUT).await;
     let checked = HealthClient::new(channel.expect("a handshake")).check(HealthCheckRequest::default()).await;
     assert_eq!(checked.expect_err("it is for members").message(), ended);
 

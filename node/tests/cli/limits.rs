@@ -32,7 +32,7 @@ use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse
 
 use super::enrolling::join_host;
 use super::lab::Lab;
-use super::service::PATIENCE;
+use super::service::TIMEOUT;
 
 const CHECK: &str = "/grpc.health.v1.Health/Check";
 
@@ -63,7 +63,7 @@ impl Callers {
 
     async fn connect(&self, caller: &Identity) -> Channel {
         let tls = caller.client_tls(&Peer::Controller(ControllerId(1)));
-        connect(&self.address, tls, PATIENCE).await.expect("it listens")
+        connect(&self.address, tls, TIMEOUT).await.expect("it listens")
     }
 }
 
@@ -104,7 +104,7 @@ impl OpenStream {
         if self.questions.send(ServerReflectionRequest { host: String::new(), message_request }).await.is_err() {
             return false;
         }
-        matches!(timeout(PATIENCE, self.answers.message()).await.expect("it answers or hangs up"), Ok(Some(_)))
+        matches!(timeout(TIMEOUT, self.answers.message()).await.expect("it answers or hangs up"), Ok(Some(_)))
     }
 }
 
@@ -120,7 +120,7 @@ async fn a_request_beyond_a_members_turns_is_refused_over_whichever_connection_i
         let (release, released) = watch::channel(false);
         let held = (0..=turns).zip(channels.iter().cycle()).map(|(_, channel)| check_when(channel, released.clone()));
         let mut held: FuturesUnordered<_> = held.collect();
-        let first = timeout(PATIENCE, held.next()).await.expect("one is too many").expect("some were sent");
+        let first = timeout(TIMEOUT, held.next()).await.expect("one is too many").expect("some were sent");
         let refused = first.expect_err("none has its message yet");
         let why = format!(
             "{} has as many requests under way as it may, so this one was not looked at; wait for an answer first",
@@ -130,7 +130,7 @@ async fn a_request_beyond_a_members_turns_is_refused_over_whichever_connection_i
         call(&callers.connect(other).await, CHECK, ()).await.expect("the turns of others are their own");
 
         release.send_replace(true);
-        while let Some(answer) = timeout(PATIENCE, held.next()).await.expect("it answers") {
+        while let Some(answer) = timeout(TIMEOUT, held.next()).await.expect("it answers") {
             answer.expect("it had a turn");
         }
         call(&channels[0], CHECK, ()).await.expect("an answer gives its turn back");
@@ -154,8 +154,8 @@ async fn call<M: Message + 'static>(channel: &Channel, method: &'static str, mes
 #[tokio::test]
 async fn a_message_one_byte_beyond_its_services_limit_is_refused() {
     let callers = Callers::gather();
-    let pinned = fetch_authority(&callers.address, callers.token.authority, PATIENCE).await.expect("a controller");
-    let stranger = connect(&callers.address, pinned.client_tls(), PATIENCE).await.expect("it listens");
+    let pinned = fetch_authority(&callers.address, callers.token.authority, TIMEOUT).await.expect("a controller");
+    let stranger = connect(&callers.address, pinned.client_tls(), TIMEOUT).await.expect("it listens");
     let operator = callers.connect(&callers.operator).await;
     let controller = callers.connect(&callers.controller).await;
     for (channel, method, limit, once_read) in [
@@ -226,7 +226,7 @@ async fn a_stream_beyond_a_connections_limit_is_refused_to_whoever_does_not_wait
             }
         }
     };
-    let first_end = timeout(PATIENCE, first_end).await.expect("a stream is refused");
+    let first_end = timeout(TIMEOUT, first_end).await.expect("a stream is refused");
     assert_eq!(first_end, (one_too_many, RST_STREAM, REFUSED_STREAM.to_be_bytes().to_vec()));
 }
 

@@ -53,10 +53,10 @@ impl AgentConnection {
         if self.0.send(pb::AgentFrame { kind: Some(kind) }).await.is_err() {
             return ENDED.into();
         }
-        self.hear().await
+        self.next_message().await
     }
 
-    async fn hear(&mut self) -> String {
+    async fn next_message(&mut self) -> String {
         let frame = timeout(LIMIT, self.0.receive::<pb::ControllerFrame>()).await.expect("it answers or hangs up");
         match frame.map(|frame| frame.kind.expect("it says something")) {
             Ok(controller_frame::Kind::Message(pb::ControllerMessage {
@@ -115,7 +115,7 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
         for other in [controller.as_ref().expect("its identity"), &operator, &reader] {
             let mut line = AgentConnection::open(other, &known).await;
             assert_eq!(
-                [line.exchange(word.clone()).await, line.hear().await],
+                [line.exchange(word.clone()).await, line.next_message().await],
                 [not_an_agent(other.peer()), ENDED.into()]
             );
         }
@@ -131,7 +131,7 @@ async fn an_agent_of_a_laboratory_and_one_that_is_not_understood_are_not_heard()
     let simulated = pb::Heartbeat { boot: vec![7; 16], laboratory: Some(true), ..Default::default() };
     let why = "the agent of host1 says 'laboratory = true', and this controller is no laboratory's, so the host is not heard; \
                take the line out of its configuration";
-    assert_eq!([line.exchange(said(simulated)).await, line.hear().await], [why, ENDED]);
+    assert_eq!([line.exchange(said(simulated)).await, line.next_message().await], [why, ENDED]);
     let without_a_boot = said(pb::Heartbeat::default());
     assert_eq!(AgentConnection::open(&agent, &known).await.exchange(without_a_boot).await, ENDED);
 }
@@ -152,7 +152,7 @@ async fn a_later_line_takes_the_place_of_the_earlier_one_unless_it_only_asks() {
 async fn a_line_is_cut_ten_seconds_after_its_next_heartbeat_was_due() {
     let (_lab, known, agent) = lab_with_an_agent();
     let (mut line, began) = (AgentConnection::open(&agent, &known).await, Instant::now());
-    assert_eq!([line.exchange(beat(1)).await, line.hear().await], ["heard 1", ENDED]);
+    assert_eq!([line.exchange(beat(1)).await, line.next_message().await], ["heard 1", ENDED]);
     assert!(began.elapsed() >= Duration::from_secs(11), "{:?}", began.elapsed());
 }
 
@@ -172,7 +172,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
         open_line(&agent, &Peer { id: ControllerId(1), address: address.clone() }, LIMIT).await.expect("it runs");
     stream.write_all(&bytes).await.and(stream.flush().await).expect("it reads");
     let mut line = AgentConnection(Frames::new(stream));
-    assert_eq!([line.hear().await, line.hear().await], ["heard 1", "heard 2"]);
+    assert_eq!([line.next_message().await, line.next_message().await], ["heard 1", "heard 2"]);
     let (log, vote) = (std::fs::read_to_string(lab.path("c1.log")).expect("it logs"), "votes: host1 unreachable");
     assert!(!log.contains(vote) && log.contains("may only be waiting for this controller"), "{log}");
     assert!(log.contains("votes: host1 cannot tell (this controller is cut off)"), "{log}");
@@ -216,7 +216,7 @@ async fn a_line_that_does_not_attend_has_one_question_at_a_time() {
     let mut stream = open_line(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
     stream.write_all(&frames).await.and(stream.flush().await).expect("it reads");
     let mut line = AgentConnection(Frames::new(stream));
-    let answers = [line.hear().await, line.hear().await];
+    let answers = [line.next_message().await, line.next_message().await];
     assert_eq!(answers, ["2: as many questions are under way as may be", "1: held by None"]);
 }
 

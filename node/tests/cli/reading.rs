@@ -5,7 +5,7 @@ use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 
 use super::lab::{Lab, write};
-use super::service::PATIENCE;
+use super::service::TIMEOUT;
 
 /// Another controller may have reported that entry already.
 #[tokio::test]
@@ -27,7 +27,7 @@ async fn a_status_counts_a_leaders_first_entry_before_consensus_hears_that_it_is
 /// Not by the command line, which goes on to ask a leader that has begun its work.
 async fn applied(lab: &Lab) -> u64 {
     let path = lab.path("operator.toml");
-    let mut client = Client::new(Context::load(&path).expect("it was written"), path, PATIENCE);
+    let mut client = Client::new(Context::load(&path).expect("it was written"), path, TIMEOUT);
     let request = pb::ReadRequest { local: false };
     let status = client.read(request, |mut client, request| async move { client.status(request).await }).await;
     status.expect("it answers").applied

@@ -10,7 +10,7 @@ use std::os::unix::net::UnixDatagram;
 use rustix::process::Signal;
 
 use super::lab::{Lab, free_address, write};
-use super::service::{PATIENCE, until};
+use super::service::{TIMEOUT, until};
 use super::watching::{Port, eventually};
 
 /// A process under a service manager.
@@ -25,7 +25,7 @@ impl Node {
     fn start(lab: &mut Lab, kind: &'static str) -> Self {
         let socket = lab.path(&free_address());
         let manager = UnixDatagram::bind(&socket).expect("a socket");
-        manager.set_read_timeout(Some(PATIENCE)).expect("a time");
+        manager.set_read_timeout(Some(TIMEOUT)).expect("a time");
         let run = [kind, "run", "--config", &format!("{}.toml", stem(kind))];
         let process = lab.start_with(&run, kind, &[("NOTIFY_SOCKET", socket.to_str().expect("text"))]);
         until(&manager, "READY=1");
@@ -72,7 +72,7 @@ fn write_private(lab: &Lab, name: &str, text: &str) {
 /// Sends a request to Masakari's API, all but its last line.
 fn begin(address: &str, token: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let head =
         format!("GET /v1/segments HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\nX-Auth-Token: {token}\r\n");
     stream.write_all(head.as_bytes()).expect("it reads");
@@ -138,7 +138,7 @@ fn a_connection_is_used_again_and_not_with_a_token_that_was_taken_out() {
     controller.reload(&mut lab, &keys);
     // Returns the head of the answer, which is all of it; nothing when the connection has ended.
     let ask = |mut stream: &TcpStream| -> Vec<String> {
-        stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+        stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
         let request = format!("HEAD /v1/extensions HTTP/1.1\r\nHost: {address}\r\nX-Auth-Token: {old}\r\n\r\n");
         let lines = stream.write_all(request.as_bytes()).map(|()| BufReader::new(stream).lines());
         lines.into_iter().flatten().map_while(Result::ok).take_while(|line| !line.is_empty()).collect()

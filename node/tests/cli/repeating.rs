@@ -13,7 +13,7 @@ use tonic::transport::Channel;
 use super::lab::Lab;
 use super::members::{enter, join, roles, three};
 use super::operating::{REQUEST_ID, each_once, none_again};
-use super::service::PATIENCE;
+use super::service::TIMEOUT;
 
 #[test]
 fn a_change_of_the_members_is_not_made_again_after_it_was_undone() {
@@ -114,5 +114,5 @@ pub(crate) async fn operator(lab: &Lab, id: u64, address: &str) -> ClusterClient
     quorumfence_node_pki::install_crypto();
     let identity = Context::load(&lab.path("operator.toml")).expect("it was written").identity;
     let tls = identity.client_tls(&Peer::Controller(ControllerId(id)));
-    ClusterClient::new(connect(address, tls, PATIENCE).await.expect("it listens"))
+    ClusterClient::new(connect(address, tls, TIMEOUT).await.expect("it listens"))
 }

@@ -82,8 +82,12 @@ impl fmt::Debug for Nova {
 }
 
 impl Evacuator for Nova {
-    async fn take_down(&self, work: &SurveyWork, leave: &Leave, deadline: Duration) -> Outcome<()> {
-        to_outcome("take down", &work.host, timeout(deadline, self.try_take_down(work, &leave.under(work.token))).await)
+    async fn take_down(&self, work: &SurveyWork, send_deadline: &Leave, deadline: Duration) -> Outcome<()> {
+        to_outcome(
+            "take down",
+            &work.host,
+            timeout(deadline, self.try_take_down(work, &send_deadline.under(work.token))).await,
+        )
     }
 
     async fn survey(&self, work: &SurveyWork, deadline: Duration) -> Outcome<Vec<NovaInstance>> {
@@ -94,7 +98,13 @@ impl Evacuator for Nova {
         to_outcome("look", &work.host, timeout(deadline, self.try_look(work)).await)
     }
 
-    async fn evacuate(&self, work: &EvacuateWork, to: Option<&HostId>, leave: &Leave, deadline: Duration) -> Called {
+    async fn evacuate(
+        &self,
+        work: &EvacuateWork,
+        to: Option<&HostId>,
+        send_deadline: &Leave,
+        deadline: Duration,
+    ) -> Called {
         let (host, deadline) = match to {
             None => (None, deadline),
             // Nova wants the name as it writes it.
@@ -104,7 +114,8 @@ impl Evacuator for Nova {
                 Outcome::Unknown(_) => return Called::NotSent,
             },
         };
-        let answer = timeout(deadline, self.try_evacuate(work, Target { host }, &leave.under(work.token))).await;
+        let answer =
+            timeout(deadline, self.try_evacuate(work, Target { host }, &send_deadline.under(work.token))).await;
         called("evacuate", &work.host, answer)
     }
 
@@ -150,18 +161,18 @@ impl Nova {
         Outcome::Observed(found.map(User::from))
     }
 
-    async fn try_evacuate(&self, work: &EvacuateWork, target: Target, leave: &Leave) -> Result<(), Error> {
+    async fn try_evacuate(&self, work: &EvacuateWork, target: Target, send_deadline: &Leave) -> Result<(), Error> {
         let path = format!("/servers/{}/action", work.instance);
         let to = (&Method::POST, path.as_str());
         if work.takes_disk {
             let order = EvacuateWithDisk { evacuate: OnSharedStorage { is_shared: true, target } };
-            return self.session.change(to, Some("compute 2.13"), &order, leave).await;
+            return self.session.change(to, Some("compute 2.13"), &order, send_deadline).await;
         }
-        self.session.change(to, None, &Evacuate { evacuate: target }, leave).await
+        self.session.change(to, None, &Evacuate { evacuate: target }, send_deadline).await
     }
 
     /// A service that operators have disabled keeps their reason.
-    async fn try_take_down(&self, work: &SurveyWork, leave: &Leave) -> Result<(), Error> {
+    async fn try_take_down(&self, work: &SurveyWork, send_deadline: &Leave) -> Result<(), Error> {
         let service = self.compute_host(&work.host).await?;
         let is_others = service.status == "disabled"
             && !service.disabled_reason.is_some_and(|reason| reason.starts_with(REASON_PREFIX));
@@ -172,7 +183,7 @@ impl Nova {
             forced_down: true,
         };
         let id = service.id.ok_or(Error::CellDown)?;
-        self.session.change((&Method::PUT, &format!("/os-services/{id}")), None, &mark, leave).await
+        self.session.change((&Method::PUT, &format!("/os-services/{id}")), None, &mark, send_deadline).await
     }
 
     async fn try_survey(&self, work: &SurveyWork) -> Result<Vec<NovaInstance>, Error> {

@@ -42,7 +42,7 @@ impl LaboratoryBmc {
                 | BmcMode::PowersBackOn(_)
                 | BmcMode::LosesAnswer
                 | BmcMode::Restarts(_)
-                | BmcMode::Falters => sleep(self.laboratory.pace.bmc).await,
+                | BmcMode::Falters => sleep(self.laboratory.latency.bmc).await,
             }
             match answer(self, mode) {
                 Some(outcome) => outcome,
@@ -63,7 +63,7 @@ impl LaboratoryBmc {
             | BmcMode::Busy
             | BmcMode::PowersBackOn(_)
             | BmcMode::LosesAnswer
-            | BmcMode::Falters => Some(millis(self.laboratory.pace.power_off)),
+            | BmcMode::Falters => Some(millis(self.laboratory.latency.power_off)),
         }
     }
 }

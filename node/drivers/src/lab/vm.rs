@@ -48,7 +48,7 @@ impl Hypervisor for LaboratoryHypervisor {
         if self.laboratory.world().is_coming(instance, &self.host) {
             return Outcome::Unknown(Doubt::Ambiguous);
         }
-        let pace = self.laboratory.pace.start;
+        let latency = self.laboratory.latency.start;
         let (after, is_answered) = match self.mode() {
             None | Some(HypervisorMode::Hangs) => return self.silence(deadline).await,
             Some(HypervisorMode::Fails) if self.runs(instance) => return Outcome::Observed(InstanceState::Running),
@@ -58,8 +58,8 @@ impl Hypervisor for LaboratoryHypervisor {
             }
             Some(HypervisorMode::Fails) => return Outcome::Refused(Refusal::Hypervisor),
             Some(HypervisorMode::RefusesLate(after)) => return self.refuse_late(domain, after, deadline).await,
-            Some(HypervisorMode::Works | HypervisorMode::Stale) => (pace, true),
-            Some(HypervisorMode::LosesAnswer) => (pace, false),
+            Some(HypervisorMode::Works | HypervisorMode::Stale) => (latency, true),
+            Some(HypervisorMode::LosesAnswer) => (latency, false),
             Some(HypervisorMode::Late(after)) => (after, true),
         };
         if deadline.is_zero()

@@ -12,11 +12,11 @@ use quorumfence_machine::{
 /// A cloud that moves its instances away from a fenced host itself, as OpenStack Nova does.
 ///
 /// ```text
-///  take_down  have it take the host for down                                      once for each intent in the log
-///  survey     list what it has there                                              any number of times
-///  look       where an instance is, and what became of its last evacuation        any number of times
-///  evacuate   have it moved                                                       once for each intent in the log
-///  heard      when the host's compute service spoke last                          any number of times
+///  take_down       force the host's compute service down               once for each intent in the log
+///  survey          list the host's instances                           any number of times
+///  poll            read an instance's host and evacuation status       any number of times
+///  evacuate        move an instance                                    once for each intent in the log
+///  last_heartbeat  read when the compute service last reported         any number of times
 /// ```
 ///
 /// Every method MUST return within its deadline. A request with a [`SendDeadline`] MUST NOT be sent after it, and MUST
@@ -27,7 +27,7 @@ pub trait Evacuator: Send + Sync + 'static {
     fn take_down(
         &self,
         work: &SurveyWork,
-        leave: &Leave,
+        send_deadline: &Leave,
         deadline: Duration,
     ) -> impl Future<Output = Outcome<()>> + Send;
 
@@ -43,7 +43,7 @@ pub trait Evacuator: Send + Sync + 'static {
         &self,
         work: &EvacuateWork,
         to: Option<&HostId>,
-        leave: &Leave,
+        send_deadline: &Leave,
         deadline: Duration,
     ) -> impl Future<Output = Called> + Send;
 
@@ -78,7 +78,7 @@ pub trait ComputeServices: Send + Sync + 'static {
     fn tend(
         &self,
         work: &ServiceWork,
-        leave: &Leave,
+        send_deadline: &Leave,
         deadline: Duration,
     ) -> impl Future<Output = Outcome<ServiceState>> + Send;
 }
@@ -90,7 +90,12 @@ pub trait Restarter: Send + Sync + 'static {
 
     /// Requests the restart's remedy. NOT idempotent: the caller MUST have seen the instance untouched, and have an
     /// intent in the log, which sets the send deadline.
-    fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> impl Future<Output = Called> + Send;
+    fn remedy(
+        &self,
+        work: &RestartWork,
+        send_deadline: &Leave,
+        deadline: Duration,
+    ) -> impl Future<Output = Called> + Send;
 }
 
 /// The status of a crashed instance. A mark identifies the last action on it.

@@ -91,7 +91,7 @@ impl Nova {
             let why = match timeout(LIST_TIMEOUT, self.shared(&shared_list, &work.host, &instance)).await {
                 Ok(Ok(rows)) => return Ok(rows),
                 // The error may concern only the host, such as a deleted service. If not, the next request fails too.
-                Ok(Err(error)) => error.in_full(),
+                Ok(Err(error)) => error.with_causes(),
                 Err(_) => format!("none came within {} s", LIST_TIMEOUT.as_secs()),
             };
             tracing::warn!(host = %work.host, why, "no list of the host's evacuations; polling each instance separately");

@@ -233,7 +233,7 @@ async fn run_check<T>(
 ) -> Option<T> {
     let (answer, why_not) = match timeout(TIMEOUT, answer).await {
         Ok(Ok(answer)) => (Some(answer), None),
-        Ok(Err(error)) => (None, Some(error.in_full())),
+        Ok(Err(error)) => (None, Some(error.with_causes())),
         Err(_) => (None, Some(format!("no answer within {} s", TIMEOUT.as_secs()))),
     };
     trials.push(Trial { what, why_not, only_for: None });

@@ -105,7 +105,7 @@ where
 {
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(Error::Broken)?;
     let answer = async move {
-        if request.extensions().get::<Leave>().is_some_and(|leave| !leave.lasts()) {
+        if request.extensions().get::<Leave>().is_some_and(|send_deadline| !send_deadline.lasts()) {
             return Err(Error::Late);
         }
         let (head, body) = sender.send_request(request).await.map_err(Error::Broken)?.into_parts();
@@ -132,8 +132,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
         let request = Request::post(url).extension(Leave::new(|| false)).body(Full::default()).expect("a request");
-        let wire = HttpClient::new(None).expect("its authorities");
-        let (sent, accepted) = tokio::join!(wire.send(request), listener.accept());
+        let http_client = HttpClient::new(None).expect("its authorities");
+        let (sent, accepted) = tokio::join!(http_client.send(request), listener.accept());
         assert!(matches!(sent, Err(Error::Late)), "{sent:?}");
         let mut read = Vec::new();
         accepted.expect("a connection").0.read_to_end(&mut read).await.expect("it ends");

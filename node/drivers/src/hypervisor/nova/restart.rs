@@ -56,13 +56,13 @@ impl Restarter for Nova {
         to_outcome("look", &work.host, timeout(deadline, condition).await)
     }
 
-    async fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> Called {
+    async fn remedy(&self, work: &RestartWork, send_deadline: &Leave, deadline: Duration) -> Called {
         let (name, order) = match work.restart.remedy {
             Remedy::Reboot => ("reboot", Order::Reboot { r#type: "HARD" }),
             Remedy::Migrate => ("migrate", Order::Migrate { host: (), block_migration: "auto" }),
         };
         let path = format!("/servers/{}/action", work.restart.instance);
-        let answer = timeout(deadline, self.session.change((&Method::POST, &path), None, &order, leave)).await;
+        let answer = timeout(deadline, self.session.change((&Method::POST, &path), None, &order, send_deadline)).await;
         called(name, &work.host, answer)
     }
 }

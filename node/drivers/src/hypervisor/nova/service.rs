@@ -26,13 +26,13 @@ pub(super) struct AddHost {
 }
 
 impl ComputeServices for Nova {
-    async fn tend(&self, work: &ServiceWork, leave: &Leave, deadline: Duration) -> Outcome<ServiceState> {
-        to_outcome("tend", &work.host, timeout(deadline, self.try_tend(work, leave)).await)
+    async fn tend(&self, work: &ServiceWork, send_deadline: &Leave, deadline: Duration) -> Outcome<ServiceState> {
+        to_outcome("tend", &work.host, timeout(deadline, self.try_tend(work, send_deadline)).await)
     }
 }
 
 impl Nova {
-    async fn try_tend(&self, work: &ServiceWork, leave: &Leave) -> Result<ServiceState, Error> {
+    async fn try_tend(&self, work: &ServiceWork, send_deadline: &Leave) -> Result<ServiceState, Error> {
         let mut service = self.compute_host(&work.host).await?;
         let path = format!("/os-services/{}", service.id.as_ref().ok_or(Error::CellDown)?);
         let put = (&Method::PUT, path.as_str());
@@ -44,7 +44,7 @@ impl Nova {
             }
             if service.forced_down && !is_others(&service) {
                 let up = MarkDown { status: None, disabled_reason: None, forced_down: false };
-                self.session.change(put, None, &up, leave).await?;
+                self.session.change(put, None, &up, send_deadline).await?;
                 service = self.compute_host(&work.host).await?;
             }
         }
@@ -52,7 +52,7 @@ impl Nova {
             return Ok(state);
         }
         if let Duty::StandsIn { aggregates_of: Some(dead) } = &work.duty {
-            self.join_aggregates(&service.host, dead, leave).await?;
+            self.join_aggregates(&service.host, dead, send_deadline).await?;
         }
         let disabled_reason = match work.duty {
             Duty::Works | Duty::StandsIn { .. } => None,
@@ -65,18 +65,18 @@ impl Nova {
             ("enabled", ServiceState::Enabled)
         };
         if service.status != status || service.disabled_reason != disabled_reason {
-            self.session.change(put, None, &Switch { status, disabled_reason }, leave).await?;
+            self.session.change(put, None, &Switch { status, disabled_reason }, send_deadline).await?;
         }
         Ok(state)
     }
 
-    async fn join_aggregates(&self, host: &str, dead: &HostId, leave: &Leave) -> Result<(), Error> {
+    async fn join_aggregates(&self, host: &str, dead: &HostId, send_deadline: &Leave) -> Result<(), Error> {
         let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
         let order = AddHost { add_host: Target { host: Some(host.into()) } };
         for aggregate in aggregates {
             if aggregate.has(dead.as_str()) && !aggregate.has(host) {
                 let path = format!("/os-aggregates/{}/action", aggregate.id);
-                self.session.change((&Method::POST, &path), None, &order, leave).await?;
+                self.session.change((&Method::POST, &path), None, &order, send_deadline).await?;
             }
         }
         Ok(())

@@ -102,7 +102,7 @@ impl Error {
     }
 
     /// Formats the error and its causes on one line.
-    pub(super) fn in_full(&self) -> String {
+    pub(super) fn with_causes(&self) -> String {
         let causes = std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
         causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
     }
@@ -130,13 +130,13 @@ pub(super) struct Session {
 
 #[derive(Default)]
 struct LoginState {
-    pass: Option<Arc<Authenticated>>,
+    authenticated: Option<Arc<Authenticated>>,
     refused: Option<Instant>,
 }
 
 /// The token and endpoints from one login.
 struct Authenticated {
-    wire: HttpClient,
+    http_client: HttpClient,
     token: HeaderValue,
     keystone: String,
     endpoint: String,
@@ -175,7 +175,7 @@ impl Authenticated {
         meter: &Meter,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Bytes>, Error> {
-        let answer = send(&self.wire, meter, request).await;
+        let answer = send(&self.http_client, meter, request).await;
         let is_refusal = matches!(&answer, Err(Error::Status { status, .. }) if status.is_client_error());
         if recipient == Recipient::Nova && (answer.is_ok() || is_refusal) {
             *self.sought.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -230,7 +230,9 @@ impl Session {
         path: &str,
     ) -> Result<T, Error> {
         let answer = self
-            .send_authenticated(Recipient::Nova, |pass| pass.request(&Method::GET, path, version, Bytes::new()))
+            .send_authenticated(Recipient::Nova, |authenticated| {
+                authenticated.request(&Method::GET, path, version, Bytes::new())
+            })
             .await?;
         parse(path, answer.body())
     }
@@ -241,13 +243,13 @@ impl Session {
         (method, path): (&Method, &str),
         version: Option<&'static str>,
         body: &impl Serialize,
-        leave: &Leave,
+        send_deadline: &Leave,
     ) -> Result<(), Error> {
         let body = encode(body);
-        let request = |pass: &Authenticated| {
-            let mut request = pass.request(method, path, version, body.clone())?;
-            request.extensions_mut().insert(leave.clone());
-            if let Some(token) = leave.token {
+        let request = |authenticated: &Authenticated| {
+            let mut request = authenticated.request(method, path, version, body.clone())?;
+            request.extensions_mut().insert(send_deadline.clone());
+            if let Some(token) = send_deadline.token {
                 request.headers_mut().insert("X-OpenStack-Request-ID", request_id(token));
             }
             Ok(request)
@@ -259,7 +261,10 @@ impl Session {
     pub(super) async fn whose(&self, token: &str) -> Result<Option<TokenInfo>, Error> {
         let Ok(mut shown) = HeaderValue::try_from(token) else { return Ok(None) };
         shown.set_sensitive(true);
-        match self.send_authenticated(Recipient::Keystone, |pass| pass.validation_request(&shown)).await {
+        match self
+            .send_authenticated(Recipient::Keystone, |authenticated| authenticated.validation_request(&shown))
+            .await
+        {
             Ok(answer) => parse::<TokenEnvelope<TokenInfo>>("/auth/tokens", answer.body()).map(|body| Some(body.token)),
             Err(Error::Status { status: StatusCode::NOT_FOUND, .. }) => Ok(None),
             Err(error) => Err(error),
@@ -268,8 +273,8 @@ impl Session {
 
     /// Asks Keystone who is logged in.
     pub(super) async fn own(&self) -> Result<TokenInfo, Error> {
-        let validation_request = |pass: &Authenticated| {
-            let mut validation_request = pass.validation_request(&pass.token)?;
+        let validation_request = |authenticated: &Authenticated| {
+            let mut validation_request = authenticated.validation_request(&authenticated.token)?;
             // Keystone validates a token with access rules only if the caller declares support for them. It is our own.
             validation_request.headers_mut().insert("OpenStack-Identity-Access-Rules", HeaderValue::from_static("1.0"));
             Ok(validation_request)
@@ -281,9 +286,9 @@ impl Session {
     /// Creates an application credential for the logged-in user.
     pub(super) async fn make_credential(&self, wanted: &CredentialRequest<'_>) -> Result<CredentialResponse, Error> {
         let (user, body) = (self.own().await?.user.id, encode(wanted));
-        let answer = self.send_authenticated(Recipient::Keystone, |pass| {
-            let request = Request::post(format!("{}/users/{user}/application_credentials", pass.keystone));
-            let request = request.header("X-Auth-Token", &pass.token).header(CONTENT_TYPE, "application/json");
+        let answer = self.send_authenticated(Recipient::Keystone, |authenticated| {
+            let request = Request::post(format!("{}/users/{user}/application_credentials", authenticated.keystone));
+            let request = request.header("X-Auth-Token", &authenticated.token).header(CONTENT_TYPE, "application/json");
             request.body(Full::new(body.clone())).map_err(|_| Error::Catalog)
         });
         parse("/application_credentials", answer.await?.body())
@@ -291,8 +296,8 @@ impl Session {
 
     /// Returns the path of Nova's URL.
     pub(super) async fn path_of_nova(&self) -> Result<String, Error> {
-        let pass = self.authenticated_for(Recipient::Nova, None).await?;
-        let url: Uri = pass.endpoint.parse().map_err(|_| Error::Catalog)?;
+        let authenticated = self.authenticated_for(Recipient::Nova, None).await?;
+        let url: Uri = authenticated.endpoint.parse().map_err(|_| Error::Catalog)?;
         Ok(url.path().trim_end_matches('/').into())
     }
 
@@ -302,13 +307,13 @@ impl Session {
         recipient: Recipient,
         request: impl Fn(&Authenticated) -> Result<Request<Full<Bytes>>, Error>,
     ) -> Result<Response<Bytes>, Error> {
-        let pass = self.authenticated_for(recipient, None).await?;
-        let answer = pass.send(recipient, &self.meter, request(&pass)?).await;
+        let authenticated = self.authenticated_for(recipient, None).await?;
+        let answer = authenticated.send(recipient, &self.meter, request(&authenticated)?).await;
         if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
             return answer;
         }
-        let pass = self.authenticated_for(recipient, Some(&pass)).await?;
-        pass.send(recipient, &self.meter, request(&pass)?).await
+        let authenticated = self.authenticated_for(recipient, Some(&authenticated)).await?;
+        authenticated.send(recipient, &self.meter, request(&authenticated)?).await
     }
 
     async fn authenticated_for(
@@ -317,48 +322,55 @@ impl Session {
         stale: Option<&Arc<Authenticated>>,
     ) -> Result<Arc<Authenticated>, Error> {
         let unsent = |error| Error::Login(Box::new(error));
-        let mut pass = self.pass(stale).await.map_err(unsent)?;
+        let mut authenticated = self.authenticated(stale).await.map_err(unsent)?;
         if recipient == Recipient::Nova {
             // Only a login reads an address that was corrected. Before asking, as the old one may hang until the caller gives up.
-            if pass.needs_endpoint_lookup() {
-                match self.pass(Some(&pass)).await {
-                    Ok(new) => pass = new,
+            if authenticated.needs_endpoint_lookup() {
+                match self.authenticated(Some(&authenticated)).await {
+                    Ok(new) => authenticated = new,
                     Err(error) => tracing::warn!(
-                        error = error.in_full(),
+                        error = error.with_causes(),
                         "Nova did not answer, and its address cannot be looked up again; the old one is tried"
                     ),
                 }
             }
-            pass.version.get_or_try_init(|| version(&pass.wire, &self.meter, &pass.endpoint)).await.map_err(unsent)?;
+            authenticated
+                .version
+                .get_or_try_init(|| version(&authenticated.http_client, &self.meter, &authenticated.endpoint))
+                .await
+                .map_err(unsent)?;
         }
-        Ok(pass)
+        Ok(authenticated)
     }
 
     /// Returns the current login, or a new one if that is `stale`. Concurrent callers share one login.
-    async fn pass(&self, stale: Option<&Arc<Authenticated>>) -> Result<Arc<Authenticated>, Error> {
+    async fn authenticated(&self, stale: Option<&Arc<Authenticated>>) -> Result<Arc<Authenticated>, Error> {
         let mut login_state = self.login_state.lock().await;
-        if let Some(pass) = login_state.pass.as_ref().filter(|pass| stale.is_none_or(|stale| !Arc::ptr_eq(pass, stale)))
+        if let Some(authenticated) = login_state
+            .authenticated
+            .as_ref()
+            .filter(|authenticated| stale.is_none_or(|stale| !Arc::ptr_eq(authenticated, stale)))
         {
-            return Ok(Arc::clone(pass));
+            return Ok(Arc::clone(authenticated));
         }
         if login_state.refused.is_some_and(|at| at.elapsed() < LOGIN_PAUSE) {
             return Err(Error::LoginPause);
         }
-        let made = self.login(login_state.pass.as_deref()).await;
+        let made = self.login(login_state.authenticated.as_deref()).await;
         let is_refused =
             matches!(&made, Err(Error::Status { status, .. }) if status.is_client_error() && !BUSY.contains(status));
         login_state.refused = is_refused.then(Instant::now);
-        login_state.pass = Some(Arc::new(made?));
-        login_state.pass.clone().ok_or(Error::LoginPause)
+        login_state.authenticated = Some(Arc::new(made?));
+        login_state.authenticated.clone().ok_or(Error::LoginPause)
     }
 
     async fn login(&self, old: Option<&Authenticated>) -> Result<Authenticated, Error> {
         let cloud = (self.source)().map_err(Error::Source)?;
-        let wire = HttpClient::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
+        let http_client = HttpClient::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
         let url = format!("{}/auth/tokens", cloud.auth_url);
         let request = Request::post(&url).header(CONTENT_TYPE, "application/json");
         let request = request.body(Full::new(encode(&LoginRequest::of(&cloud.login))));
-        let answer = send(&wire, &self.meter, request.map_err(|_| Error::Catalog)?).await?;
+        let answer = send(&http_client, &self.meter, request.map_err(|_| Error::Catalog)?).await?;
         let mut token = answer.headers().get("X-Subject-Token").cloned().ok_or(Error::Catalog)?;
         token.set_sensitive(true);
         let endpoint = match cloud.compute {
@@ -372,14 +384,18 @@ impl Session {
         let endpoint = endpoint.trim_end_matches('/').to_string();
         let is_known = old.is_some_and(|old| old.endpoint == endpoint && old.has_answered());
         let (version, sought) = Default::default();
-        Ok(Authenticated { wire, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
+        Ok(Authenticated { http_client, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
     }
 }
 
-async fn send(wire: &HttpClient, meter: &Meter, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+async fn send(
+    http_client: &HttpClient,
+    meter: &Meter,
+    request: Request<Full<Bytes>>,
+) -> Result<Response<Bytes>, Error> {
     let url = request.uri().to_string();
     let under_way = meter.begin(&request);
-    let answer = wire.send(request).await.map_err(|error| Error::Unreachable(url.clone(), error))?;
+    let answer = http_client.send(request).await.map_err(|error| Error::Unreachable(url.clone(), error))?;
     under_way.answered(answer.status().as_u16());
     if answer.status().is_success() {
         return Ok(answer);
@@ -390,12 +406,12 @@ async fn send(wire: &HttpClient, meter: &Meter, request: Request<Full<Bytes>>) -
 }
 
 /// Negotiates the microversion, which needs no token.
-async fn version(wire: &HttpClient, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
+async fn version(http_client: &HttpClient, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
     // Older catalogs name the project behind the version.
     let root = endpoint.find("/v2.1").map_or(endpoint, |at| &endpoint[..at + 5]);
     let url = format!("{root}/");
     let request = Request::get(&url).body(Full::default()).map_err(|_| Error::Catalog)?;
-    let Versioned { version } = parse(&url, send(wire, meter, request).await?.body())?;
+    let Versioned { version } = parse(&url, send(http_client, meter, request).await?.body())?;
     let newest = version.newest().ok_or_else(|| Error::TooOld(version.version.clone()))?;
     if newest < VERSION_MIN {
         return Err(Error::TooOld(version.version));

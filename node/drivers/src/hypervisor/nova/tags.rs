@@ -117,7 +117,7 @@ async fn in_time<T>(
 ) -> Option<T> {
     let why = match timeout_at(until, read).await {
         Ok(Ok(read)) => return Some(read),
-        Ok(Err(error)) => error.in_full(),
+        Ok(Err(error)) => error.with_causes(),
         Err(_) => "no answer came in time".into(),
     };
     tracing::warn!(what, why, "tags cannot be read, so it is unknown whether their servers opted in to recovery");
