@@ -159,7 +159,7 @@ impl<E: Environment> AgentConnection<E> {
         loop {
             let reply = tokio::select! {
                 biased;
-                errand = errand(self.session.as_mut()) => self.encode(errand.ok_or(CloseReason::SessionEnded)?),
+                outbound = next_outbound(self.session.as_mut()) => self.encode(outbound.ok_or(CloseReason::SessionEnded)?),
                 Some(answer) = self.questions.next(), if !self.questions.is_empty() => Some(controller_frame::Kind::Answer(answer)),
                 frame = receive(frames, &self.is_busy) => {
                     let reply = self.handle_frame(frame?).await?;
@@ -262,7 +262,7 @@ async fn receive<S: AsyncRead + Unpin>(frames: &mut Frames<S>, is_busy: &AtomicB
     .await
 }
 
-async fn errand<E: Environment>(session: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {
+async fn next_outbound<E: Environment>(session: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {
     match session {
         Some(session) => session.errand().await,
         None => pending().await,

@@ -161,7 +161,7 @@ pub struct Running<E: Wired = Production> {
     /// Serves monitoring and the Masakari API until shutdown completes.
     http: HttpServices<E>,
     /// Reports power-off orders to the test harness.
-    _observer_tasks: JoinSet<()>,
+    _observer: JoinSet<()>,
 }
 
 /// Starts the controller that a configuration describes. Must be called inside tokio.
@@ -198,9 +198,9 @@ pub async fn start_with<E: Wired>(
     if config.laboratory {
         failpoints::enable(&config.data_dir);
     }
-    let witness = observer.clone().map(|observer| observer as Arc<dyn Witness>);
+    let apply_observer = observer.clone().map(|observer| observer as Arc<dyn Witness>);
     let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
-    let replica = open(config, speaks, &directory, transport.clone(), &description, witness).await?;
+    let replica = open(config, speaks, &directory, transport.clone(), &description, apply_observer).await?;
     let devices = devices(cluster_key.clone());
     let nova = config.openstack.as_ref().map(nova);
     let setup = controller::Setup {
@@ -229,17 +229,9 @@ pub async fn start_with<E: Wired>(
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
     let http = http_ports.serve(&node, nova);
-    let observer_tasks = start_observer(&node, observer);
-    let running = Running {
-        node,
-        replica,
-        server,
-        closing,
-        certificates,
-        config: config.clone(),
-        http,
-        _observer_tasks: observer_tasks,
-    };
+    let tasks = start_observer(&node, observer);
+    let running =
+        Running { node, replica, server, closing, certificates, config: config.clone(), http, _observer: tasks };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
     if config.laboratory {
@@ -257,12 +249,12 @@ pub async fn start_with<E: Wired>(
 
 /// Starts reporting to the test harness, if one is configured.
 fn start_observer<E: Wired>(node: &Node<E>, observer: Option<Arc<SocketObserver>>) -> JoinSet<()> {
-    let mut observer_tasks = JoinSet::new();
+    let mut tasks = JoinSet::new();
     if let Some(observer) = observer {
         observer.runs(*node.controller.replica().applied().borrow());
-        observer_tasks.spawn(observer.follow_orders(node.controller.clone()));
+        tasks.spawn(observer.follow_orders(node.controller.clone()));
     }
-    observer_tasks
+    tasks
 }
 
 /// Spawns the tasks that renew this controller's certificate and refresh the revocation cache.
@@ -342,7 +334,7 @@ async fn open<E: Wired>(
     directory: &ControllerDirectory,
     transport: Grpc,
     description: &ControllerDescription,
-    witness: Option<Arc<dyn Witness>>,
+    apply_observer: Option<Arc<dyn Witness>>,
 ) -> Result<Replica<E>, Error> {
     let (store, place) = (directory.store(), place(directory));
     let unusable = |path: &Path| {
@@ -360,7 +352,7 @@ async fn open<E: Wired>(
         transport,
         clock: SystemClock,
         fatal: Fatal::abort(),
-        witness,
+        witness: apply_observer,
     };
     let replica = Replica::open(setup)
         .await
