@@ -146,7 +146,7 @@ impl Nova {
         run_check(&mut trials, "list evacuations", evacuations).await;
         let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
         run_check(&mut trials, "list server groups", groups).await;
-        run_check(&mut trials, "force a compute service down", self.check_force_down()).await;
+        run_check(&mut trials, "take a compute service for down", self.check_force_down()).await;
         run_check(&mut trials, "evacuate a server", self.check_evacuate()).await;
         trials.extend(self.optional_checks().await);
 
