@@ -160,7 +160,7 @@ pub fn read(directory: &Path) -> Result<Vec<Mutant>, Error> {
 
 /// Returns the table of what convicted each bug, by name; a bug without a conviction says so.
 pub fn table(mutants: &[Mutant], convictions: &[Conviction]) -> String {
-    let mut table = String::from("| bug | why it is one | promise | world | seeds | CPU s | what the court says |\n");
+    let mut table = String::from("| bug | why it is one | promise | world | seeds | CPU s | violation |\n");
     table.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
     for Mutant { name, reason, trial, .. } in mutants {
         let found = convictions.iter().find(|conviction| conviction.name == *name);

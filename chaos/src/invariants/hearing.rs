@@ -26,7 +26,7 @@ const RETURN: Millis = Millis(3000);
 /// What is left of a length of time on the fastest clock, in percent.
 const FAST_CLOCK_PERCENT: u64 = 95;
 
-/// How long a host is waited for when the others are back: the five seconds that README promises, on the fastest clock.
+/// How long a host is waited for when the others are back: the five seconds of rule 21, on the fastest clock.
 const GRACE: Millis = Millis(5000 / 100 * FAST_CLOCK_PERCENT);
 
 /// What is known of the ways between hosts and controllers.

@@ -12,7 +12,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_core::controller::{Kind, Moment};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
-use quorumfence_node_server::api::grpc::timing::from_wire;
+use quorumfence_node_server::service::timing::from_wire;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::timing_client::TimingClient;

@@ -4,5 +4,3 @@ pub mod grpc;
 pub mod health;
 pub mod masakari;
 mod metrics;
-
-pub use crate::service::{AgentNode, Node};

@@ -29,11 +29,12 @@ fn alerts_ask_for_nothing_that_is_not_told() {
 
 #[test]
 fn every_metric_and_every_key_can_be_looked_up() {
-    let page = std::fs::read_to_string(folder().join("../docs/operations.md")).expect("it comes with the product");
+    let page = [include_str!("../../../deploy/docs/monitoring.md"), include_str!("../../../deploy/docs/settings.md")];
+    let page = page.concat();
     let metrics = CONTROLLER.iter().chain(&AGENT).map(|name| name.trim_start_matches("quorumfence_"));
     let names = metrics.chain(Controller::KEYS.iter().chain(Agent::KEYS).copied());
     let missing: Vec<&str> = names.filter(|name| !page.contains(&format!("`{name}`"))).collect();
-    assert!(missing.is_empty(), "deploy/docs/operations.md lacks {missing:?}");
+    assert!(missing.is_empty(), "monitoring.md and settings.md in deploy/docs lack {missing:?}");
 }
 
 #[test]

@@ -52,12 +52,12 @@ fn a_changed_trail_is_found_out_and_never_written_to() {
     fs::write(lab.path("changed.jsonl"), whole.replace("ready", "READY")).expect("it can be written");
     fs::write(lab.path("letter"), "a letter").expect("it can be written");
 
-    let why = format!("  because: event {last} was changed: its link does not fit what it says\n");
+    let why = format!("  because: event {last} was changed: its hash does not match its content\n");
     let expected = format!("error: changed.jsonl is not what was exported, from line {last} on\n{why}");
     assert_eq!(lab.run(&["audit", "verify", "changed.jsonl"]), failed(1, &expected));
     let expected = format!(
-        "error: changed.jsonl is not what was exported, from line {last} on, so nothing was written; keep it for whoever \
-         examines it, and begin another file\n{why}"
+        "error: changed.jsonl is not what was exported, from line {last} on, so nothing was written; keep it as \
+         evidence, and export to a new file\n{why}"
     );
     assert_eq!(lab.run(&["audit", "export", "changed.jsonl"]), failed(7, &expected));
     assert_eq!(lab.run(&["audit", "export", "letter"]).code, 7);

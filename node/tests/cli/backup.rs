@@ -53,8 +53,9 @@ fn what_is_no_whole_backup_is_refused() {
         ("cut", format!("its checksum does not match its {length} bytes: it was cut or damaged")),
         ("strange", "it does not begin like a backup".into()),
     ] {
-        let expected =
-            format!("error: {file} is no good backup; take another one while the cluster lives\n  because: {why}\n");
+        let expected = format!(
+            "error: {file} is not a valid backup; take a new one if the cluster is still running\n  because: {why}\n"
+        );
         assert_eq!(lab.run(&["cluster", "backup", "--verify", file]), failed(1, &expected));
     }
 }
@@ -107,8 +108,8 @@ fn a_lost_cluster_begins_again_from_its_backup() {
     lab.must(&["cluster", "backup", "lab.backup"]);
     let restore = ["cluster", "restore", "lab.backup", "--data-dir", "c1", "--reason", "a fire", "--yes"];
     let expected = format!(
-        "error: something answers where controller-1 at {address} was, so nothing was written; a cluster that lives is not \
-         restored. Stop every old controller for good first\n"
+        "error: something answers where controller-1 at {address} was, so nothing was written; a running cluster must \
+         not be restored. Stop every old controller permanently first\n"
     );
     assert_eq!(lab.run(&restore), failed(4, &expected));
     lab.must(&["segment", "create", "after"]);
@@ -122,7 +123,7 @@ fn a_lost_cluster_begins_again_from_its_backup() {
     let unconfirmed = lab.run(&restore[..restore.len() - 1]);
     assert_eq!((unconfirmed.code, lab.path("c1/store").exists()), (2, false), "{unconfirmed:?}");
     let told = lab.must(&restore);
-    assert!(told.starts_with("Cluster lab begins again with controller-1, at log #"), "{told}");
+    assert!(told.starts_with("Cluster lab is rebuilt with controller-1, at log #"), "{told}");
     assert!(told.contains("Switch it off at its BMC, see that it is off"), "{told}");
     assert_eq!(lab.run(&restore).code, 1, "its database is there");
     assert_eq!(lab.items(&["store", "verify", "--data-dir", "c1"])[0]["whole"], json!(true));
@@ -159,13 +160,13 @@ fn an_old_controller_that_is_silent_is_not_taken_for_gone() {
 
     let restore = ["cluster", "restore", "lab.backup", "--data-dir", "c1", "--reason", "a fire", "--yes"];
     let expected = format!(
-        "error: nobody can tell from here whether controller-2 at {address} lives, so nothing was written; silence says \
-         nothing, and an old controller that lives would go on by itself. Look at its machine; when it is gone for good, add \
+        "error: cannot tell whether controller-2 at {address} is still running, so nothing was written; it may only \
+         be cut off, and would then act as a second cluster. Check its machine; if it is permanently gone, add \
          --dead controller-2\n"
     );
     assert_eq!(lab.run(&restore), failed(4, &expected));
     let mistyped = lab.run(&[&restore[..], &["--dead", "controller-3"]].concat());
-    assert!(mistyped.code == 2 && mistyped.err.starts_with("error: controller-3 was no member"), "{mistyped:?}");
+    assert!(mistyped.code == 2 && mistyped.err.starts_with("error: controller-3 was not a member"), "{mistyped:?}");
     assert!(!lab.path("c1/store").exists());
     lab.must(&[&restore[..], &["--dead", "controller-2"]].concat());
 }

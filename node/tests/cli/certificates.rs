@@ -166,7 +166,7 @@ fn a_revoked_agent_is_cut_off_everywhere_and_joins_again() {
     let unknown = "error: host host7 is not known; 'quorumfence host list' shows the known ones\n";
     assert_eq!(lab.run(&["cert", "revoke", "host7.agent", "--yes"]), failed(3, unknown));
     let told = lab.must(&["cert", "revoke", "host1.agent", "--yes"]);
-    assert!(told.starts_with("host1.agent is let in no more (log #"), "{told}");
+    assert!(told.starts_with("host1.agent is revoked (log #"), "{told}");
     host1.eventually("/readyz", |status, body| status == 503 && body.contains("0 of 2 answer"));
     let log = || std::fs::read_to_string(lab.path("host1.log")).expect("a log");
     eventually("the agent says why", || log().contains("the certificate of host1.agent was revoked").then_some(()));
@@ -179,7 +179,7 @@ fn a_revoked_agent_is_cut_off_everywhere_and_joins_again() {
     let runs = lab.run(&again);
     assert!(runs.code == 7 && runs.err.contains("another agent runs in host1; stop it first"), "{runs:?}");
     lab.stop(agent);
-    assert!(lab.must(&again).starts_with("The agent of host1 has another certificate, until "));
+    assert!(lab.must(&again).starts_with("The agent of host1 has a new certificate, valid until "));
     lab.start(&["agent", "run", "--config", "host1/agent.toml"], "host1-again");
     host1.eventually("/readyz", |status, _| status == 200);
     assert_eq!(state(&lab, "host1.agent"), "valid");
@@ -234,13 +234,16 @@ fn certificates_are_rotated_on_demand_and_used_operators_renew_theirs() {
 
     let founded = ends(&first_port);
     let told = lab.must(&["cert", "rotate", "controller-1"]);
-    assert!(told.starts_with("controller-1 renews its certificate as soon as it hears of this (log #"), "{told}");
+    assert!(
+        told.starts_with("controller-1 renews its certificate as soon as it receives the request (log #"),
+        "{told}"
+    );
     eventually("the controller has a brief one", || (ends(&first_port) < founded).then_some(()));
     lab.must(&["status"]);
     let personal = "error: a person's certificate is renewed by its owner, with 'quorumfence cert rotate'\n";
     assert_eq!(lab.run(&["cert", "rotate", "bob.operator"]), failed(2, personal));
     let own = lab.must(&["cert", "rotate"]);
-    assert!(own.starts_with("You have another certificate, until "), "{own}");
+    assert!(own.starts_with("You have a new certificate, valid until "), "{own}");
 }
 
 #[test]

@@ -100,6 +100,7 @@ fn an_enrolled_host_whose_bmc_names_its_machine_is_admitted() {
     assert_eq!(host["levels"][0]["devices"][0]["identity"], json!(MACHINE));
     lab.must(&[&enrol(&bmc.address, "admin", "password")[..], &["--wait"]].concat());
     assert_eq!(lab.items(&["host", "show", "host1"])[0]["state"], "up");
+    assert!(lab.must(&["explain", "host", "host1"]).contains("from the time of each vote"));
     let votes = &lab.items(&["explain", "host", "host1"])[0]["host"]["votes"];
     assert_eq!((&votes[0]["controller"], &votes[0]["verdict"]), (&json!(1), &json!("alive")));
     let refused = lab.run(&["host", "confirm-dead", "host1", "--reason", "x", "--yes"]);
@@ -118,8 +119,7 @@ fn a_bmc_that_moved_to_another_machine_makes_its_host_unfenceable() {
     drop(bmc);
     let _other = Bmc::start_at(&address, &lab.path("other"), OTHER);
     let tested = lab.eventually(&["fence", "test", "host1"], |ran| ran.out.contains("refused"));
-    let expected =
-        "error: no fencing level of host host1 answers as a whole, so it cannot be fenced now; see the answers above\n";
+    let expected = "error: no fencing level of host host1 has all its devices answering, so it cannot be fenced now; see the answers above\n";
     assert_eq!((tested.code, tested.err.as_str()), (4, expected));
     assert!(tested.out.contains("the device belongs to another machine") && tested.out.contains(OTHER), "{tested:?}");
 }
@@ -155,7 +155,7 @@ fn a_bmcs_account_is_replaced_once_the_bmc_let_the_new_one_in() {
     );
     assert_eq!((change("admin"), account()), (failed(4, &expected), json!("admin")));
     let changed = change("spare");
-    assert!(changed.out.starts_with("the BMC of host host1 let the new account in"), "{changed:?}");
+    assert!(changed.out.starts_with("the BMC of host host1 accepted the new account"), "{changed:?}");
     assert_eq!(account(), json!("spare"));
     assert_eq!(lab.items(&["fence", "test", "host1"])[0]["fenceable"], json!(true));
     assert!(!stored(&lab).windows(7).any(|bytes| bytes == b"an0ther"), "the password stands in the database");

@@ -31,10 +31,10 @@ fn a_founded_cluster_prints_what_to_do_next() {
     assert_eq!(fingerprint.len(), 64);
     let expected = format!(
         "\n1. Start this controller:\n     quorumfence controller run --config c1/controller.toml\n\
-         2. Let two more controllers in; each needs a token of its own:\n     \
+         2. Add two more controllers; each needs its own join token:\n     \
          quorumfence token create --role controller --context {context}\n\
-         3. See whether the cluster is well:\n     quorumfence status --context {context}\n\n\
-         It is disarmed: it watches and fences nothing until 'quorumfence arm'.\n\
+         3. Check the cluster's health:\n     quorumfence status --context {context}\n\n\
+         It is disarmed: it monitors hosts but fences nothing until 'quorumfence arm'.\n\
          The operator context holds a secret key; keep {context} to yourself.\n"
     );
     assert_eq!(rest, expected);
@@ -87,7 +87,10 @@ fn an_address_that_nobody_can_reach_is_refused() {
     let init = |listen, advertise| lab.run(&["cluster", "init", "--listen", listen, "--advertise", advertise]);
     assert_eq!(
         init("0.0.0.0:7420", "0.0.0.0:7420"),
-        failed(2, "error: --advertise is 0.0.0.0:7420, which nobody can reach; give the address that others use\n")
+        failed(
+            2,
+            "error: --advertise is 0.0.0.0:7420, which other machines cannot connect to; give the address that others use\n"
+        )
     );
     assert_eq!(
         init("7420", "127.0.0.1:7420"),

@@ -125,7 +125,7 @@ fn a_token_that_is_used_up_or_expired_or_unknown_or_for_another_role_gets_one_an
 #[test]
 fn tokens_are_listed_without_their_secrets_and_revoked() {
     let (lab, known) = Lab::with_one_controller();
-    assert_eq!(lab.must(&["token", "list"]), "No join token is kept; 'quorumfence token create' makes one.\n");
+    assert_eq!(lab.must(&["token", "list"]), "There are no join tokens; 'quorumfence token create' makes one.\n");
     let used_up = token(&lab, &["--role", "agent"]);
     let short = token(&lab, &["--role", "controller", "--ttl", "1ms"]);
     let left = token(&lab, &["--role", "agent", "--uses", "3", "--ttl", "2h"]);
@@ -149,10 +149,7 @@ fn tokens_are_listed_without_their_secrets_and_revoked() {
 
     for again in ["first", "again"] {
         let told = lab.must(&["token", "revoke", id(&left)]);
-        assert!(
-            told.starts_with(&format!("join token {} admits nobody any more (log #", id(&left))),
-            "{again}: {told}"
-        );
+        assert!(told.starts_with(&format!("join token {} is revoked (log #", id(&left))), "{again}: {told}");
     }
     assert_eq!(states(&lab), expected(&[(&used_up, "used up", 0), (&left, "revoked", 2)]));
     assert_eq!(join_agent(&lab, &left, &known, "host3", "a3"), not_valid(&left));
@@ -292,7 +289,7 @@ fn a_token_is_not_used_up_for_a_configuration_that_cannot_be_written() {
         let known = ["agent", "join", "--token", &token, "--controller", &known, "--host", "host1", "--data-dir", "a1"];
         lab.run(&[&known[..], &["--config", config]].concat())
     };
-    let expected = "error: absent is no directory, so no configuration can be written there; make it first\n";
+    let expected = "error: absent is not a directory, so no configuration can be written there; make it first\n";
     assert_eq!(join("absent/agent.toml"), failed(2, expected));
     let expected = "error: operator.toml exists already, so nothing was written; name another file with --config, or move \
                     this one away\n";

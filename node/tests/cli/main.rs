@@ -12,6 +12,7 @@ mod enrolling;
 mod flooding;
 mod founding;
 mod hints;
+mod input;
 mod joining;
 mod lab;
 mod limits;

@@ -53,7 +53,7 @@ fn the_storm_brake_holds_when_many_hosts_fall_silent_with_their_bmcs() {
 
 #[test]
 fn controllers_are_not_made_to_take_themselves_for_cut_off() {
-    let refused = "error: 3 of 4 hosts would be silent in the end. Controllers that hear less than half of the hosts take \
-                   themselves for cut off and call nobody lost; give --lose less, or --hosts more\n";
+    let refused = "error: 3 of 4 hosts would be silent in the end. A controller that reaches fewer than half of \
+                   the hosts assumes that it is cut off, and declares none lost; lower --lose or raise --hosts\n";
     assert_eq!(Lab::empty().run(&["bench", "hosts", "--hosts", "4"]), failed(2, refused));
 }

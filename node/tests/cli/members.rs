@@ -55,7 +55,7 @@ fn a_controller_leaves_in_two_steps_and_a_leader_hands_over_first() {
     join(&mut lab, &known, "2");
     join(&mut lab, &known, "3");
     let unconfirmed = "error: this needs a person to confirm it, and there is no terminal; nothing was done. controller-1 \
-                       loses its vote, and the cluster bears fewer failures. Give --yes if a script has made sure of \
+                       loses its vote, and the cluster tolerates fewer failures. Give --yes if a script has made sure of \
                        it.\n";
     assert_eq!(lab.run(&["member", "demote", "1"]), failed(2, unconfirmed));
     let votes = "error: controller-1 votes; demote it first\n";
@@ -161,7 +161,7 @@ fn what_a_change_of_the_members_would_do_is_told_and_not_done() {
     );
     let stranger = "error: controller-9 has not joined; let it in with 'quorumfence token create --role controller'\n";
     assert_eq!(lab.run(&["member", "replace", "9", "4", "--dry-run"]), failed(3, stranger));
-    let nothing = "Nothing was changed, and nothing would be: it is so already.\n";
+    let nothing = "Nothing was changed, and nothing would be: the cluster is already in that state.\n";
     assert_eq!(lab.must(&["member", "promote", "2", "--dry-run"]), nothing);
     assert_eq!(
         roles(&lab),
@@ -328,7 +328,7 @@ fn a_replacement_goes_on_where_it_was_interrupted() {
 fn a_replacement_that_makes_no_sense_changes_nothing() {
     let (lab, _) = Lab::with_one_controller();
     let run = |old, new| lab.run(&["member", "replace", old, new, "--yes"]);
-    let itself = "error: controller-1 cannot take its own place; name the one that does\n";
+    let itself = "error: controller-1 cannot replace itself; name a different controller\n";
     assert_eq!(run("1", "1"), failed(2, itself));
     let never = "error: controller-9 never joined; 'quorumfence member list' shows who did\n";
     assert_eq!(run("9", "1"), failed(3, never));
@@ -337,7 +337,7 @@ fn a_replacement_that_makes_no_sense_changes_nothing() {
     assert_eq!(run("1", "9"), failed(3, not_joined));
     let Ran { code, err, .. } = lab.run(&["member", "replace", "1", "2"]);
     assert_eq!(code, 2);
-    assert!(err.contains("controller-2 votes in place of controller-1, which hears nothing more"), "{err}");
+    assert!(err.contains("controller-2 votes in place of controller-1, which will be removed permanently"), "{err}");
     assert_eq!(roles(&lab), ["controller-1 voter"]);
 }
 

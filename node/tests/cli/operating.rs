@@ -15,7 +15,7 @@ fn a_cluster_begins_disarmed_and_every_change_has_a_reason_and_a_name() {
     let ran = lab.run(&["arm"]);
     assert_eq!(ran.code, 2);
     assert!(ran.err.starts_with("error: the following required arguments were not provided:\n  --reason <REASON>\n"));
-    let blank = "error: this needs a reason of 1 to 1024 bytes; it stands in the history\n";
+    let blank = "error: this needs a reason of 1 to 1024 bytes; it is recorded in the history\n";
     assert_eq!(lab.run(&["arm", "--reason", " "]), failed(2, blank));
 
     lab.must(&["arm", "--reason", "drill"]);

@@ -35,10 +35,10 @@ fn a_cluster_goes_on_with_the_controller_that_is_left_and_without_those_that_com
     assert!(nobody.code == 2 && nobody.err.starts_with("error: this needs a person to confirm it"), "{nobody:?}");
     assert!(!lab.path("c3/store-before-recovery").exists(), "nothing was done");
     let told = lab.must(&vouched);
-    assert!(told.starts_with("Cluster lab begins again with controller-3, at log #"), "{told}");
+    assert!(told.starts_with("Cluster lab is rebuilt with controller-3, at log #"), "{told}");
     assert!(lab.path("c3/store-before-recovery/rocksdb").exists(), "the old store is kept");
-    let again = "error: c3/store-before-recovery is the store of before an earlier recovery, so nothing was done. Move it elsewhere; \
-                 where that recovery was interrupted and there is no other store, move it back to its place\n";
+    let again = "error: c3/store-before-recovery is left from an earlier recovery, so nothing was done. Move \
+                 it elsewhere; if that recovery was interrupted and there is no other store, move it back to its place\n";
     assert_eq!(lab.run(&vouched), failed(7, again));
 
     lab.start_controller("c3");

@@ -46,7 +46,7 @@ fn leadership_version_and_tokens_are_asked_for_once() {
     let (lab, ..) = three();
     each_once(&lab, &["leader transfer 2", "leader transfer 3", "cluster upgrade --yes", "token create --role agent"]);
     let unnamed = lab.run(&[&["leader", "transfer"][..], &REQUEST_ID].concat());
-    assert_eq!((unnamed.code, unnamed.err.contains("name who shall lead")), (2, true), "{unnamed:?}");
+    assert_eq!((unnamed.code, unnamed.err.contains("name the new leader")), (2, true), "{unnamed:?}");
 }
 
 #[tokio::test]

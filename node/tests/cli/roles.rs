@@ -227,7 +227,7 @@ fn a_reader_sees_everything_and_is_told_why_nothing_else() {
     for read in [&["status"][..], &["host", "list"], &["event", "list"], &["cert", "list"], &["token", "list"]] {
         lab.must(&[&["--context", "reader.toml"], read].concat());
     }
-    let refused = "error: the certificate of screen.reader is for looking only, so nothing was done; ask an operator, or join as \
+    let refused = "error: the certificate of screen.reader is read-only, so nothing was done; ask an operator, or join as \
                    one with a token of 'quorumfence token create --role operator'\n";
     for change in [&["arm", "--reason", "x"][..], &["segment", "create", "s"], &["token", "create", "--role", "agent"]]
     {

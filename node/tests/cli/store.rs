@@ -58,7 +58,7 @@ fn a_healthy_store_is_whole_and_the_look_changes_nothing() {
     let before = bytes(&lab);
     let told = lab.must(&["store", "verify", "--data-dir", "c1"]);
     assert!(told.starts_with("READ               COUNT  FOUND\nstamp              1      format 1\n"), "{told}");
-    assert!(told.ends_with("\n\nThe store of controller-1 in cluster lab is whole.\n"), "{told}");
+    assert!(told.ends_with("\n\nThe store of controller-1 in cluster lab is intact.\n"), "{told}");
     let store = verified(&lab, "c1");
     assert_eq!((&store["whole"], &store["damages"]), (&json!(true), &json!([])));
     assert_eq!(store["rows"]["segments"], json!(24));
@@ -89,7 +89,7 @@ fn entries_are_shown_in_operators_words() {
     let line = lab.must(&["store", "inspect", "--data-dir", "c1", "--entries", &index]);
     assert!(line.starts_with(&format!("#{index}")) && line.contains("  create segment b12\n"), "{line}");
     assert!(line.ends_with("\n         segment b12 created\n"), "{line}");
-    let none = "The log holds none of these entries; 'quorumfence store inspect' tells which it holds.\n";
+    let none = "The log holds none of these entries; 'quorumfence store inspect' shows its range.\n";
     assert_eq!(lab.must(&["store", "inspect", "--data-dir", "c1", "--entries", "100000.."]), none);
 }
 
@@ -156,8 +156,8 @@ fn a_controller_does_without_a_damaged_snapshot() {
 #[test]
 fn a_controller_that_runs_keeps_its_store_to_itself() {
     let (lab, _) = Lab::with_one_controller();
-    let expected = "error: controller-1 runs on c1/store/rocksdb, so nothing was done; stop it first, or ask it what it \
-                    has with 'quorumfence status --local'\n";
+    let expected = "error: controller-1 runs on c1/store/rocksdb, so nothing was done; stop it first, or query \
+                    it with 'quorumfence status --local'\n";
     for verb in ["verify", "inspect", "compact"] {
         assert_eq!(lab.run(&["store", verb, "--data-dir", "c1"]), failed(7, expected));
     }

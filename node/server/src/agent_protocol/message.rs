@@ -10,7 +10,7 @@ use quorumfence_proto::pb::agent_message::Kind as FromAgent;
 use quorumfence_proto::pb::controller_message::Kind as FromController;
 use quorumfence_raft::Peer;
 
-use crate::api::grpc::refusal::peer;
+use crate::service::members::peer;
 
 /// Encodes an agent's message.
 pub fn agent_to_wire(message: AgentMessage) -> pb::AgentMessage {

@@ -33,7 +33,7 @@ use self::rate_limit::MessageRateLimiter;
 use self::seal::DefinitionSealer;
 use super::codec::Frames;
 use super::message;
-use crate::api::Node;
+use crate::service::Node;
 
 /// A connection is closed when a heartbeat is this late or a send takes this long. A live agent reconnects much
 /// sooner; this cleans up after those that vanished.

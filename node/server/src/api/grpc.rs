@@ -9,7 +9,7 @@ mod error;
 mod health;
 mod join;
 mod renewal;
-pub mod timing;
+mod timing;
 
 use std::convert::Infallible;
 use std::fmt;
@@ -37,9 +37,7 @@ use tonic::{Request, Response, Status};
 use tonic_health::pb::health_server::HealthServer;
 use tower::{Service, ServiceExt};
 
-pub use crate::service::enrolment;
 use crate::service::join::JoinLimiter;
-pub(crate) use crate::service::members as refusal;
 use crate::service::{Error, Node};
 
 type Reply<T> = Result<Response<T>, Status>;

@@ -25,12 +25,12 @@ use tokio::task::JoinSet;
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{renewal, systemd};
 use crate::agent_protocol::client::TlsLink;
-use crate::api::AgentNode;
 use crate::api::health::{self, Watched};
 use crate::config;
 use crate::net::http;
 use crate::net::http::{BindError, Binding, Port, Site};
 use crate::production::{HostHypervisor, Production, failpoints};
+use crate::service::AgentNode;
 
 /// A host keeps a sixteenth of its memory for its kernel, its services and the overhead of QEMU, which grows with the guests.
 const RESERVE_DIVISOR: u64 = 16;

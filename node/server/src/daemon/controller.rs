@@ -31,7 +31,6 @@ use tokio::time::timeout;
 use self::ports::{HttpPorts, HttpServices};
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{agent, renewal, systemd};
-use crate::api::Node;
 use crate::api::health::Watched;
 use crate::api::masakari::tokens;
 use crate::config::{self, OpenStack};
@@ -39,6 +38,7 @@ use crate::net::acceptor;
 use crate::net::http::{BindError, listen};
 use crate::net::https::with_causes;
 use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
+use crate::service::Node;
 use crate::service::read_batcher::Rounds;
 use crate::telemetry::apply_observer::SocketObserver;
 

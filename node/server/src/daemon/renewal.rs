@@ -22,8 +22,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::agent_protocol::client::TlsLink;
-use crate::api::{AgentNode, Node};
 use crate::production::Production;
+use crate::service::{AgentNode, Node};
 
 /// Exponential backoff of a renewal that the log requests. It starts low, because an election is short.
 const BACKOFF_MIN: Duration = Duration::from_secs(2);

@@ -22,9 +22,9 @@ use super::isolated_runtime::IsolatedRuntime;
 use super::tls::stream::RevocableStream;
 use super::tls::{Handshakes, WAITING_MAX};
 use crate::agent_protocol::server;
-use crate::api::Node;
 use crate::api::grpc::Faces;
 use crate::daemon::controller::Error;
+use crate::service::Node;
 
 /// An idle connection is pinged after this long.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(5);

@@ -7,7 +7,6 @@ use quorumfence_proto::pb;
 use tonic::Request;
 
 use super::{Reply, ReplyStream, auth, respond_stream};
-pub use crate::service::timing::from_wire;
 use crate::service::{Node, timing};
 
 #[derive(Debug)]

@@ -5,7 +5,8 @@ use quorumfence_node_core::agent::Status;
 use quorumfence_node_core::environment::AgentEnvironment;
 
 use super::{Check, Watched};
-use crate::api::{AgentNode, metrics};
+use crate::api::metrics;
+use crate::service::AgentNode;
 
 /// Each loop does something within sixteen seconds: the hypervisor gets five to answer and is asked every ten.
 const IDLE_MAX: Millis = Millis(60_000);

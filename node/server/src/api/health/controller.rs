@@ -8,7 +8,8 @@ use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::{ReadError, Runtime};
 
 use super::{Check, Watched};
-use crate::api::{Node, metrics};
+use crate::api::metrics;
+use crate::service::Node;
 
 /// A loop idle for this long is hung. Installing a large snapshot takes less; a supervisor should still probe more
 /// than once before it kills the process.

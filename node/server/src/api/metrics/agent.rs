@@ -6,7 +6,7 @@ use quorumfence_node_core::environment::AgentEnvironment;
 use quorumfence_node_pki::validity::Validity;
 
 use super::{Metric, MetricType, expiry, seconds};
-use crate::api::AgentNode;
+use crate::service::AgentNode;
 
 /// Renders the agent's metrics.
 pub(crate) fn text<E: AgentEnvironment>(node: &AgentNode<E>) -> String {

@@ -23,7 +23,7 @@ use quorumfence_raft::Status;
 
 use self::coverage::Coverage;
 use super::{Metric, MetricType, Samples, expiry, seconds};
-use crate::api::Node;
+use crate::service::Node;
 use crate::service::problems;
 use crate::service::problems::{Now, Problems};
 

@@ -10,14 +10,15 @@ use quorumfence_node_pki::directory::ControllerDescription;
 use tokio::task::JoinSet;
 
 use super::{Error, Wired};
+use crate::api::health;
 use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::{self, Tokens};
 use crate::api::masakari::{self, Desk, Doors};
-use crate::api::{Node, health};
 use crate::config::{self, OpenStack};
 use crate::net::http;
 use crate::net::http::{Binding, Port, Site};
 use crate::net::https::{CertificateReloader, TlsFiles, with_causes};
+use crate::service::Node;
 use crate::telemetry::exporter::Collector;
 
 /// HTTP ports that are bound but not served yet.

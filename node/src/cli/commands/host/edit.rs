@@ -3,7 +3,7 @@
 use quorumfence_machine::{Enrolment, HostId, SegmentId};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
-use quorumfence_node_server::api::grpc::enrolment::differences;
+use quorumfence_node_server::service::enrolment::differences;
 use quorumfence_proto::pb;
 use serde::{Serialize, Serializer};
 
