@@ -5,7 +5,7 @@
 use std::str::FromStr;
 
 use quorumfence_machine::{ControllerId, HostId, JoinTokenId, Millis, PersonId};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 pub use gear::{Gear, Levels};
 pub use lifecycle::{HostAction, HostDeed, PolicyDeed};
@@ -112,7 +112,7 @@ pub enum Blow {
     /// It is asked to hand the leadership over.
     HandOver,
     /// The next of its tasks that comes by a stall point stands there for so long.
-    Stall(Point, Millis),
+    Stall(Failpoint, Millis),
     /// Its process is killed, and its disk is empty from then on.
     Wipe,
 }
@@ -183,7 +183,7 @@ pub enum HostBlow {
     /// Its agent starts anew; the host and its instances go on.
     RestartAgent,
     /// The next task of its agent that comes by a stall point stands there for so long.
-    Stall(Point, Millis),
+    Stall(Failpoint, Millis),
 }
 
 /// How a BMC behaves.

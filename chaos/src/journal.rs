@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Write};
 
 use quorumfence_machine::{Command, ControllerId, LogIndex};
-use quorumfence_raft::Said;
+use quorumfence_raft::EntryContent;
 
 /// The committed entries of one run that say something.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -25,11 +25,11 @@ enum Entry {
 
 impl Journal {
     /// Notes an entry. Every controller applies it; the first time counts.
-    pub fn note(&mut self, at: LogIndex, said: Said<'_>) {
+    pub fn note(&mut self, at: LogIndex, said: EntryContent<'_>) {
         let entry = match said {
-            Said::Blank => return,
-            Said::Command(command) => Entry::Command(Box::new(command.clone())),
-            Said::Voters(voters) => Entry::Voters(voters.clone()),
+            EntryContent::Blank => return,
+            EntryContent::Command(command) => Entry::Command(Box::new(command.clone())),
+            EntryContent::Voters(voters) => Entry::Voters(voters.clone()),
         };
         self.entries.entry(at).or_insert(entry);
     }
@@ -69,10 +69,10 @@ mod tests {
         };
         let voters = [1, 3].map(ControllerId).into();
         let mut journal = Journal::default();
-        journal.note(LogIndex(4), Said::Command(&arm("a \"quoted\"\nword")));
-        journal.note(LogIndex(4), Said::Command(&arm("another")));
-        journal.note(LogIndex(1), Said::Voters(&voters));
-        journal.note(LogIndex(3), Said::Blank);
+        journal.note(LogIndex(4), EntryContent::Command(&arm("a \"quoted\"\nword")));
+        journal.note(LogIndex(4), EntryContent::Command(&arm("another")));
+        journal.note(LogIndex(1), EntryContent::Voters(&voters));
+        journal.note(LogIndex(3), EntryContent::Blank);
         let mut bytes = Vec::new();
         journal.write(&mut bytes).unwrap();
         let text = concat!(

@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use quorumfence_machine::{ControllerId, HostId, Millis};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 use crate::chance::Chance;
 use crate::fault::{
@@ -322,7 +322,7 @@ impl Nemesis {
 
     /// Half of the time long enough for an election, sometimes past the life of a permit.
     fn stall(&mut self, sight: &Sight) -> Option<Blowing> {
-        let point = *self.chance.pick(Point::ALL)?;
+        let point = *self.chance.pick(Failpoint::ALL)?;
         let longest = if self.chance.percent(30) { Millis(60_000) } else { Millis(6000) };
         let time = self.chance.time(Millis(200), longest);
         let fault = if point.is_of_agents() {
@@ -414,9 +414,9 @@ impl Nemesis {
             match self.chance.below(4) {
                 0 => self.pending.push((at, Fault::Host(end, HostBlow::PowerCut))),
                 1 => self.pending.push((at, Fault::Host(end, HostBlow::Reboot))),
-                2 => {
-                    self.pending.push((at, Fault::Host(end, HostBlow::Stall(Point::AgentBeforeInventory, after - at))))
-                }
+                2 => self
+                    .pending
+                    .push((at, Fault::Host(end, HostBlow::Stall(Failpoint::AgentBeforeInventory, after - at)))),
                 _ => self.pending.extend([(at, Fault::Isolate(place.clone())), (after, Fault::Rejoin(place))]),
             }
         }

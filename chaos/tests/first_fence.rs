@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_chaos::world::sim::{Sim, host, instance, run};
-use quorumfence_drivers::lab::{Cause, Happening};
+use quorumfence_drivers::lab::{Cause, FactKind};
 use quorumfence_machine::{ControllerId, Event, HostState, InstanceId, Millis, Segment, Settings, State};
 
 fn settled_elsewhere(state: &State, id: InstanceId) -> bool {
@@ -23,12 +23,12 @@ async fn play(mut sim: Sim, fault: fn(&mut Sim)) -> anyhow::Result<Vec<String>> 
 
 /// S1, S2 and S9 from the laboratory's facts alone.
 fn judge(sim: &Sim) {
-    let facts: Vec<Happening> = sim.laboratory().facts().into_iter().map(|fact| fact.what).collect();
+    let facts: Vec<FactKind> = sim.laboratory().facts().into_iter().map(|fact| fact.what).collect();
     assert_eq!(sim.laboratory().runs_on(instance(2)).len(), 1, "it runs on one host");
     let starts: Vec<usize> = (0..facts.len())
-        .filter(|at| matches!(&facts[*at], Happening::Started { instance: id, .. } if *id == instance(2)))
+        .filter(|at| matches!(&facts[*at], FactKind::Started { instance: id, .. } if *id == instance(2)))
         .collect();
-    let off = facts.iter().position(|what| matches!(what, Happening::PowerOff { host: name, .. } if *name == host(2)));
+    let off = facts.iter().position(|what| matches!(what, FactKind::PowerOff { host: name, .. } if *name == host(2)));
     assert_eq!(starts.len(), 2, "once at first and once again: {facts:?}");
     assert!(off.is_some_and(|off| starts[1] > off), "the host was off before: {facts:?}");
     for number in [1, 3, 4] {
@@ -94,7 +94,7 @@ fn controllers_that_were_paused_condemn_nobody_for_what_they_did_not_hear() {
                 sim.pause(&others, Duration::from_millis(900)).await;
                 sim.pass(Duration::from_secs(2)).await;
             }
-            let condemned = |event: &Event| matches!(event, Event::VoteCast { verdict, .. } if verdict.condemns());
+            let condemned = |event: &Event| matches!(event, Event::VoteCast { verdict, .. } if verdict.is_dead());
             let votes: Vec<Event> = sim
                 .read(leader, |state| state.events_from(0).map(|row| row.event.clone()).filter(condemned).collect())
                 .unwrap();

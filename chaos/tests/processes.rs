@@ -16,7 +16,7 @@ use quorumfence_chaos::fault::Fault;
 use quorumfence_chaos::script::Script;
 use quorumfence_chaos::story;
 use quorumfence_chaos::world::processes::{never, supports, unable};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 use serde_json::Value;
 
 /// Every kind of fault of this world, once or more often, in an order in which they meddle with each other.
@@ -206,7 +206,7 @@ fn the_other_faults_and_every_stall_point_keep_every_promise() {
     let changes = report["events"]["VotersChanged"].as_u64().unwrap();
     assert!(changes >= VOTERS_CHANGED_MIN, "{changes} changes of the voters: {report:#}");
     let stood = report["stalls"].as_object().unwrap();
-    assert!(stood.len() >= POINTS_MIN, "{} of {} points: {report:#}", stood.len(), Point::ALL.len());
+    assert!(stood.len() >= POINTS_MIN, "{} of {} points: {report:#}", stood.len(), Failpoint::ALL.len());
     assert!(report["calls"].as_u64().unwrap() > 50, "concurrent clients were heard: {report:#}");
 }
 

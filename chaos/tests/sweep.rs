@@ -13,7 +13,7 @@ use quorumfence_chaos::script::Script;
 use quorumfence_chaos::swarm::{Profile, Shape};
 use quorumfence_chaos::world::sim::Run;
 use quorumfence_machine::Millis;
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 use serde_json::{Value, json};
 
 /// Seeds of the gate, the same in each run.
@@ -153,7 +153,7 @@ fn a_task_stands_at_every_stall_point() {
         let report: Value = serde_json::from_str(&said).unwrap();
         stood.extend(report["stood"].as_object().unwrap().keys().cloned());
     }
-    let never = Point::ALL.iter().map(Point::to_string).filter(|point| !stood.contains(point));
+    let never = Failpoint::ALL.iter().map(Failpoint::to_string).filter(|point| !stood.contains(point));
     assert_eq!(never.collect::<Vec<_>>(), Vec::<String>::new());
 }
 

@@ -162,7 +162,7 @@ fn an_isolated_host_runs_on_and_its_bmc_stays_reachable() {
 
     host.bmc().silence();
     assert!(ipmitool(host, &["chassis", "power", "status"]).contains("Unable to establish"));
-    host.bmc().speak();
+    host.bmc().wake();
     wait("an answer from the BMC", || ipmitool(host, &["chassis", "power", "status"]) == "Chassis Power is on");
     host.bmc().kill();
     assert!(ipmitool(host, &["chassis", "power", "status"]).contains("Unable to establish"));

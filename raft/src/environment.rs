@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use quorumfence_storage::{Kv, SnapshotFiles};
 
-use crate::{Clock, Point, Runtime, Transport};
+use crate::{Clock, Failpoint, Runtime, Transport};
 
 /// A replica's external dependencies. A marker type that is never instantiated.
 pub trait Environment: Debug + Send + Sync + 'static {
@@ -20,7 +20,7 @@ pub trait Environment: Debug + Send + Sync + 'static {
     type Clock: Clock;
 
     /// Passes a failpoint. Returns at once unless a test pauses the task there.
-    fn pass(_point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(_point: Failpoint) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 }

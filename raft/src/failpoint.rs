@@ -11,11 +11,11 @@ macro_rules! points {
     ($($(#[doc = $doc:literal])+ $point:ident = $name:literal,)+) => {
         /// A place at which a test can pause a task.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub enum Point {
+        pub enum Failpoint {
             $($(#[doc = $doc])+ $point,)+
         }
 
-        impl Point {
+        impl Failpoint {
             /// All points, in the order in which this file explains them.
             pub const ALL: &'static [Self] = &[$(Self::$point,)+];
 
@@ -130,14 +130,14 @@ points! {
     AgentAfterInventory = "agent-after-inventory",
 }
 
-impl Point {
+impl Failpoint {
     /// Returns whether this failpoint is in the agent rather than the controller.
     pub fn is_of_agents(self) -> bool {
         self.name().starts_with("agent-")
     }
 }
 
-impl fmt::Display for Point {
+impl fmt::Display for Failpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -146,14 +146,14 @@ impl fmt::Display for Point {
 /// No point has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("there is no stall point '{0}'")]
-pub struct UnknownPoint(pub String);
+pub struct UnknownFailpoint(pub String);
 
-impl FromStr for Point {
-    type Err = UnknownPoint;
+impl FromStr for Failpoint {
+    type Err = UnknownFailpoint;
 
-    fn from_str(name: &str) -> Result<Self, UnknownPoint> {
+    fn from_str(name: &str) -> Result<Self, UnknownFailpoint> {
         let found = Self::ALL.iter().copied().find(|point| point.name() == name);
-        found.ok_or_else(|| UnknownPoint(name.into()))
+        found.ok_or_else(|| UnknownFailpoint(name.into()))
     }
 }
 
@@ -163,13 +163,13 @@ mod tests {
 
     #[test]
     fn every_name_is_one_point() {
-        for point in Point::ALL {
+        for point in Failpoint::ALL {
             assert_eq!(point.name().parse(), Ok(*point));
         }
-        let mut names: Vec<&str> = Point::ALL.iter().map(|point| point.name()).collect();
+        let mut names: Vec<&str> = Failpoint::ALL.iter().map(|point| point.name()).collect();
         names.sort_unstable();
         names.dedup();
-        assert_eq!(names.len(), Point::ALL.len());
-        assert_eq!("nowhere".parse::<Point>(), Err(UnknownPoint("nowhere".into())));
+        assert_eq!(names.len(), Failpoint::ALL.len());
+        assert_eq!("nowhere".parse::<Failpoint>(), Err(UnknownFailpoint("nowhere".into())));
     }
 }

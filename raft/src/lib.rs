@@ -42,10 +42,11 @@ pub use openraft_rt_tokio::TokioRuntime;
 pub use options::Options;
 pub use quorumfence_storage::{Expect, Fatal, Folder, Identity, Kv, Rocks, SNAPSHOTS_KEPT_MIN, SnapshotFiles};
 pub use replica::{
-    Backup, BackupError, Follower, Leadership, Members, Passage, Replica, Said, Setup, Status, TakeError, Witness,
+    AppliedEntry, ApplyObserver, Backup, BackupError, EntryContent, Follower, Leadership, Members, Replica, Setup,
+    Status, TakeError,
 };
 pub use trail::{Audited, Link, ParseLinkError};
 pub use types::{Peer, Term};
 pub use version::TooOld;
 
-pub use self::failpoint::{Point, UnknownPoint};
+pub use self::failpoint::{Failpoint, UnknownFailpoint};

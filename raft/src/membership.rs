@@ -14,7 +14,7 @@ use quorumfence_machine::{ControllerId, LogIndex};
 
 use crate::replica::Replica;
 use crate::types::{StoredMembership, TypeConfig};
-use crate::{Environment, MembershipError, Peer, Point, Runtime};
+use crate::{Environment, Failpoint, MembershipError, Peer, Runtime};
 
 /// A member this close to the leader's log is caught up: replication carries more in one request.
 const CAUGHT_UP_LAG_MAX: u64 = 64;
@@ -212,7 +212,7 @@ impl<E: Environment> Replica<E> {
             None => self.best_successor()?,
         };
         let mut leadership = self.leadership();
-        E::pass(Point::HandOverBeforeTransfer).await;
+        E::pass(Failpoint::HandOverBeforeTransfer).await;
         self.raft().trigger().transfer_leader(target.0).await.map_err(|_| MembershipError::Stopped)?;
         let left = leadership.wait_for(|now| now.leader.as_ref().is_some_and(|leader| leader.id != self.id()));
         match E::Runtime::timeout(self.options().call_deadline.into(), left).await {
@@ -297,7 +297,7 @@ impl<E: Environment> Replica<E> {
     }
 
     async fn written(&self, change: impl Future<Output = Written<E>> + Send) -> Result<LogIndex, MembershipError> {
-        E::pass(Point::MembersBeforeChange).await;
+        E::pass(Failpoint::MembersBeforeChange).await;
         let deadline = self.options().call_deadline.into();
         let Ok(written) = E::Runtime::timeout(deadline, change).await else {
             return Err(MembershipError::Unknown("the change was not committed in time".into()));

@@ -13,7 +13,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-pub use damage::{Damage, Harm};
+pub use damage::{Damage, DamageImpact};
 use openraft::EntryPayload;
 use openraft_rt_tokio::TokioRuntime;
 use order::Positions;
@@ -21,19 +21,19 @@ use prost::Message;
 use quorumfence_machine::{ControllerId, LogIndex, Record, State};
 use quorumfence_proto::pb;
 use quorumfence_storage::{self as storage, Contents, Folder, Identity, Rocks, Snapshot, Snapshots, Stored};
-pub use restore::{Beginning, Restoration, RestoreError, restore};
+pub use restore::{Restoration, RestoreError, RestorePosition, restore};
 pub use survivor::survivor;
 
 use crate::codec::{Codec, anchor, log_id_from_pb, row_from_value, snapshot, stored_membership_from_pb};
 use crate::error::chain;
 use crate::types::{Entry, LogId, StoredMembership, TypeConfig};
-use crate::{CodecError, Link, Peer, Said, Term};
+use crate::{CodecError, EntryContent, Link, Peer, Term};
 
 type Config = TypeConfig<TokioRuntime>;
 
 /// Where a replica's files are.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Place {
+pub struct StorePaths {
     /// The database's folder.
     pub database: PathBuf,
     /// The folder of snapshots.
@@ -57,7 +57,7 @@ pub enum Error {
     },
     /// They are another replica's.
     #[error("{} is not this controller's database", path.display())]
-    Strange {
+    WrongIdentity {
         /// The folder.
         path: PathBuf,
         /// Whose it is.
@@ -114,11 +114,11 @@ pub enum Error {
 
 /// What a replica's files hold.
 #[derive(Debug, Default)]
-pub struct Survey {
+pub struct StoreReport {
     /// The layout of the database; `None` when its stamp does not read.
     pub format: Option<u32>,
     /// The last vote; `None` before the first.
-    pub vote: Option<Ballot>,
+    pub vote: Option<StoredVote>,
     /// The entries of the log; `None` when it holds none.
     pub log: Option<Span>,
     /// The last entry that left the front of the log.
@@ -147,7 +147,7 @@ pub struct Survey {
 
 /// A vote that a replica gave.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Ballot {
+pub struct StoredVote {
     /// For this term.
     pub term: Term,
     /// To this controller.
@@ -195,11 +195,11 @@ pub struct Compacted {
 ///
 /// Refuses files of another replica, and those that one runs on; none can start meanwhile.
 pub fn survey(
-    place: &Place,
+    place: &StorePaths,
     identity: &Identity,
-    visit: impl FnMut(LogIndex, Term, Said<'_>),
-) -> Result<Survey, Error> {
-    let mut survey = Survey { database_bytes: length(&place.database)?, ..Survey::default() };
+    visit: impl FnMut(LogIndex, Term, EntryContent<'_>),
+) -> Result<StoreReport, Error> {
+    let mut survey = StoreReport { database_bytes: length(&place.database)?, ..StoreReport::default() };
     let contents = match Rocks::open_read_only(&place.database) {
         Ok(rocks) => Some(Contents::new(rocks)),
         Err(storage::Error::InUse) => return Err(Error::InUse { path: place.database.clone() }),
@@ -217,7 +217,7 @@ pub fn survey(
                 survey.damages.push(Damage::of_database("the stamp", &error));
                 None
             }
-            Err(source) => return Err(Error::Strange { path: place.database.clone(), source }),
+            Err(source) => return Err(Error::WrongIdentity { path: place.database.clone(), source }),
         };
         read_database(&contents, snapshot, &mut survey, visit);
     }
@@ -227,7 +227,7 @@ pub fn survey(
 /// Writes a replica's database anew, without what was overwritten or deleted.
 ///
 /// A damaged one is left alone: its old files may be all that is left of what they held.
-pub fn compact(place: &Place, identity: &Identity) -> Result<Compacted, Error> {
+pub fn compact(place: &StorePaths, identity: &Identity) -> Result<Compacted, Error> {
     let before = may_compact(place, identity)?;
     let failed = |source| Error::Database { path: place.database.clone(), source };
     let rocks = Rocks::open(&place.database).map_err(failed)?;
@@ -237,9 +237,9 @@ pub fn compact(place: &Place, identity: &Identity) -> Result<Compacted, Error> {
 }
 
 /// Refuses what [`compact`] refuses, and changes nothing. Returns the length of the database's files.
-pub fn may_compact(place: &Place, identity: &Identity) -> Result<u64, Error> {
+pub fn may_compact(place: &StorePaths, identity: &Identity) -> Result<u64, Error> {
     let survey = survey(place, identity, |_, _, _| {})?;
-    if survey.damages.iter().any(|damage| damage.harm == Harm::Replica) {
+    if survey.damages.iter().any(|damage| damage.harm == DamageImpact::Replica) {
         return Err(Error::Damaged { path: place.database.clone() });
     }
     require_own(&place.database)?;
@@ -269,7 +269,7 @@ fn length(folder: &Path) -> Result<u64, Error> {
 }
 
 /// Reads every snapshot and returns where the newest whole one ends.
-fn read_snapshots(place: &Place, survey: &mut Survey) -> Result<Option<LogId>, Error> {
+fn read_snapshots(place: &StorePaths, survey: &mut StoreReport) -> Result<Option<LogId>, Error> {
     let files = Snapshots::new(Folder::untouched(&place.snapshots));
     let names = files.newest_first().map_err(|source| Error::Database { path: place.snapshots.clone(), source })?;
     let mut newest = None;
@@ -280,7 +280,7 @@ fn read_snapshots(place: &Place, survey: &mut Survey) -> Result<Option<LogId>, E
                 survey.snapshots.push(file);
             }
             Err(reason) => {
-                survey.damages.push(Damage { place: format!("snapshot {name}"), reason, harm: Harm::Snapshot });
+                survey.damages.push(Damage { place: format!("snapshot {name}"), reason, harm: DamageImpact::Snapshot });
             }
         }
     }
@@ -298,8 +298,8 @@ fn whole(name: &str, found: &Snapshot) -> Result<(SnapshotFile, Option<LogId>), 
 fn read_database(
     contents: &Contents<Rocks>,
     snapshot: Option<LogId>,
-    survey: &mut Survey,
-    visit: impl FnMut(LogIndex, Term, Said<'_>),
+    survey: &mut StoreReport,
+    visit: impl FnMut(LogIndex, Term, EntryContent<'_>),
 ) {
     let meta = contents.meta::<Config, Codec>();
     let vote = survey.accept("the vote", meta.vote);
@@ -310,7 +310,7 @@ fn read_database(
         snapshot,
         ..Positions::default()
     };
-    survey.vote = vote.map(|vote| Ballot {
+    survey.vote = vote.map(|vote| StoredVote {
         term: Term(vote.leader_id.term),
         candidate: ControllerId(vote.leader_id.voted_for),
         won: vote.committed,
@@ -318,7 +318,7 @@ fn read_database(
     positions.applied = read_records(contents, survey);
     if survey.installing && snapshot.is_none() {
         let reason = "a crash cut the installation of a snapshot, and no whole one is left to repeat it from".into();
-        survey.damages.push(Damage { place: "the state".into(), reason, harm: Harm::Replica });
+        survey.damages.push(Damage { place: "the state".into(), reason, harm: DamageImpact::Replica });
     }
     read_log(contents, survey, &mut positions, visit);
     let index = |id: Option<LogId>| id.map(|id| LogIndex(id.index));
@@ -326,13 +326,13 @@ fn read_database(
     survey.committed = index(positions.committed);
     survey.applied = index(positions.applied);
     // Do not report the consequences of damage as further damage.
-    if survey.damages.iter().all(|damage| damage.harm == Harm::Snapshot) {
+    if survey.damages.iter().all(|damage| damage.harm == DamageImpact::Snapshot) {
         survey.damages.extend(positions.contradictions());
     }
 }
 
 /// Reads the state and returns the last entry whose effects it holds.
-fn read_records(contents: &Contents<Rocks>, survey: &mut Survey) -> Option<LogId> {
+fn read_records(contents: &Contents<Rocks>, survey: &mut StoreReport) -> Option<LogId> {
     let before = survey.damages.len();
     let (mut rows, mut applied, mut membership) = (Vec::<Record>::new(), None, None);
     contents.records(|found| match found {
@@ -372,7 +372,7 @@ fn read_records(contents: &Contents<Rocks>, survey: &mut Survey) -> Option<LogId
         survey.damages.extend(flaws.map(|flaw| Damage {
             place: "the state".into(),
             reason: flaw.to_string(),
-            harm: Harm::Replica,
+            harm: DamageImpact::Replica,
         }));
         survey.state = Some(state);
     }
@@ -385,9 +385,9 @@ fn members(bytes: &[u8]) -> Result<StoredMembership, CodecError> {
 
 fn read_log(
     contents: &Contents<Rocks>,
-    survey: &mut Survey,
+    survey: &mut StoreReport,
     positions: &mut Positions,
-    mut visit: impl FnMut(LogIndex, Term, Said<'_>),
+    mut visit: impl FnMut(LogIndex, Term, EntryContent<'_>),
 ) {
     let first = positions.purged.map_or(0, |purged| purged.index + 1);
     positions.last = positions.purged;
@@ -397,7 +397,7 @@ fn read_log(
             Err(error) => return survey.damages.push(Damage::of_database(&format!("log entry #{index}"), &error)),
         };
         if let Some(reason) = positions.pass(entry.log_id) {
-            survey.damages.push(Damage { place: format!("log entry #{index}"), reason, harm: Harm::Replica });
+            survey.damages.push(Damage { place: format!("log entry #{index}"), reason, harm: DamageImpact::Replica });
         }
         let (at, term) = (LogIndex(index), Term(*entry.log_id.leader_id));
         let span = survey.log.get_or_insert(Span { first: at, last: at, entries: 0, term });
@@ -406,17 +406,17 @@ fn read_log(
     });
 }
 
-fn show(entry: &Entry, visit: impl FnOnce(Said<'_>)) {
+fn show(entry: &Entry, visit: impl FnOnce(EntryContent<'_>)) {
     match &entry.payload {
-        EntryPayload::Blank => visit(Said::Blank),
-        EntryPayload::Normal(proposal) => visit(Said::Command(&proposal.command)),
+        EntryPayload::Blank => visit(EntryContent::Blank),
+        EntryPayload::Normal(proposal) => visit(EntryContent::Command(&proposal.command)),
         EntryPayload::Membership(membership) => {
-            visit(Said::Voters(&membership.voter_ids().map(ControllerId).collect()));
+            visit(EntryContent::Voters(&membership.voter_ids().map(ControllerId).collect()));
         }
     }
 }
 
-impl Survey {
+impl StoreReport {
     /// Returns what was read, or notes that it cannot be trusted.
     fn accept<T>(&mut self, place: &str, read: Result<Option<T>, storage::Error>) -> Option<T> {
         read.unwrap_or_else(|error| {

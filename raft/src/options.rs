@@ -25,7 +25,7 @@ pub struct Options {
     /// How long a proposal, a linearizable read or a change of the members may take as a whole.
     pub call_deadline: Millis,
     /// Proposals in flight from which they are batched to share their syncs (decision 0011).
-    pub crowd: usize,
+    pub batch_threshold: usize,
     /// The newest supported cluster version. Only tests lower it.
     pub speaks: Version,
 }
@@ -43,7 +43,7 @@ impl Default for Options {
             snapshots_kept: crate::SNAPSHOTS_KEPT_MIN,
             install_timeout: Millis(30_000),
             call_deadline: Millis(10_000),
-            crowd: 6,
+            batch_threshold: 6,
             speaks: Version::NEWEST,
         }
     }

@@ -29,7 +29,7 @@ use state_machine::{Shared, StateMachine};
 pub use status::{Follower, Status};
 use tokio::sync::watch;
 
-pub use self::apply_observer::{Passage, Said, Witness};
+pub use self::apply_observer::{AppliedEntry, ApplyObserver, EntryContent};
 use self::batching::{ProposalBatcher, Waiting};
 pub(crate) use self::shutdown::ShutdownHandle;
 use crate::codec::Codec;
@@ -55,7 +55,7 @@ pub struct Setup<E: Environment> {
     /// What happens when the disk fails.
     pub fatal: Fatal,
     /// Observes every entry as it is applied.
-    pub witness: Option<Arc<dyn Witness>>,
+    pub apply_observer: Option<Arc<dyn ApplyObserver>>,
 }
 
 /// One member of the group. Clones are handles of the same replica.

@@ -25,9 +25,9 @@ mod driver {
     use quorumfence_drivers::secret::Secret;
 
     use self::commands::{BecomeOperator, ChassisStatus, SystemGuid};
-    use self::message::Question;
-    use self::packet::{Opened, Payload, Seal, Window};
-    use self::rakp::{Attempt, Counterpart};
+    use self::message::RequestKey;
+    use self::packet::{Opened, Payload, ReplayWindow, SessionKeys};
+    use self::rakp::{Attempt, BmcChallenge};
     use self::suite::Suite;
 
     /// Named in the words of errors that no datagram causes.
@@ -40,7 +40,7 @@ mod driver {
         let Some((kind, bytes)) = input.split_first() else { return };
         for suite in [Suite::Three, Suite::Seventeen] {
             let (integrity_key, encryption_key) = (vec![1; 20].into(), [2; 16].into());
-            let seal = Seal { suite, integrity_key, encryption_key, ours: SESSION, theirs: SESSION };
+            let seal = SessionKeys { suite, integrity_key, encryption_key, ours: SESSION, theirs: SESSION };
             match kind {
                 b'h' => handshake(suite, bytes),
                 b'p' => datagram(&seal, bytes),
@@ -52,7 +52,7 @@ mod driver {
 
     fn handshake(suite: Suite, bytes: &[u8]) {
         let attempt = Attempt { suite, tag: 0x5a, ours: SESSION, challenge: [3; 16] };
-        let counterpart = Counterpart { theirs: 7, challenge: [4; 16], guid: [5; 16] };
+        let counterpart = BmcChallenge { theirs: 7, challenge: [4; 16], guid: [5; 16] };
         let (address, password) = (([127, 0, 0, 1], 623).into(), Secret::new("0perator"));
         let access = DeviceAccess { address, user: "fence".into(), password, kg: None, suite: None };
         let body_of = |kind| packet::parse_plain(bytes, kind);
@@ -70,12 +70,12 @@ mod driver {
             }),
         ];
         for error in errors.into_iter().flatten() {
-            black_box((error.verdict(), error.to_string()));
+            black_box((error.classify(), error.to_string()));
         }
     }
 
     /// With its code a datagram is read to its end; with one bit of the code changed, never.
-    fn datagram(seal: &Seal, bytes: &[u8]) {
+    fn datagram(seal: &SessionKeys, bytes: &[u8]) {
         black_box(seal.open(bytes));
         let code = seal.suite.code(&seal.integrity_key, &[bytes.get(4..).unwrap_or_default()]);
         let mut signed = [bytes, &code[..seal.suite.tag_bytes()]].concat();
@@ -84,14 +84,14 @@ mod driver {
         assert_eq!(seal.open(&signed), None);
     }
 
-    fn answer(seal: &Seal, bytes: &[u8]) {
+    fn answer(seal: &SessionKeys, bytes: &[u8]) {
         // No datagram is longer.
         let bytes = &bytes[..bytes.len().min(1024)];
         assert_eq!(seal.open(&seal.close(9, [6; 16], bytes)), Some(Opened { sequence: 9, message: bytes.into() }));
         let Some((head, body)) = bytes.split_first_chunk::<2>() else { return };
         let sum = |bytes: &[u8]| bytes.iter().fold(0_u8, |sum, byte| sum.wrapping_sub(*byte));
         let summed = [&head[..], &[sum(head)], body, &[sum(body)]].concat();
-        let question = Question { netfn: 6, command: 1, sequence: 1 };
+        let question = RequestKey { netfn: 6, command: 1, sequence: 1 };
         for response in [bytes, &summed].into_iter().filter_map(|bytes| message::parse(bytes, question)) {
             let data = response.data();
             if let Ok(code) = CompletionErrorCode::try_from(response.cc()) {
@@ -107,7 +107,7 @@ mod driver {
     }
 
     fn numbers(bytes: &[u8]) {
-        let (mut window, mut taken) = (Window::default(), BTreeSet::new());
+        let (mut window, mut taken) = (ReplayWindow::default(), BTreeSet::new());
         for number in bytes.as_chunks().0.iter().map(|bytes| u32::from_le_bytes(*bytes)) {
             assert!(!window.admit(number) || taken.insert(number), "{number} passed for fresh twice");
         }

@@ -6,7 +6,7 @@ use std::hint::black_box;
 use prost::Message;
 use quorumfence_fuzz::pieces;
 use quorumfence_proto::pb;
-use quorumfence_raft::offline::{Place, survey};
+use quorumfence_raft::offline::{StorePaths, survey};
 use quorumfence_storage::{Batch, Column, Identity, Kv, Rocks};
 
 libfuzzer_sys::fuzz_mutator!(|room: &mut [u8], size: usize, size_max: usize, seed: u32| {
@@ -36,7 +36,7 @@ fn read(input: &[u8]) {
         }
     }
     let folder = tempfile::tempdir().expect("a directory");
-    let place = Place { database: folder.path().join("rocksdb"), snapshots: folder.path().into() };
+    let place = StorePaths { database: folder.path().join("rocksdb"), snapshots: folder.path().into() };
     Rocks::open(&place.database).and_then(|rocks| rocks.write(batch)).expect("a database");
     let found = survey(&place, &Identity { cluster: "north".into(), node: 1 }, |_, _, _| {});
     let found = black_box(found.expect("damage is told, and the reading goes on"));

@@ -14,7 +14,7 @@ use quorumfence_chaos::canary::Guilt;
 use quorumfence_chaos::nemesis::vocabulary;
 use quorumfence_chaos::swarm::Kind;
 use quorumfence_chaos::world::sim::Run;
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 use super::case::{self, Report};
 use super::child::Child;
@@ -253,7 +253,7 @@ impl Tally {
         let all = vocabulary(kinds).into_keys().filter(|kind| !self.faults.contains_key(kind));
         say(&format!("kinds of faults that never happened: {}\n", all.collect::<Vec<_>>().join(", ")))?;
         say(&format!("stall points at which a task stood\n{}", lines(&self.stood)))?;
-        let never = Point::ALL.iter().map(Point::to_string).filter(|point| !self.stood.contains_key(point));
+        let never = Failpoint::ALL.iter().map(Failpoint::to_string).filter(|point| !self.stood.contains_key(point));
         say(&format!("stall points at which none stood: {}\n", never.collect::<Vec<_>>().join(", ")))?;
         say(&format!("events\n{}", lines(&self.events)))?;
         say(&format!("promises put to the test\n{}", lines(&self.judged)))?;

@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 use quorumfence_machine::{ControllerId, HostId, Millis};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 use super::{
     Blow, BmcTrouble, Deed, DiskTrouble, Fault, GuestStep, Hands, HostAction, HostBlow, HostDeed, HypervisorTrouble,
@@ -140,9 +140,9 @@ fn blow(words: &mut Words<'_>) -> Result<Blow, String> {
     }
 }
 
-fn stall(words: &mut Words<'_>, of_agents: bool) -> Result<(Point, Millis), String> {
-    let point: Point =
-        words.next("a stall point")?.parse().map_err(|error: quorumfence_raft::UnknownPoint| error.to_string())?;
+fn stall(words: &mut Words<'_>, of_agents: bool) -> Result<(Failpoint, Millis), String> {
+    let point: Failpoint =
+        words.next("a stall point")?.parse().map_err(|error: quorumfence_raft::UnknownFailpoint| error.to_string())?;
     match (of_agents, point.is_of_agents()) {
         (true, false) => Err(format!("agents never come by {point}")),
         (false, true) => Err(format!("controllers never come by {point}")),

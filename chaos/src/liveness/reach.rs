@@ -178,7 +178,7 @@ impl Reach {
         let host = if let Event::HostChanged { host, .. } | Event::MaintenanceStarted { host, .. } = event {
             Some(host)
         } else if let Event::VoteCast { host, verdict, .. } = event
-            && !verdict.condemns()
+            && !verdict.is_dead()
             && *verdict != Verdict::CannotTell(Uncertainty::CutOff)
         {
             Some(host)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use quorumfence_machine::{
-    Action, Agent, Answer as AgentAnswer, Holder, Holding, Input, InstanceState, Listed, Millis, Order, Outcome,
+    Action, Agent, Answer as AgentAnswer, Holder, Holding, Input, InstanceState, Inventory, Millis, Order, Outcome,
     Output, Refusal, Token,
 };
 
@@ -64,7 +64,7 @@ impl Agents {
         let (host, gone) = &inner.agents[usize::from(number.0)];
         let (host, refusals) = (*host, gone.refusals());
         let mut agent = started(host, boot);
-        agent.recall(refusals);
+        agent.restore(refusals);
         inner.number(host, agent)
     }
 
@@ -99,7 +99,7 @@ impl Inner {
 /// Returns an agent whose process has just started, and saw that nothing runs here.
 fn started(host: HostNumber, boot: Boot) -> Agent {
     let mut agent = Agent::new(host.id(), boot.id(host), Millis(10_000));
-    agent.handle(Input::Listed(Listed::default()), Millis::ZERO);
+    agent.handle(Input::Inventory(Inventory::default()), Millis::ZERO);
     agent
 }
 

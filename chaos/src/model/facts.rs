@@ -171,7 +171,7 @@ fn host_facts(state: &State, id: &HostId) -> HostFacts {
         standing,
         reported: host.agent.as_ref().map(|agent| (Boot::of(agent.boot), agent.running.contains(&INSTANCE))),
         heard: heard.map(Boot::of),
-        condemned: host.votes.len() == voters && host.votes.values().all(|vote| vote.verdict.condemns()),
+        condemned: host.votes.len() == voters && host.votes.values().all(|vote| vote.verdict.is_dead()),
     }
 }
 

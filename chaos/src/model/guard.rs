@@ -95,7 +95,7 @@ guards! {
     RefusalIsFinal, "refusal-is-final", "raft/machine/src/agent.rs, close",
         "recovery/refused-and-ordered-once-more", fenced(1, 3, 3, 1);
     /// What an agent refused it refuses also after its restart.
-    RefusalOutlivesAgent, "refusal-outlives-agent", "node/core/src/agent.rs, keep",
+    RefusalOutlivesAgent, "refusal-outlives-agent", "node/core/src/agent/journal.rs, save",
         "recovery/refused-by-the-agent-before", Bounds { agents_restart: true, ..fenced(2, 3, 3, 3) };
     /// An instance that is assigned is not assigned again until that start has ended.
     OneAssignment, "one-assignment", "raft/machine/src/state/recovery.rs, check_move",

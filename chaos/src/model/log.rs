@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorumfence_machine::{
-    Actor, Change, ClusterTime, Command, Digest, Event, Evidence, Heartbeat, InstanceState, LogIndex, Millis, OffSeen,
-    Outcome, Refusal, Sight, State, Token, Verdict, View, Vote, decide,
+    Actor, Change, ClusterTime, Command, Digest, Event, Evidence, Heartbeat, HostObservation, InstanceState, LogIndex,
+    Millis, OffSeen, Outcome, Refusal, State, Token, Verdict, View, Vote, decide,
 };
 
 use super::bootstrap::{STEP, clock, command, report};
@@ -175,7 +175,7 @@ fn view(state: &State, now: u8, fresh: u8) -> View {
             sent: Millis::ZERO,
             stop: None,
         });
-        view.hosts.insert(host.id.clone(), Sight { heartbeat, ..Sight::default() });
+        view.hosts.insert(host.id.clone(), HostObservation { heartbeat, ..HostObservation::default() });
     }
     view
 }

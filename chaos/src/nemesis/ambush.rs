@@ -6,7 +6,7 @@
 use std::fmt;
 
 use quorumfence_machine::{HostId, Millis};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 use super::Sight;
 use crate::chance::Chance;
@@ -77,7 +77,10 @@ impl Ambush {
             Moment::Permit => vec![
                 (Millis::ZERO, Fault::Isolate(Place::Host(host.clone()))),
                 // The order is prepared and not sent: the last look at the permit is what is met.
-                (Millis::ZERO, Fault::Controller(Which::Leader, Blow::Stall(Point::FenceBeforePermitCheck, LAST_LOOK))),
+                (
+                    Millis::ZERO,
+                    Fault::Controller(Which::Leader, Blow::Stall(Failpoint::FenceBeforePermitCheck, LAST_LOOK)),
+                ),
                 (chance.time(Millis(30_000), Millis(60_000)), Fault::Rejoin(Place::Host(host))),
             ],
             Moment::PermitOfADeadLeader => {

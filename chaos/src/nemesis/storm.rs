@@ -1,7 +1,7 @@
 //! Storms: faults that belong together, because real ones do.
 
 use quorumfence_machine::{ControllerId, HostId, Millis};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 use super::{Sight, controller};
 use crate::chance::Chance;
@@ -121,8 +121,12 @@ fn returns_behind_a_snapshot(chance: &mut Chance, sight: &Sight) -> Storm {
         sight.controllers.iter().copied().filter(|id| Some(*id) != sight.leader).collect();
     let Some(id) = chance.pick(&followers).copied() else { return Storm::new() };
     let (away, blow) = (chance.time(Millis(15_000), Millis(40_000)), |blow| Fault::Controller(Which::One(id), blow));
-    let steps =
-        [Point::InstallBeforeHandle, Point::InstallBeforeRecords, Point::InstallBeforeState, Point::InstallBeforeReply];
+    let steps = [
+        Failpoint::InstallBeforeHandle,
+        Failpoint::InstallBeforeRecords,
+        Failpoint::InstallBeforeState,
+        Failpoint::InstallBeforeReply,
+    ];
     let mut storm = vec![
         (Millis::ZERO, blow(Blow::Kill)),
         (away - Millis(5000), Fault::Controller(Which::Leader, Blow::Snapshot)),

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use quorumfence_node_server::telemetry::apply_observer::{Line, Said};
+use quorumfence_node_server::telemetry::apply_observer::{ObserverEvent, ObserverRecord};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
@@ -32,7 +32,7 @@ impl Ears {
 /// Listens at a socket until dropped. `keep` gets each line, or what was lost of them.
 pub(super) fn listen(
     socket: &Path,
-    keep: impl Fn(Result<Line, String>) + Clone + Send + Sync + 'static,
+    keep: impl Fn(Result<ObserverRecord, String>) + Clone + Send + Sync + 'static,
 ) -> io::Result<Ears> {
     let listener = UnixListener::bind(socket)?;
     let open = Arc::new(AtomicU64::new(0));
@@ -61,15 +61,15 @@ pub(super) fn listen(
 }
 
 /// Returns the moment of a line, and what the court sees in it.
-pub(super) fn seen(line: Line) -> (u64, Seen) {
-    let Line { at_ns, controller, said } = line;
+pub(super) fn seen(line: ObserverRecord) -> (u64, Seen) {
+    let ObserverRecord { at_ns, controller, said } = line;
     match said {
-        Said::Runs { applied } => (at_ns, Seen::Running { controller, applied }),
-        Said::Applied { index, content, events, digest } => {
+        ObserverEvent::Runs { applied } => (at_ns, Seen::Running { controller, applied }),
+        ObserverEvent::Applied { index, content, events, digest } => {
             (at_ns, Seen::Applied { controller, index, content, events, digest })
         }
-        Said::Installed { index } => (at_ns, Seen::Installed { controller, index }),
-        Said::OffSent { host } => (end_of_milli(at_ns), Seen::OffSent { controller, host }),
+        ObserverEvent::Installed { index } => (at_ns, Seen::Installed { controller, index }),
+        ObserverEvent::OffSent { host } => (end_of_milli(at_ns), Seen::OffSent { controller, host }),
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) fn end_of_milli(at: u64) -> u64 {
     at + NANOS_PER_MILLI - 1
 }
 
-async fn hear(connection: UnixStream, keep: impl Fn(Line)) -> io::Result<()> {
+async fn hear(connection: UnixStream, keep: impl Fn(ObserverRecord)) -> io::Result<()> {
     let mut lines = BufReader::new(connection);
     loop {
         let mut text = String::new();
@@ -87,6 +87,6 @@ async fn hear(connection: UnixStream, keep: impl Fn(Line)) -> io::Result<()> {
         }
         // Killed in the middle of a line: whatever it was about, nobody can have seen an effect of it.
         let Some(line) = text.strip_suffix('\n') else { return Ok(()) };
-        keep(serde_json::from_str::<Line>(line).map_err(io::Error::other)?);
+        keep(serde_json::from_str::<ObserverRecord>(line).map_err(io::Error::other)?);
     }
 }

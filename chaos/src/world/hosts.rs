@@ -27,7 +27,7 @@ use std::time::Duration;
 use anyhow::{Context, anyhow, ensure};
 use quorumfence_machine::{ControllerId, HostId, InstanceId, Millis, Power, Segment, WallMillis};
 use quorumfence_node_client::Failure;
-use quorumfence_node_demo::cluster::{Cluster, Wanted, missing};
+use quorumfence_node_demo::cluster::{Cluster, ClusterSpec, missing};
 use quorumfence_node_server::config;
 use quorumfence_raft::{Clock, SystemClock};
 
@@ -208,7 +208,7 @@ impl World {
         let records = u32::try_from(records).context("the run is too long")?;
         let Opening { program, profile, guests, .. } = *opening;
         let witness = Witness::open()?;
-        let wanted = Wanted { program, profile, guests, records, witness: &witness.socket() };
+        let wanted = ClusterSpec { program, profile, guests, records, observer_socket: &witness.socket() };
         let cluster = Cluster::open(&wanted).map_err(told)?;
         if let Seen::Opened { segment, .. } = &opening.opened {
             let interval = format!("--check-interval={}ms", segment.check_interval.0);
@@ -286,7 +286,7 @@ impl World {
         let now = wall();
         self.facts.look(&self.cluster, now);
         self.wake(now);
-        for id in self.cluster.bury() {
+        for id in self.cluster.reap() {
             let why = format!("{id} ended by itself");
             self.tell(Seen::Fault { what: why.clone() });
             let at = self.since(now);

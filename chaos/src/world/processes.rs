@@ -42,10 +42,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use quorumfence_drivers::lab::{Laboratory, Pace};
+use quorumfence_drivers::lab::{Laboratory, Latencies};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{ControllerId, HostId, Millis, SegmentId, Settings};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -84,7 +84,7 @@ pub struct Processes {
     seed: u64,
     laboratory: Laboratory,
     /// How many facts there are.
-    news: watch::Receiver<usize>,
+    fact_count: watch::Receiver<usize>,
     record: Record,
     net: Net,
     operator: Operator,
@@ -98,7 +98,7 @@ pub struct Processes {
     snapshot_after: u64,
     members: Members,
     /// Where controllers that have no seat yet are to stand still, and for how long.
-    stalls_of_newcomers: BTreeMap<ControllerId, BTreeMap<Point, Millis>>,
+    stalls_of_newcomers: BTreeMap<ControllerId, BTreeMap<Failpoint, Millis>>,
     /// Makes clocks that can be bent; none where nobody bends any.
     workshop: Option<Workshop>,
     /// Clock rate of each controller, in parts per million off this machine's.
@@ -185,7 +185,7 @@ impl Processes {
     pub async fn open(opening: Opening<'_>) -> anyhow::Result<Self> {
         let Opening { place, program, scene, patience, lie, bends_clocks } = opening;
         // In this order, or what happens to hardware seems to come before its cause.
-        let laboratory = Laboratory::open(Pace::default());
+        let laboratory = Laboratory::open(Latencies::default());
         let record = Record::begin();
         let mut tasks = JoinSet::new();
         let runs = laboratory.clone();
@@ -195,7 +195,7 @@ impl Processes {
             place: place.into(),
             program: program.into(),
             seed: scene.seed,
-            news: laboratory.news(),
+            fact_count: laboratory.fact_count(),
             laboratory,
             record,
             net: Net::new(scene.seed).context("the network; it needs root and /dev/net/tun")?,

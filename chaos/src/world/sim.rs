@@ -27,13 +27,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use quorumfence_drivers::lab::{Laboratory, Pace};
+use quorumfence_drivers::lab::{Laboratory, Latencies};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
     Actor, Change, ClusterId, ControllerId, EventRecord, Fence, Host, HostId, JoinTokenId, Joiner, LogIndex, Millis,
     Reply, Role, Segment, Settings, Stage, State, Version,
 };
-use quorumfence_raft::{Expect, Options, Peer, Point, Term};
+use quorumfence_raft::{Expect, Failpoint, Options, Peer, Term};
 use tokio::time::Instant;
 
 use crate::chance::Chance;
@@ -100,7 +100,7 @@ pub struct Sim {
     nova: Option<Nova>,
     asides: Asides,
     /// How often a task stood at each point, on nodes that are no more.
-    stood: BTreeMap<Point, u64>,
+    stood: BTreeMap<Failpoint, u64>,
     /// Who led in each term.
     led: BTreeMap<Term, ControllerId>,
     /// Who does what an operator does.
@@ -115,7 +115,7 @@ struct Person {
     reason: &'static str,
 }
 
-fn add(sums: &mut BTreeMap<Point, u64>, parts: BTreeMap<Point, u64>) {
+fn add(sums: &mut BTreeMap<Failpoint, u64>, parts: BTreeMap<Failpoint, u64>) {
     for (point, times) in parts {
         *sums.entry(point).or_default() += times;
     }
@@ -136,7 +136,7 @@ where
 
 impl Sim {
     fn new(seed: u64) -> Self {
-        let laboratory = Laboratory::open(Pace::default());
+        let laboratory = Laboratory::open(Latencies::default());
         let ether = Ether::new(laboratory.clone(), mix(seed));
         let record = Record::new(laboratory.clone());
         let clerk = record.clone();
@@ -180,7 +180,7 @@ impl Sim {
     }
 
     /// Returns how often a task stood at each point.
-    pub fn stood(&self) -> BTreeMap<Point, u64> {
+    pub fn stood(&self) -> BTreeMap<Failpoint, u64> {
         let mut stood = self.stood.clone();
         let nodes = self.seats.values().map(|seat| &seat.node).chain(self.hosts.values().map(|seated| &seated.node));
         nodes.for_each(|node| add(&mut stood, node.stood()));

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use quorumfence_chaos::world::processes::bmc::{Account, BmcServer, Level, Wire};
-use quorumfence_drivers::fencing::conformance::{Bench, Obedience, Order, StormyBench, Weather};
+use quorumfence_drivers::fencing::conformance::{Bench, ImpairedBench, Impairment, Obedience, Order};
 use quorumfence_drivers::fencing::ipmi::{Bmc, Session};
 use quorumfence_drivers::fencing::sequence::{Expected, OffOrder};
-use quorumfence_drivers::lab::{BmcMode, Fact, Happening, Laboratory, Pace};
+use quorumfence_drivers::lab::{BmcMode, Fact, FactKind, Laboratory, Latencies};
 use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{BootId, HostId, Millis, Outcome, Power, SystemUuid};
@@ -30,7 +30,7 @@ impl BmcBench {
     }
 
     pub(crate) async fn start_as(suite: u8, kg: Option<&'static str>, level: Level) -> Self {
-        let pace = Pace { bmc: Duration::from_millis(1), ..Pace::default() };
+        let pace = Latencies { bmc: Duration::from_millis(1), ..Latencies::default() };
         let laboratory = Laboratory::open(pace);
         laboratory.add_host(host(), machine(), BootId([1; 16]));
         laboratory.add_host(other_host(), SystemUuid([0x5a; 16]), BootId([2; 16]));
@@ -59,22 +59,22 @@ impl BmcBench {
         }
     }
 
-    pub(crate) fn happened(&self, host: &HostId) -> Vec<Happening> {
+    pub(crate) fn happened(&self, host: &HostId) -> Vec<FactKind> {
         let of_host = |fact: Fact| match &fact.what {
-            Happening::PowerOff { host: of, .. }
-            | Happening::PowerOn { host: of, .. }
-            | Happening::OffOrdered { host: of }
+            FactKind::PowerOff { host: of, .. }
+            | FactKind::PowerOn { host: of, .. }
+            | FactKind::OffOrdered { host: of }
                 if of == host =>
             {
                 Some(fact.what)
             }
-            Happening::PowerOff { .. }
-            | Happening::PowerOn { .. }
-            | Happening::OffOrdered { .. }
-            | Happening::Started { .. }
-            | Happening::Ended { .. }
-            | Happening::Corrupted { .. }
-            | Happening::Changed { .. } => None,
+            FactKind::PowerOff { .. }
+            | FactKind::PowerOn { .. }
+            | FactKind::OffOrdered { .. }
+            | FactKind::Started { .. }
+            | FactKind::Ended { .. }
+            | FactKind::Corrupted { .. }
+            | FactKind::Changed { .. } => None,
         };
         self.laboratory.facts().into_iter().filter_map(of_host).collect()
     }
@@ -135,7 +135,7 @@ impl Bench for BmcBench {
     }
 
     fn orders(&self) -> Vec<Order> {
-        let is_order = |happening: &Happening| matches!(happening, Happening::OffOrdered { .. });
+        let is_order = |happening: &FactKind| matches!(happening, FactKind::OffOrdered { .. });
         let off = self.happened(&host()).iter().filter(|happening| is_order(happening)).count();
         let mut orders = vec![Order::Off; off];
         orders.extend(vec![Order::Other; self.server.other_orders()]);
@@ -143,18 +143,18 @@ impl Bench for BmcBench {
     }
 }
 
-impl StormyBench for BmcBench {
-    fn weather(&self, weather: Weather) {
-        let (mode, wire) = match weather {
-            Weather::Clear => (BmcMode::Works, Wire::default()),
-            Weather::Silent => (BmcMode::Silent, Wire::default()),
-            Weather::Late(by) => {
+impl ImpairedBench for BmcBench {
+    fn impairment(&self, impairment: Impairment) {
+        let (mode, wire) = match impairment {
+            Impairment::Clear => (BmcMode::Works, Wire::default()),
+            Impairment::Silent => (BmcMode::Silent, Wire::default()),
+            Impairment::Late(by) => {
                 let by = Millis(u64::try_from(by.as_millis()).expect("a short time"));
                 (BmcMode::Works, Wire { delay_min: by, delay_max: by, ..Wire::default() })
             }
-            Weather::Doubled => (BmcMode::Works, Wire { duplicate: 100, ..Wire::default() }),
-            Weather::Lossy => (BmcMode::Works, Wire { seed: 1, drop: 28, ..Wire::default() }),
-            Weather::Shuffled => (BmcMode::Works, Wire { seed: 1, reorder: 50, ..Wire::default() }),
+            Impairment::Doubled => (BmcMode::Works, Wire { duplicate: 100, ..Wire::default() }),
+            Impairment::Lossy => (BmcMode::Works, Wire { seed: 1, drop: 28, ..Wire::default() }),
+            Impairment::Shuffled => (BmcMode::Works, Wire { seed: 1, reorder: 50, ..Wire::default() }),
         };
         self.laboratory.set_bmc(&host(), mode);
         self.server.set_wire(wire);

@@ -24,12 +24,12 @@ async fn the_driver_passes_with_a_bmc_key() {
 
 #[tokio::test]
 async fn the_driver_passes_in_bad_weather_in_suite_3() {
-    conformance::all_in_bad_weather(&BmcBench::start(3).await).await;
+    conformance::all_with_impairments(&BmcBench::start(3).await).await;
 }
 
 #[tokio::test]
 async fn the_driver_passes_in_bad_weather_in_suite_17() {
-    conformance::all_in_bad_weather(&BmcBench::start(17).await).await;
+    conformance::all_with_impairments(&BmcBench::start(17).await).await;
 }
 
 #[tokio::test]

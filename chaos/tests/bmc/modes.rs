@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_drivers::fencing::conformance::Bench;
 use quorumfence_drivers::fencing::sequence::{OffProof, ensure_off};
-use quorumfence_drivers::lab::{BmcMode, Happening};
+use quorumfence_drivers::lab::{BmcMode, FactKind};
 use quorumfence_drivers::order::FenceSession;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
@@ -29,7 +29,7 @@ async fn fence(mode: BmcMode, suite: u8) -> Fence {
     bench.laboratory.set_bmc(&host(), mode);
     let outcome = ensure_off(&bench.device(), order(IMPATIENCE), || async { true }, |_, _| {}).await;
     let truth = bench.truth();
-    let was_off = bench.happened(&host()).iter().any(|what| matches!(what, Happening::PowerOff { .. }));
+    let was_off = bench.happened(&host()).iter().any(|what| matches!(what, FactKind::PowerOff { .. }));
     if let Outcome::Observed(OffProof { .. }) = outcome {
         assert!(was_off && truth == Power::Off, "{mode:?}: a proof of {truth:?}");
     }

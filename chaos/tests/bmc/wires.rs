@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorumfence_chaos::chance::Chance;
 use quorumfence_chaos::world::processes::bmc::Wire;
 use quorumfence_drivers::fencing::conformance::Bench;
-use quorumfence_drivers::fencing::sequence::{Moment, OffOrder, ensure_off, read_off_twice};
-use quorumfence_drivers::lab::{BmcMode, Happening};
+use quorumfence_drivers::fencing::sequence::{OffOrder, OffStep, ensure_off, read_off_twice};
+use quorumfence_drivers::lab::{BmcMode, FactKind};
 use quorumfence_machine::{Millis, Outcome, Power, Refusal};
 use tokio::task::JoinSet;
 
@@ -40,8 +40,8 @@ async fn another_machine_in_the_second_session_is_no_proof_of_the_first() {
     let bench = BmcBench::start(3).await;
     bench.laboratory.cut_power(&other_host());
     let swap = |moment, _| match moment {
-        Moment::OffRead => bench.server.move_to(other_host()),
-        Moment::OffSent | Moment::OffAccepted | Moment::OffConfirmed => {}
+        OffStep::OffRead => bench.server.move_to(other_host()),
+        OffStep::OffSent | OffStep::OffAccepted | OffStep::OffConfirmed => {}
     };
     let outcome = ensure_off(&bench.device(), order(PATIENCE), || async { true }, swap).await;
     assert_eq!(outcome, Outcome::Refused(Refusal::WrongMachine));
@@ -90,8 +90,8 @@ async fn ride_out(seed: u64) -> bool {
     let outcome = ensure_off(&bench.device(), order(STORM_DEADLINE), || async { true }, |_, _| {}).await;
     let proven = matches!(outcome, Outcome::Observed(_));
     let happened = bench.happened(&host());
-    let went_off = happened.iter().any(|what| matches!(what, Happening::PowerOff { .. }));
-    let came_back = happened.iter().any(|what| matches!(what, Happening::PowerOn { .. }));
+    let went_off = happened.iter().any(|what| matches!(what, FactKind::PowerOff { .. }));
+    let came_back = happened.iter().any(|what| matches!(what, FactKind::PowerOn { .. }));
     assert!(!proven || went_off, "seed {seed}: a proof of what never went off: {mode:?}, {wire:?}");
     match mode {
         // It may come back after the second reading.

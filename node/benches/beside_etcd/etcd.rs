@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use prost::Message;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_demo::bench::load::{Asked, Target};
+use quorumfence_node_demo::bench::load::{Operation, Target};
 use tempfile::TempDir;
 use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -199,12 +199,12 @@ impl Target for EtcdClient {
         dial(self.ports[member % MEMBERS], self.tls.as_ref()).await
     }
 
-    async fn send(&self, connection: &mut Channel, asked: Asked) -> Result<(), Status> {
+    async fn send(&self, connection: &mut Channel, asked: Operation) -> Result<(), Status> {
         let number = self.next.fetch_add(1, Ordering::Relaxed) % KEYS;
         let key = number.to_be_bytes().to_vec();
         let Empty {} = match asked {
-            Asked::Commit => call(connection, "/etcdserverpb.KV/Put", Put { key, value: VALUE.into() }).await?,
-            Asked::Read => call(connection, "/etcdserverpb.KV/Range", Range { key }).await?,
+            Operation::Commit => call(connection, "/etcdserverpb.KV/Put", Put { key, value: VALUE.into() }).await?,
+            Operation::Read => call(connection, "/etcdserverpb.KV/Range", Range { key }).await?,
         };
         Ok(())
     }

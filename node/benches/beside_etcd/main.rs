@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_demo::bench::load::{Asked, Figures, Load, Target};
+use quorumfence_node_demo::bench::load::{Figures, Load, Operation, Target};
 use quorumfence_node_demo::bench::process::usage;
 
 use self::etcd::{Etcd, Wire};
@@ -100,11 +100,11 @@ async fn measure<A: Group, B: Group>(
 ) -> Result<Report, Failure> {
     let mut report = Report::beside(name);
     for round in 0..args.rounds {
-        for asked in [Asked::Commit, Asked::Read] {
+        for asked in [Operation::Commit, Operation::Read] {
             for clients in &args.clients {
                 eprintln!("round {} of {}: {asked:?}, {clients} clients", round + 1, args.rounds);
                 let lasts = Duration::from_secs(args.seconds);
-                let load = Load { asked, clients: *clients, lasts, patience: REQUEST_TIMEOUT };
+                let load = Load { asked, clients: *clients, lasts, request_timeout: REQUEST_TIMEOUT };
                 // The order alternates between rounds.
                 let sides = if round % 2 == 0 { [Side::Ours, Side::Theirs] } else { [Side::Theirs, Side::Ours] };
                 for side in sides {
@@ -135,7 +135,12 @@ async fn run_load<G: Group>(group: &G, load: Load) -> Result<Figures, Failure> {
 /// Kills the leader, and returns the longest time without a commit.
 async fn measure_fail_over<G: Group>(group: &mut G) -> Result<Duration, Failure> {
     let (target, leader) = group.wait_for_leader().await?;
-    let load = Load { asked: Asked::Commit, clients: FAIL_OVER_CLIENTS, lasts: FAIL_OVER, patience: FAIL_OVER_TIMEOUT };
+    let load = Load {
+        asked: Operation::Commit,
+        clients: FAIL_OVER_CLIENTS,
+        lasts: FAIL_OVER,
+        request_timeout: FAIL_OVER_TIMEOUT,
+    };
     let killed = async {
         tokio::time::sleep(KILLED_AFTER).await;
         group.kill(leader);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_demo::bench::commits::{Commits, Traces};
+use quorumfence_node_demo::bench::commits::{Commits, Footprint};
 use quorumfence_node_demo::controllers::{Controllers, Site};
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::config::Profile;
@@ -35,7 +35,7 @@ impl Group for Ours {
         let mut client = Client::new(context.clone(), path, REQUEST_TIMEOUT);
         let request = pb::ReadRequest { local: false };
         let status = client.read(request, |mut client, request| async move { client.status(request).await }).await?;
-        let target = Commits::of(context, &status, Traces::EachARow);
+        let target = Commits::of(context, &status, Footprint::RowPerCommit);
         let target = target.ok_or_else(|| Failure::new(Exit::Failed, "the controllers have no leader"))?;
         let leader = self.0.ids().iter().position(|id| *id == target.leader());
         Ok((target, leader.expect("it is one of them")))

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use quorumfence_node_demo::bench::load::{Asked, Figures, Load};
+use quorumfence_node_demo::bench::load::{Figures, Load, Operation};
 use quorumfence_node_demo::bench::process::Usage;
 
 /// The measured system.
@@ -19,7 +19,7 @@ pub(crate) enum Side {
 pub(crate) struct Report {
     /// The name of the other system.
     name: &'static str,
-    loads: BTreeMap<(Asked, usize, Side), Vec<Figures>>,
+    loads: BTreeMap<(Operation, usize, Side), Vec<Figures>>,
     /// Of the largest process, in MiB.
     memory: BTreeMap<Side, u64>,
     pauses: BTreeMap<Side, Vec<Duration>>,

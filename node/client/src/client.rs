@@ -286,7 +286,7 @@ impl Client {
         let Some(channel) = self.channels.get(target).filter(|_| is_time) else { return };
         self.renewal = Renewal::Tried;
         let until = present.validity().until();
-        match renewal::ask(&present, channel.clone()).await {
+        match renewal::request_certificate(&present, channel.clone()).await {
             Ok(next) => {
                 let is_of_another = next.authority_pem() != present.authority_pem();
                 self.context.identity = next;
@@ -302,7 +302,7 @@ impl Client {
     }
 
     /// Switches to the renewed certificate and presents it: the old CA cannot be retired before that.
-    async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::Trouble> {
+    async fn present_certificate(&mut self, target: &Target) -> Result<(), renewal::RenewalError> {
         self.channels.clear();
         let tls = self.context.identity.client_tls(&Peer::Controller(target.id));
         let channel = connect(&target.address, tls, CONNECT_TIMEOUT).await?;
@@ -370,7 +370,7 @@ impl Client {
         let may_be_made = purpose == Purpose::Change && asked.values().any(is_outcome_unknown);
         let is_shut_out = asked.values().any(is_foreign) && !may_be_made;
         let (exit, message) = match (somebody_answered, purpose) {
-            _ if is_shut_out => (Exit::Unreachable, renewal::foreign_words(self.context.identity.peer())),
+            _ if is_shut_out => (Exit::Unreachable, renewal::unknown_ca_advice(self.context.identity.peer())),
             (false, _) => (
                 Exit::Unreachable,
                 format!(
@@ -420,7 +420,7 @@ pub fn request_id() -> RequestId {
 }
 
 /// Converts a field of a response to the state machine's type.
-pub fn understood<P, M: TryFrom<P, Error = convert::Error>>(part: P) -> Result<M, Failure> {
+pub fn from_proto<P, M: TryFrom<P, Error = convert::Error>>(part: P) -> Result<M, Failure> {
     M::try_from(part).map_err(|error| {
         let message = "the controller's answer cannot be understood; use the command line of the controllers' version";
         Failure::new(Exit::Failed, message).because(Some(&error))

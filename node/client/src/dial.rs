@@ -48,8 +48,12 @@ pub async fn connect(address: &str, tls: ClientTlsConfig, limit: Duration) -> Re
 }
 
 /// Opens an agent connection to a controller within `limit`. Fails like [`connect`].
-pub async fn open_line(agent: &Identity, controller: &Peer, limit: Duration) -> Result<TlsStream<TcpStream>, Status> {
-    let tls = TlsConnector::from(agent.line_tls().map_err(unreachable)?);
+pub async fn connect_agent(
+    agent: &Identity,
+    controller: &Peer,
+    limit: Duration,
+) -> Result<TlsStream<TcpStream>, Status> {
+    let tls = TlsConnector::from(agent.agent_tls().map_err(unreachable)?);
     let name = ServerName::try_from(identity::Peer::Controller(controller.id).dns_name()).map_err(unreachable)?;
     let address: Uri = format!("https://{}", controller.address).parse().map_err(unreachable)?;
     // No HTTP is involved: it tries each resolved address in turn, for a share of the timeout (RFC 8305).

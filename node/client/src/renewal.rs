@@ -14,13 +14,13 @@ use tonic::transport::Channel;
 pub const RENEW_HEADER: &str = "quorumfence-renew";
 
 /// Why a renewal failed.
-pub type Trouble = Box<dyn std::error::Error + Send + Sync>;
+pub type RenewalError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Time for a controller to do a linearizable read and sign.
 const RENEWAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Requests a new certificate for the current identity, with a locally generated key.
-pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Trouble> {
+pub async fn request_certificate(present: &Identity, channel: Channel) -> Result<Identity, RenewalError> {
     let pending = PendingIdentity::generate()?;
     let request = pb::RenewRequest { csr_pem: pending.request_pem().into() };
     let reply = timeout(RENEWAL_TIMEOUT, RenewalClient::new(channel).renew(request)).await??.into_inner();
@@ -35,7 +35,7 @@ pub async fn ask(present: &Identity, channel: Channel) -> Result<Identity, Troub
 }
 
 /// Returns advice for a member that meets a controller with a certificate from an unknown CA.
-pub fn foreign_words(member: &identity::Peer) -> String {
+pub fn unknown_ca_advice(member: &identity::Peer) -> String {
     let remedy = match member {
         identity::Peer::Controller(_) => {
             "stop this controller for good, and let the machine join in an empty directory"

@@ -53,7 +53,7 @@ pub fn print_step(format: Format, at: u64, message: impl Into<String>) -> Result
 }
 
 /// Unwraps a required field, which a controller of another version may omit.
-pub fn carried<T>(part: Option<T>) -> Result<T, Failure> {
+pub fn required_field<T>(part: Option<T>) -> Result<T, Failure> {
     part.ok_or_else(|| {
         Failure::new(
             Exit::Failed,

@@ -33,7 +33,7 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
 
-pub use self::connection::{BACK_OFF_MAX, BEATS_LOST};
+pub use self::connection::{BACK_OFF_MAX, MISSED_ACKS_MAX};
 use self::custody::Guests;
 use self::journal::{JournalInputs, PendingAnswer};
 use self::orders::{Job, StartRecord};
@@ -77,11 +77,11 @@ pub struct Setup<E: AgentEnvironment> {
     /// The clock.
     pub clock: E::Clock,
     /// Saves the list of controllers.
-    pub found: SaveControllers,
+    pub save_controllers: SaveControllers,
     /// What an earlier process refused in this boot.
     pub refusals: Vec<Refused>,
     /// Saves refusals for the next process.
-    pub keep: SaveRefusals,
+    pub save_refusals: SaveRefusals,
     /// Whether failpoints and a simulated hypervisor are allowed.
     pub laboratory: bool,
 }
@@ -122,7 +122,7 @@ impl<E: AgentEnvironment> Agent<E> {
         controllers.peers.sort();
         let mut machine = quorumfence_machine::Agent::new(setup.host.clone(), setup.boot, setup.lease);
         let ids: BTreeSet<ControllerId> = controllers.peers.iter().map(|peer| peer.id).collect();
-        machine.recall(setup.refusals.iter().copied());
+        machine.restore(setup.refusals.iter().copied());
         let outputs = machine.handle(Input::Controllers(ids), setup.clock.now());
         assert!(outputs.is_empty(), "an agent without orders wants nothing done");
         let now = setup.clock.now();
@@ -137,8 +137,8 @@ impl<E: AgentEnvironment> Agent<E> {
             hypervisor: setup.hypervisor,
             link: setup.link,
             clock: setup.clock,
-            found: setup.found,
-            keep: setup.keep,
+            save_controllers: setup.save_controllers,
+            save_refusals: setup.save_refusals,
             saved: Mutex::new(setup.refusals),
             unsaved,
             cannot_refuse: AtomicBool::new(false),
@@ -251,8 +251,8 @@ struct Shared<E: AgentEnvironment> {
     hypervisor: E::Hypervisor,
     link: E::Link,
     clock: E::Clock,
-    found: SaveControllers,
-    keep: SaveRefusals,
+    save_controllers: SaveControllers,
+    save_refusals: SaveRefusals,
     /// The refusals that are known to be durable.
     saved: Mutex<Vec<Refused>>,
     unsaved: mpsc::Sender<PendingAnswer>,

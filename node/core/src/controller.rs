@@ -35,18 +35,18 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, ReadError, Replica, Runtime};
 use tokio::sync::{Notify, watch};
 
-pub use self::agent_session::Attendance;
+pub use self::agent_session::AgentSession;
 pub use self::backlog::Backlog;
 pub use self::blocked::newly_blocked;
-pub use self::counters::{DURATIONS, Durations, Noticed, Tally};
-pub use self::dry_run::Foresight;
-pub use self::local_state::Board;
+pub use self::counters::{DURATION_BUCKETS, DurationHistogram, EventCounters, LocalCounters};
+pub use self::dry_run::DryRunResult;
+pub use self::local_state::LocalState;
 pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage, share_definitions};
 pub use self::phases::Phases;
 pub(crate) use self::timeline::NewTimelineEvent;
 use self::timeline::Timeline;
 pub use self::timeline::subject;
-pub use self::timeline::{Kind, Moment};
+pub use self::timeline::{TimelineEvent, TimelineKind};
 use crate::environment::{Environment, Stop};
 
 /// The log target of event lines. Operators filter on it, so it does not follow the module path.
@@ -79,13 +79,13 @@ type Task<E> = <<E as quorumfence_raft::Environment>::Runtime as Runtime>::JoinH
 
 /// One controller's view of a host's health, for display.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Glimpse {
+pub struct HostHealth {
     /// Age of the last heartbeat.
     pub heartbeat_age: Option<Millis>,
     /// What the agent said was left of its lease, in that heartbeat.
     pub lease_left: Option<Millis>,
     /// Whether its agent is connected to this controller.
-    pub attending: bool,
+    pub connected: bool,
     /// Whether the connected agent runs in laboratory mode.
     pub laboratory: bool,
     /// Opted-in instances that the host would start by itself when it boots, as that agent says.
@@ -137,20 +137,20 @@ impl<E: Environment> Controller<E> {
             clock,
             boot,
             nova,
-            board: Mutex::default(),
+            local: Mutex::default(),
             timeline: Timeline::new(),
             evidence_changed: Notify::new(),
             reports: Notify::new(),
             report: watch::Sender::new(Arc::default()),
             stop: Stop::new(),
             followed: Mutex::default(),
-            tally: Mutex::default(),
+            event_counters: Mutex::default(),
         });
         *shared.followed() = *shared.replica.events().borrow();
         let now = shared.clock.now();
-        shared.board().view.since = now;
-        shared.board().view.boot = boot;
-        shared.board().judged = now;
+        shared.local().view.since = now;
+        shared.local().view.boot = boot;
+        shared.local().judged = now;
         let tasks = vec![
             E::Runtime::spawn(
                 shared.stop.clone().guard("failure_detector", failure_detector::run(Arc::clone(&shared))),
@@ -190,8 +190,8 @@ impl<E: Environment> Controller<E> {
     }
 
     /// Opens an agent session, replacing the host's previous one. `host` MUST come from the agent's certificate.
-    pub fn attend(&self, host: HostId, backlog: Backlog) -> Attendance<E> {
-        Attendance::begin(Arc::clone(&self.shared), host, backlog)
+    pub fn open_session(&self, host: HostId, backlog: Backlog) -> AgentSession<E> {
+        AgentSession::begin(Arc::clone(&self.shared), host, backlog)
     }
 
     /// Returns who may run an instance and which of its copies are to be stopped, confirmed by a quorum.
@@ -219,34 +219,34 @@ impl<E: Environment> Controller<E> {
     /// Returns the time since the failure detector last ran.
     pub fn idle(&self) -> Millis {
         let now = self.shared.clock.now();
-        now - self.shared.board().judged
+        now - self.shared.local().judged
     }
 
     /// Records that the acceptor thread ran. Such a thread MUST call this several times a second.
-    pub fn note_listening(&self) {
+    pub fn note_acceptor_ran(&self) {
         let now = self.shared.clock.now();
-        self.shared.board().acceptor_ran_at = Some(now);
+        self.shared.local().acceptor_ran_at = Some(now);
     }
 
     /// Returns the time since the acceptor thread last ran.
-    pub fn deaf(&self) -> Millis {
+    pub fn acceptor_lag(&self) -> Millis {
         let now = self.shared.clock.now();
-        self.shared.board().acceptor_ran_at.map_or(Millis::ZERO, |at| now - at)
+        self.shared.local().acceptor_ran_at.map_or(Millis::ZERO, |at| now - at)
     }
 
     /// Returns the counters of the events applied since startup.
-    pub fn tally(&self) -> Tally {
-        self.shared.tally().clone()
+    pub fn event_counters(&self) -> EventCounters {
+        self.shared.event_counters().clone()
     }
 
     /// Returns this controller's local counters.
-    pub fn noticed(&self) -> Noticed {
-        self.shared.board().noticed.clone()
+    pub fn local_counters(&self) -> LocalCounters {
+        self.shared.local().local_counters.clone()
     }
 
     /// Returns the hosts that are up, and whose hypervisor does not answer.
     pub fn hypervisors_down(&self) -> BTreeSet<HostId> {
-        let mut hosts = self.shared.board().view.hypervisors_down.clone();
+        let mut hosts = self.shared.local().view.hypervisors_down.clone();
         self.shared
             .replica
             .read(|state| hosts.retain(|id| state.host(id).is_some_and(|host| host.up_boot().is_some())));
@@ -254,23 +254,23 @@ impl<E: Environment> Controller<E> {
     }
 
     /// Returns what this controller sees of a host.
-    pub fn sight(&self, host: &HostId) -> Glimpse {
-        self.shared.board().host_health(host, self.shared.clock.now())
+    pub fn host_health(&self, host: &HostId) -> HostHealth {
+        self.shared.local().host_health(host, self.shared.clock.now())
     }
 
     /// Returns the health of every host that this controller has observed.
-    pub fn sights(&self) -> BTreeMap<HostId, Glimpse> {
+    pub fn health_by_host(&self) -> BTreeMap<HostId, HostHealth> {
         let now = self.shared.clock.now();
-        self.shared.board().glimpses(now)
+        self.shared.local().health_by_host(now)
     }
 
     /// Returns the retained timeline events from sequence number `first` on.
-    pub fn moments_from(&self, first: u64) -> Vec<Moment> {
+    pub fn timeline_from(&self, first: u64) -> Vec<TimelineEvent> {
         self.shared.timeline.from(first)
     }
 
     /// Watches the sequence number of the newest timeline event.
-    pub fn moments(&self) -> watch::Receiver<u64> {
+    pub fn watch_timeline(&self) -> watch::Receiver<u64> {
         self.shared.timeline.newest()
     }
 }
@@ -287,21 +287,21 @@ impl<E: Environment> fmt::Debug for Controller<E> {
     }
 }
 
-impl Board {
-    pub fn glimpses(&self, now: Millis) -> BTreeMap<HostId, Glimpse> {
+impl LocalState {
+    pub fn health_by_host(&self, now: Millis) -> BTreeMap<HostId, HostHealth> {
         let seen =
             self.view.hosts.keys().chain(self.readiness.keys()).chain(self.probes.keys()).chain(self.sessions.keys());
         let seen: BTreeSet<&HostId> = seen.collect();
         seen.into_iter().map(|host| (host.clone(), self.host_health(host, now))).collect()
     }
 
-    fn host_health(&self, host: &HostId, now: Millis) -> Glimpse {
+    fn host_health(&self, host: &HostId, now: Millis) -> HostHealth {
         let observation = self.view.hosts.get(host);
         let session = self.sessions.get(host);
-        Glimpse {
+        HostHealth {
             heartbeat_age: observation.and_then(|observation| observation.heartbeat).map(|beat| now - beat.at),
             lease_left: session.map(|session| session.lease_left),
-            attending: session.is_some(),
+            connected: session.is_some(),
             laboratory: session.is_some_and(|session| session.laboratory),
             autostarts: session.map_or(0, |session| session.autostarts),
             hypervisor_down: self.view.hypervisors_down.contains(host),
@@ -332,10 +332,10 @@ pub struct Shared<E: Environment> {
     pub(crate) reports: Notify,
     pub(crate) report: watch::Sender<Arc<Report>>,
     pub(crate) stop: Stop,
-    board: Mutex<Board>,
+    local: Mutex<LocalState>,
     /// The sequence number of the last logged event.
     followed: Mutex<u64>,
-    tally: Mutex<Tally>,
+    event_counters: Mutex<EventCounters>,
 }
 
 impl<E: Environment> fmt::Debug for Shared<E> {
@@ -346,19 +346,19 @@ impl<E: Environment> fmt::Debug for Shared<E> {
 
 impl<E: Environment> Shared<E> {
     /// Locks the local state. Callers that also read the replicated state MUST lock that first.
-    pub fn board(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().expect("nothing panics while it holds the local state")
+    pub fn local(&self) -> MutexGuard<'_, LocalState> {
+        self.local.lock().expect("nothing panics while it holds the local state")
     }
 
     /// Locks the local state for cleanup, even if a panic poisoned it. No decision may be based on the result.
-    pub(crate) fn local_for_cleanup(&self) -> MutexGuard<'_, Board> {
-        self.board.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn local_for_cleanup(&self) -> MutexGuard<'_, LocalState> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a timeline event, after all events committed before it.
     ///
     /// Callers MUST NOT hold the lock of the replicated or the local state.
-    pub(crate) fn note(&self, host: &HostId, token: Option<Token>, kind: Kind) {
+    pub(crate) fn note(&self, host: &HostId, token: Option<Token>, kind: TimelineKind) {
         self.follow_events();
         self.mark(host, token, kind);
     }
@@ -368,20 +368,20 @@ impl<E: Environment> Shared<E> {
         let mut followed = self.followed();
         let records = self.replica.read(|state| {
             let records: Vec<EventRecord> = state.events_from(*followed + 1).cloned().collect();
-            records.iter().for_each(|record| self.tally().count(record, state));
+            records.iter().for_each(|record| self.event_counters().count(record, state));
             records
         });
         for record in records {
             *followed = record.sequence;
             let message = record.message();
             let EventRecord { at, event, .. } = record;
-            self.board().forget(&event);
+            self.local().forget(&event);
             // Only the leader measures detection time: a follower may apply the entry much later.
             if let Event::HostLost { host, .. } = &event
-                && self.board().view.leading.is_some()
+                && self.local().view.leading.is_some()
             {
-                let silence = self.board().host_health(host, self.clock.now()).heartbeat_age;
-                silence.into_iter().for_each(|silence| self.tally().phases.detect.add(silence));
+                let silence = self.local().host_health(host, self.clock.now()).heartbeat_age;
+                silence.into_iter().for_each(|silence| self.event_counters().phases.detect.add(silence));
             }
             match subject(&event) {
                 Some((host, Some(token))) => {
@@ -391,27 +391,27 @@ impl<E: Environment> Shared<E> {
                 None => tracing::info!(target: EVENT_TARGET, at = at.0, "{message}"),
             }
             if let Some((host, token)) = subject(&event) {
-                self.mark(host, token, Kind::Committed { at, event: event.clone() });
+                self.mark(host, token, TimelineKind::Committed { at, event: event.clone() });
             }
         }
     }
 
-    fn tally(&self) -> MutexGuard<'_, Tally> {
-        self.tally.lock().expect("nothing panics while it holds the counters")
+    fn event_counters(&self) -> MutexGuard<'_, EventCounters> {
+        self.event_counters.lock().expect("nothing panics while it holds the counters")
     }
 
     fn followed(&self) -> MutexGuard<'_, u64> {
         self.followed.lock().expect("nothing panics while it follows events")
     }
 
-    fn mark(&self, host: &HostId, token: Option<Token>, kind: Kind) {
+    fn mark(&self, host: &HostId, token: Option<Token>, kind: TimelineKind) {
         let (at, wall) = (self.clock.now(), self.clock.wall());
         self.timeline.note(NewTimelineEvent { at, wall, host: host.clone(), token, kind });
     }
 
     /// Queues an order for an agent. Returns false if the agent is not connected or its queue is full.
     pub(crate) fn order(&self, host: &HostId, order: Order) -> bool {
-        let outbound = self.board().sessions.get(host).map(|session| session.outbound.clone());
+        let outbound = self.local().sessions.get(host).map(|session| session.outbound.clone());
         outbound.is_some_and(|outbound| outbound.try_send(OutboundMessage::Order(Box::new(order))).is_ok())
     }
 }

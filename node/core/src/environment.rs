@@ -12,7 +12,7 @@ use quorumfence_drivers::order::{
     ComputeServices, Consent, Evacuator, FenceDevice, GuestControl, Hypervisor, Restarter,
 };
 use quorumfence_machine::{Device, Holding, HostId, InstanceId, Outcome, RequestId};
-use quorumfence_raft::{Clock, Peer, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::{mpsc, watch};
 
 use crate::message::{AgentMessage, ControllerMessage};
@@ -45,7 +45,7 @@ pub trait AgentEnvironment: Debug + Send + Sync + 'static {
     fn random() -> u64;
 
     /// Failpoint hook. Returns at once, unless a test holds the task here.
-    fn pass(_point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(_point: Failpoint) -> impl Future<Output = ()> + Send {
         std::future::ready(())
     }
 }
@@ -80,7 +80,7 @@ pub trait Link: Clone + Send + Sync + 'static {
     ///
     /// MUST NOT deliver a message of an earlier connection. May stay on a connection that is half open: the agent
     /// drops the future when acknowledgements stop.
-    fn attend(
+    fn run_session(
         &self,
         controller: &Peer,
         outbound: mpsc::Receiver<AgentMessage>,

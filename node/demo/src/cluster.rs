@@ -26,7 +26,7 @@ use crate::run_directory::RunDirectory;
 
 /// What to build.
 #[derive(Debug, Clone)]
-pub struct Wanted<'a> {
+pub struct ClusterSpec<'a> {
     /// The `quorumfence` program.
     pub program: &'a Path,
     /// Timing of consensus, heartbeats and checks.
@@ -36,7 +36,7 @@ pub struct Wanted<'a> {
     /// Room for so many records in the log of each guest, which writes five a second.
     pub records: u32,
     /// The socket to which the controllers' apply observers report.
-    pub witness: &'a Path,
+    pub observer_socket: &'a Path,
 }
 
 /// Three controllers, three hosts and their guests. Dropping it ends everything; its files go too unless they are kept.
@@ -62,16 +62,16 @@ pub fn missing() -> Vec<String> {
 
 impl Cluster {
     /// Builds it until every host is admitted, every guest writes and the cluster may fence.
-    pub fn open(wanted: &Wanted<'_>) -> Result<Self, Failure> {
+    pub fn open(wanted: &ClusterSpec<'_>) -> Result<Self, Failure> {
         Self::build(wanted, true)
     }
 
     /// Like [`Self::open`], but disarmed, without laboratory mode and without an apply observer.
     pub fn open_unarmed(program: &Path, profile: Profile) -> Result<Self, Failure> {
-        Self::build(&Wanted { program, profile, guests: &[], records: 0, witness: Path::new("") }, false)
+        Self::build(&ClusterSpec { program, profile, guests: &[], records: 0, observer_socket: Path::new("") }, false)
     }
 
-    fn build(wanted: &Wanted<'_>, is_for_chaos: bool) -> Result<Self, Failure> {
+    fn build(wanted: &ClusterSpec<'_>, is_for_chaos: bool) -> Result<Self, Failure> {
         let runtime = Builder::new_multi_thread().worker_threads(2).enable_all().build();
         let runtime = runtime.map_err(|error| Failure::of(Exit::Failed, &error))?;
         let mut run_directory = RunDirectory::make()?;
@@ -79,7 +79,7 @@ impl Cluster {
         let shell = Shell::of(wanted.program, &directory, Console::Silent);
         let opened: Result<_, Failure> = runtime.block_on(async {
             let mut testbed = Real::build(&directory, Console::Silent, wanted.guests, wanted.records)?;
-            testbed.observer_socket = is_for_chaos.then(|| wanted.witness.into());
+            testbed.observer_socket = is_for_chaos.then(|| wanted.observer_socket.into());
             let remote = bootstrap::bootstrap(&mut testbed, &shell, Console::Silent, wanted.profile).await?;
             if is_for_chaos {
                 shell.run_quietly(&["arm", "--reason", "the run begins"]).await?;
@@ -132,8 +132,8 @@ impl Cluster {
     }
 
     /// Forgets the controllers that ended by themselves, and returns them.
-    pub fn bury(&mut self) -> Vec<ControllerId> {
-        self.testbed.controllers_mut().bury()
+    pub fn reap(&mut self) -> Vec<ControllerId> {
+        self.testbed.controllers_mut().reap()
     }
 
     /// Kills a controller, if it runs.

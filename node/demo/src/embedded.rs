@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::lab::{BmcMode, GuestChange, Happening, HypervisorMode, Laboratory, LaboratoryBmc, Pace};
+use quorumfence_drivers::lab::{BmcMode, FactKind, GuestChange, HypervisorMode, Laboratory, LaboratoryBmc, Latencies};
 use quorumfence_drivers::order::GuestControl;
 use quorumfence_machine::{
     Actor, BootId, Change, ControllerId, Device, Driver, Enrolment, HostId, InstanceId, Level, LogIndex, Millis,
@@ -24,7 +24,7 @@ use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::AgentDirectory;
 use quorumfence_node_server::agent_protocol::client::TlsLink;
 use quorumfence_node_server::config;
-use quorumfence_node_server::daemon::controller::{Wired, start_with};
+use quorumfence_node_server::daemon::controller::{DaemonEnvironment, start_with};
 use quorumfence_node_server::production::{NetworkProbes, Production, SealedDevices};
 use quorumfence_raft::{Folder, Grpc, Peer, Replica, Rocks, SystemClock, TokioRuntime};
 use tokio::runtime::Runtime;
@@ -45,8 +45,8 @@ const HOSTS: u8 = 8;
 const GUESTS_PER_HOST: u8 = 5;
 
 /// What a hardware BMC and an emulated guest would roughly take.
-const PACE: Pace =
-    Pace { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) };
+const PACE: Latencies =
+    Latencies { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) };
 
 /// Longest wait for the end of a blocking call in a runtime that was killed.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -233,9 +233,9 @@ impl Embedded {
             hypervisor,
             link: Cable::new(TlsLink::new(CurrentIdentity::new(identity)), host.plugged.subscribe()),
             clock: SystemClock,
-            found: Box::new(|_| {}),
+            save_controllers: Box::new(|_| {}),
             refusals: Vec::new(),
-            keep: Box::new(|_| true),
+            save_refusals: Box::new(|_| true),
             laboratory: true,
         };
         let killable = KillableRuntime::new(id.as_str())?;
@@ -248,7 +248,7 @@ impl Embedded {
 }
 
 /// Runs a controller in a runtime of its own until that is dropped.
-async fn launch<E: Wired>(
+async fn launch<E: DaemonEnvironment>(
     runtime: &Runtime,
     config: config::Controller,
     devices: impl FnOnce(quorumfence_drivers::secret::ClusterKey) -> E::Devices + Send + 'static,
@@ -426,24 +426,24 @@ impl Testbed for Embedded {
         let mut open: BTreeMap<(InstanceId, HostId), usize> = BTreeMap::new();
         for fact in self.laboratory.facts() {
             match fact.what {
-                Happening::Started { instance, host, token: _ } => {
+                FactKind::Started { instance, host, token: _ } => {
                     let of = runs.entry(instance).or_default();
                     open.insert((instance, host.clone()), of.len());
                     let (at, run) = (moment(fact.at), of.len().to_string());
                     of.push(GuestRun { host, run, qemu_at: None, first_at: at, last_at: moment(now) });
                 }
-                Happening::Ended { instance, host } => {
+                FactKind::Ended { instance, host } => {
                     let of = runs.entry(instance).or_default();
                     let ended = open.remove(&(instance, host)).and_then(|at| of.get_mut(at));
                     if let Some(run) = ended {
                         run.last_at = moment(fact.at);
                     }
                 }
-                Happening::PowerOff { .. }
-                | Happening::PowerOn { .. }
-                | Happening::OffOrdered { .. }
-                | Happening::Corrupted { .. }
-                | Happening::Changed { .. } => {}
+                FactKind::PowerOff { .. }
+                | FactKind::PowerOn { .. }
+                | FactKind::OffOrdered { .. }
+                | FactKind::Corrupted { .. }
+                | FactKind::Changed { .. } => {}
             }
         }
         runs
@@ -453,7 +453,7 @@ impl Testbed for Embedded {
         let now = self.laboratory.now();
         let facts = self.laboratory.facts();
         let off =
-            facts.iter().rev().find(|fact| matches!(&fact.what, Happening::PowerOff { host: off, .. } if off == host));
+            facts.iter().rev().find(|fact| matches!(&fact.what, FactKind::PowerOff { host: off, .. } if off == host));
         Ok(off.map(|fact| WallMillis(wall_at(Instant::now()).0 - (now - fact.at).0)))
     }
 
@@ -483,7 +483,7 @@ impl Testbed for Embedded {
         self.host(id).plugged.send_replace(true);
         self.start_agent(id)?;
         let (facts, change) = (self.laboratory.facts(), GuestChange::StartRefused);
-        let refusal = |guest: &Guest| Happening::Changed { instance: guest.instance, host: id.clone(), change };
+        let refusal = |guest: &Guest| FactKind::Changed { instance: guest.instance, host: id.clone(), change };
         let refused = self.guests.iter().filter(|guest| facts.iter().any(|fact| fact.what == refusal(guest)));
         Ok(refused.map(|guest| format!("(in the laboratory) {} {change}", guest.name)).collect())
     }

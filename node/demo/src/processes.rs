@@ -70,7 +70,7 @@ impl Processes {
     }
 
     /// Forgets the controllers that ended by themselves, and returns them.
-    pub(super) fn bury(&mut self) -> Vec<ControllerId> {
+    pub(super) fn reap(&mut self) -> Vec<ControllerId> {
         let mut ended = Vec::new();
         self.running.retain(|id, daemon| {
             let has_ended = daemon.has_ended();

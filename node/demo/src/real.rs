@@ -267,7 +267,7 @@ impl Testbed for Real {
     }
 
     async fn wake_bmc(&mut self, host: &HostId) -> Result<(), Failure> {
-        self.host(host).bmc().speak();
+        self.host(host).bmc().wake();
         Ok(())
     }
 

@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, Event, EventRecord, LogIndex, Version, WallMillis};
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::dial::connect;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_core::controller::{Kind, Moment};
+use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_server::service::timing::from_wire;
@@ -43,7 +43,7 @@ pub(super) struct Remote {
     followers: JoinSet<()>,
 }
 
-type Timelines = BTreeMap<(ControllerId, u64), Moment>;
+type Timelines = BTreeMap<(ControllerId, u64), TimelineEvent>;
 
 /// One committed entry that is about a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,7 +110,7 @@ impl Remote {
     }
 
     /// Returns all timeline events since `from`, sorted by wall clock.
-    pub(super) fn timeline(&self, from: WallMillis) -> Vec<(ControllerId, Moment)> {
+    pub(super) fn timeline(&self, from: WallMillis) -> Vec<(ControllerId, TimelineEvent)> {
         let timelines = lock(&self.timelines);
         let recent = timelines.iter().filter(|(_, moment)| moment.wall >= from);
         let mut timeline: Vec<_> = recent.map(|((id, _), moment)| (*id, moment.clone())).collect();
@@ -122,7 +122,7 @@ impl Remote {
     pub(super) fn committed(&self, from: WallMillis) -> Vec<Committed> {
         let mut entries: Vec<Committed> = Vec::new();
         for (_, moment) in self.timeline(from) {
-            let Kind::Committed { at, event } = moment.kind else { continue };
+            let TimelineKind::Committed { at, event } = moment.kind else { continue };
             if !entries.iter().any(|known| known.at == at && known.event == event) {
                 entries.push(Committed { at, wall: moment.wall, event });
             }
@@ -139,7 +139,7 @@ impl Remote {
         if rows.is_err() {
             self.channels.remove(&id);
         }
-        rows?.into_iter().map(understood).collect()
+        rows?.into_iter().map(from_proto).collect()
     }
 
     async fn own_events(&mut self, id: ControllerId, first: u64) -> Result<Vec<pb::EventRecord>, Status> {

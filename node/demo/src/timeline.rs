@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{ControllerId, Destination, Event, HostId, InstanceId, Millis, Outcome, Power, WallMillis};
 use quorumfence_node_client::Failure;
-use quorumfence_node_core::controller::{Kind, Moment};
+use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 use serde::Serialize;
 
 use super::hosts::GuestRun;
@@ -154,10 +154,10 @@ fn causes_come_first(entries: &mut [Entry]) {
     }
 }
 
-fn last_heartbeat(timeline: &[(ControllerId, Moment)], names: &Names<'_>, fault: WallMillis) -> Option<Entry> {
-    let heard: Vec<&(ControllerId, Moment)> = timeline
+fn last_heartbeat(timeline: &[(ControllerId, TimelineEvent)], names: &Names<'_>, fault: WallMillis) -> Option<Entry> {
+    let heard: Vec<&(ControllerId, TimelineEvent)> = timeline
         .iter()
-        .filter(|(_, moment)| moment.host == *names.victim && moment.kind == Kind::LastHeartbeat)
+        .filter(|(_, moment)| moment.host == *names.victim && moment.kind == TimelineKind::LastHeartbeat)
         .collect();
     let by: BTreeSet<ControllerId> = heard.iter().map(|(id, _)| *id).collect();
     let last = heard.iter().map(|(_, moment)| moment.wall).max()?;
@@ -179,13 +179,13 @@ impl Names<'_> {
     }
 
     /// Returns the entry for one controller's local event; committed entries come from the log.
-    fn local_entry(&self, id: ControllerId, moment: &Moment) -> Option<Entry> {
+    fn local_entry(&self, id: ControllerId, moment: &TimelineEvent) -> Option<Entry> {
         if moment.host != *self.victim {
             return None;
         }
         let entry = |step, what: String| Some(Entry { who: id.to_string(), ..Entry::note(moment.wall, step, &what) });
         match &moment.kind {
-            Kind::BmcRead(outcome) => {
+            TimelineKind::BmcRead(outcome) => {
                 let description = match outcome {
                     Outcome::Observed(Power::Off) => "off, in two sessions".to_string(),
                     Outcome::Observed(Power::On) => "on".to_string(),
@@ -194,22 +194,22 @@ impl Names<'_> {
                 };
                 entry(Step::BmcRead, format!("reads at the BMC: {description}"))
             }
-            Kind::OffSent { device, .. } => entry(Step::OffSent, format!("sends off to the BMC {device}")),
-            Kind::OffAccepted { .. } => {
+            TimelineKind::OffSent { device, .. } => entry(Step::OffSent, format!("sends off to the BMC {device}")),
+            TimelineKind::OffAccepted { .. } => {
                 entry(Step::OffAccepted, "the BMC accepts the order, which proves nothing".into())
             }
-            Kind::OffRead { .. } => entry(Step::OffRead, "reads off, first session".into()),
-            Kind::OffConfirmed { .. } => entry(Step::OffConfirmed, "reads off, second session".into()),
-            Kind::StartOrdered { instance, to, .. } => {
+            TimelineKind::OffRead { .. } => entry(Step::OffRead, "reads off, first session".into()),
+            TimelineKind::OffConfirmed { .. } => entry(Step::OffConfirmed, "reads off, second session".into()),
+            TimelineKind::StartOrdered { instance, to, .. } => {
                 let guest = self.guest(instance);
                 let what = format!("orders {to} to start {guest}");
                 entry(Step::StartOrdered, what).map(|entry| Entry { guest: Some(guest), ..entry })
             }
-            Kind::LastHeartbeat
-            | Kind::BmcAsked
-            | Kind::Voted(_)
-            | Kind::Committed { .. }
-            | Kind::StartAnswered { .. } => None,
+            TimelineKind::LastHeartbeat
+            | TimelineKind::BmcAsked
+            | TimelineKind::Voted(_)
+            | TimelineKind::Committed { .. }
+            | TimelineKind::StartAnswered { .. } => None,
         }
     }
 
@@ -217,7 +217,7 @@ impl Names<'_> {
     fn committed_entry(&self, committed: &Committed) -> Option<Entry> {
         let event = &committed.event;
         let (about, step) = match event {
-            Event::VoteCast { host, verdict, .. } if verdict.condemns() => (host, Step::Vote),
+            Event::VoteCast { host, verdict, .. } if verdict.is_dead() => (host, Step::Vote),
             Event::HostLost { host, .. } => (host, Step::HostLost),
             Event::FenceDecided { host, .. } => (host, Step::Decision),
             Event::PermitGranted { host, .. } => (host, Step::Permit),
@@ -350,17 +350,17 @@ impl Figures {
         let mut proof_to_start: Option<Millis> = None;
         for (_, moment) in timeline.iter().filter(|(_, moment)| moment.host == demo.victim) {
             match &moment.kind {
-                Kind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
-                Kind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
-                Kind::LastHeartbeat
-                | Kind::BmcAsked
-                | Kind::BmcRead(_)
-                | Kind::Voted(_)
-                | Kind::Committed { .. }
-                | Kind::OffAccepted { .. }
-                | Kind::OffRead { .. }
-                | Kind::OffConfirmed { .. }
-                | Kind::StartAnswered { .. } => {}
+                TimelineKind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
+                TimelineKind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
+                TimelineKind::LastHeartbeat
+                | TimelineKind::BmcAsked
+                | TimelineKind::BmcRead(_)
+                | TimelineKind::Voted(_)
+                | TimelineKind::Committed { .. }
+                | TimelineKind::OffAccepted { .. }
+                | TimelineKind::OffRead { .. }
+                | TimelineKind::OffConfirmed { .. }
+                | TimelineKind::StartAnswered { .. } => {}
             }
         }
         let vote_to_permit = match (first(Step::HostLost), first(Step::Permit)) {

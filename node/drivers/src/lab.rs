@@ -18,7 +18,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
-pub use fact::{Cause, Fact, GuestChange, Happening};
+pub use fact::{Cause, Fact, FactKind, GuestChange};
 pub use mode::{BmcMode, HypervisorMode};
 use quorumfence_machine::{BootId, HostId, InstanceId, Millis, SystemUuid, TagChange};
 use tokio::sync::watch;
@@ -34,12 +34,12 @@ pub struct Laboratory {
     world: Arc<Mutex<World>>,
     opened: Instant,
     /// How long a BMC takes to answer, and a hypervisor to start an instance.
-    latency: Pace,
+    latency: Latencies,
 }
 
 /// How long simulated parts take.
 #[derive(Debug, Clone, Copy)]
-pub struct Pace {
+pub struct Latencies {
     /// One answer of a BMC.
     pub bmc: Duration,
     /// From the off order to the power being off.
@@ -48,7 +48,7 @@ pub struct Pace {
     pub start: Duration,
 }
 
-impl Default for Pace {
+impl Default for Latencies {
     fn default() -> Self {
         Self { bmc: Duration::from_millis(3), power_off: Duration::from_millis(50), start: Duration::from_millis(40) }
     }
@@ -56,7 +56,7 @@ impl Default for Pace {
 
 impl Laboratory {
     /// Opens an empty laboratory. Its clock is the runtime's, so it runs in virtual time where the runtime does.
-    pub fn open(latency: Pace) -> Self {
+    pub fn open(latency: Latencies) -> Self {
         Self { world: Arc::default(), opened: Instant::now(), latency }
     }
 
@@ -202,8 +202,8 @@ impl Laboratory {
 
     /// Subscribes to the number of facts, for tasks that react to events such as a spontaneous boot. [`Self::run`]
     /// produces them on time.
-    pub fn news(&self) -> watch::Receiver<usize> {
-        self.world().news.subscribe()
+    pub fn fact_count(&self) -> watch::Receiver<usize> {
+        self.world().fact_count.subscribe()
     }
 
     /// Runs scheduled events on time, until dropped. Without it they run at the next access.

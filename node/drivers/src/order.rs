@@ -11,7 +11,9 @@ use quorumfence_machine::{
     GuestDetails, HostId, InstanceId, InstanceState, Outcome, Power, Refusal, SystemUuid, Token,
 };
 
-pub use self::evacuator::{Called, ComputeServices, Condition, Consent, Disks, Evacuator, Leave, Restarter, Sight};
+pub use self::evacuator::{
+    CallOutcome, ComputeServices, Condition, Consent, Disks, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+};
 pub use self::guests::{GuestControl, MigrationPlan, Operation, StartPlan};
 use crate::secret::Secret;
 
@@ -134,7 +136,7 @@ pub struct StartOrder {
 /// A controller's liveness check of one host.
 pub trait Probe: Send + Sync + 'static {
     /// Probes once. `Observed(true)` is an answer from the host; silence is `Unknown`, never `Observed(false)`.
-    fn look(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
+    fn poll(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
 }
 
 impl fmt::Display for DeviceAccess {

@@ -8,7 +8,7 @@ use super::validity::Validity;
 
 /// The claims of one certificate.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Bearer {
+pub struct CertClaims {
     /// The subject.
     pub peer: Peer,
     /// The log index that the signer had applied.
@@ -17,7 +17,7 @@ pub struct Bearer {
     pub validity: Validity,
 }
 
-impl Bearer {
+impl CertClaims {
     /// Parses a DER certificate without verifying its signature.
     pub fn of_der(certificate: &[u8]) -> Result<Self, Error> {
         let parsed = x509_parser::parse_x509_certificate(certificate);

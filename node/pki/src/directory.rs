@@ -206,7 +206,7 @@ pub struct ControllerFiles<'a> {
 }
 
 /// Generates a cluster key.
-pub fn draw_cluster_key() -> Result<ClusterKey, NoEntropy> {
+pub fn generate_cluster_key() -> Result<ClusterKey, NoEntropy> {
     let bytes: [u8; quorumfence_drivers::secret::KEY_BYTES] = random_bytes()?;
     Ok(ClusterKey::from_bytes(&bytes).expect("it has the length of a key"))
 }

@@ -1,6 +1,6 @@
 //! TLS client verifier that also accepts an agent's certificate within its renewal grace.
 //!
-//! [`super::presented::Presented`] then restricts such a connection to renewal.
+//! [`super::presented::PeerCredentials`] then restricts such a connection to renewal.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -10,7 +10,7 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use crate::claims::Bearer;
+use crate::claims::CertClaims;
 
 /// Has the inner verifier check such a certificate as of its last valid second.
 #[derive(Debug)]
@@ -25,8 +25,8 @@ impl ClientCertVerifier for GraceVerifier {
     ) -> Result<ClientCertVerified, Error> {
         self.0.verify_client_cert(leaf, intermediates, now).or_else(|error| {
             let now = SystemTime::UNIX_EPOCH + Duration::from_secs(now.as_secs());
-            let bearer = Bearer::of_der(leaf).ok().filter(|bearer| bearer.validity.is_in_grace(&bearer.peer, now));
-            let last = bearer.and_then(|bearer| bearer.validity.ends.duration_since(SystemTime::UNIX_EPOCH).ok());
+            let claims = CertClaims::of_der(leaf).ok().filter(|claims| claims.validity.is_in_grace(&claims.peer, now));
+            let last = claims.and_then(|claims| claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH).ok());
             self.0.verify_client_cert(leaf, intermediates, UnixTime::since_unix_epoch(last.ok_or(error)?))
         })
     }

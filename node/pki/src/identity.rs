@@ -25,7 +25,7 @@ use super::file::{self, Readers};
 use super::grace::GraceVerifier;
 use super::install_crypto;
 use super::validity::{Expired, Validity};
-use crate::claims::Bearer;
+use crate::claims::CertClaims;
 
 /// The name of the agent protocol in the handshake of TLS (ALPN, RFC 7301).
 pub const AGENT_PROTOCOL: &[u8] = b"quorumfence-line/1";
@@ -230,7 +230,7 @@ impl PendingIdentity {
         };
         let identity = Identity::from_pem(reply.certificate_pem, self.key, reply.authority_pem)?;
         if identity.peer() != expected {
-            return Err(Error::OtherPeer { expected: expected.clone(), found: identity.bearer.peer });
+            return Err(Error::OtherPeer { expected: expected.clone(), found: identity.claims.peer });
         }
         identity.verify_under(pinned, now)?;
         Ok(identity)
@@ -251,7 +251,7 @@ pub struct SignedCertificate<'a> {
 /// A member's key, certificate and authority. The key belongs to the certificate; Debug shows no key.
 #[derive(Debug, Clone)]
 pub struct Identity {
-    bearer: Bearer,
+    claims: CertClaims,
     certificate: String,
     key: Secret,
     authority: String,
@@ -276,8 +276,8 @@ impl Identity {
         let private = PrivateKeyDer::from_pem_slice(key.expose()).map_err(|_| Error::NotAKey)?;
         let provider = rustls::crypto::ring::default_provider();
         CertifiedKey::from_der(vec![leaf.clone()], private, &provider).map_err(|_| Error::KeyMismatch)?;
-        let bearer = Bearer::of_der(&leaf)?;
-        Ok(Self { bearer, certificate: certificate.into(), key, authority: authority.into() })
+        let claims = CertClaims::of_der(&leaf)?;
+        Ok(Self { claims, certificate: certificate.into(), key, authority: authority.into() })
     }
 
     /// Reads an identity; refuses a key file that others can read.
@@ -296,22 +296,22 @@ impl Identity {
 
     /// Returns the member whom this identity proves.
     pub fn peer(&self) -> &Peer {
-        &self.bearer.peer
+        &self.claims.peer
     }
 
     /// Returns the certificate's claims.
-    pub fn bearer(&self) -> &Bearer {
-        &self.bearer
+    pub fn claims(&self) -> &CertClaims {
+        &self.claims
     }
 
     /// Returns the log index at which the certificate was signed.
     pub fn as_of(&self) -> LogIndex {
-        self.bearer.as_of
+        self.claims.as_of
     }
 
     /// Returns the certificate's validity period.
     pub fn validity(&self) -> Validity {
-        self.bearer.validity
+        self.claims.validity
     }
 
     /// Returns the certificate in PEM form.
@@ -376,7 +376,7 @@ impl Identity {
     }
 
     /// Returns the client side of mutual TLS for the agent protocol. The caller supplies the controller's name.
-    pub fn line_tls(&self) -> Result<Arc<ClientConfig>, Error> {
+    pub fn agent_tls(&self) -> Result<Arc<ClientConfig>, Error> {
         let chain = all_der(&self.certificate, "the member's certificate")?;
         let key = PrivateKeyDer::from_pem_slice(self.key.expose()).map_err(|_| Error::NotAKey)?;
         let mut config = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
@@ -396,10 +396,10 @@ impl Identity {
 }
 
 /// Returns whether a trusted CA signed the chain, ignoring expiry.
-pub fn is_vouched_for(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
+pub fn is_signed_by(chain: &[CertificateDer<'_>], trusted: &str) -> bool {
     let Some((leaf, bridge)) = chain.split_first() else { return false };
-    let (Ok(bearer), Ok(verifier)) = (Bearer::of_der(leaf), verifier(trusted)) else { return false };
-    let last = bearer.validity.ends.duration_since(SystemTime::UNIX_EPOCH);
+    let (Ok(claims), Ok(verifier)) = (CertClaims::of_der(leaf), verifier(trusted)) else { return false };
+    let last = claims.validity.ends.duration_since(SystemTime::UNIX_EPOCH);
     last.is_ok_and(|last| verifier.verify_client_cert(leaf, bridge, UnixTime::since_unix_epoch(last)).is_ok())
 }
 

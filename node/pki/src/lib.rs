@@ -6,7 +6,7 @@
 //! ```
 //!
 //! A certificate names exactly one member in its single DNS name, and that name is what both sides check: a dialled
-//! node must be the addressed one, and a handler learns from [`presented::Presented`] who is calling. The authority fixes
+//! node must be the addressed one, and a handler learns from [`presented::PeerCredentials`] who is calling. The authority fixes
 //! the name; a signing request cannot ask for one.
 //!
 //! Start with [`identity`]; [`directory`] is where the files are.

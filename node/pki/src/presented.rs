@@ -7,43 +7,43 @@ use rustls::pki_types::CertificateDer;
 use tonic::transport::server::{TcpConnectInfo, TlsConnectInfo};
 
 use super::identity::Error;
-use crate::claims::Bearer;
+use crate::claims::CertClaims;
 
 /// The peer's credentials, attached as an extension to every request of a connection.
 ///
 /// TLS has checked the signature and dates, but accepts an agent within its renewal grace. Revocation can happen
 /// later, so it is checked separately in the revocation cache.
 #[derive(Debug, Clone)]
-pub struct Presented(Arc<Parsed>);
+pub struct PeerCredentials(Arc<Parsed>);
 
 #[derive(Debug)]
 struct Parsed {
     tls: TlsConnectInfo<TcpConnectInfo>,
-    bearer: Result<Option<Bearer>, Error>,
-    expired: Option<Bearer>,
+    claims: Result<Option<CertClaims>, Error>,
+    expired: Option<CertClaims>,
 }
 
-impl Presented {
+impl PeerCredentials {
     /// Reads the certificate of a connection.
     pub fn of(tls: TlsConnectInfo<TcpConnectInfo>) -> Self {
-        let bearer = tls.peer_certs().and_then(|chain| Some(Bearer::of_der(chain.first()?))).transpose();
-        if let Ok(Some(bearer)) = &bearer
-            && let Some(ended) = bearer.validity.ended(&bearer.peer, SystemTime::now())
+        let claims = tls.peer_certs().and_then(|chain| Some(CertClaims::of_der(chain.first()?))).transpose();
+        if let Ok(Some(claims)) = &claims
+            && let Some(ended) = claims.validity.ended(&claims.peer, SystemTime::now())
         {
-            return Self(Arc::new(Parsed { tls, bearer: Err(Error::Expired(ended)), expired: Some(bearer.clone()) }));
+            return Self(Arc::new(Parsed { tls, claims: Err(Error::Expired(ended)), expired: Some(claims.clone()) }));
         }
-        Self(Arc::new(Parsed { tls, bearer, expired: None }))
+        Self(Arc::new(Parsed { tls, claims, expired: None }))
     }
 
     /// Returns the claims of a certificate that had expired when the connection was opened. It permits only renewal,
-    /// so [`Self::bearer`] fails.
-    pub fn expired(&self) -> Option<&Bearer> {
+    /// so [`Self::claims`] fails.
+    pub fn expired(&self) -> Option<&CertClaims> {
         self.0.expired.as_ref()
     }
 
     /// Returns the certificate's claims, or `None` if the peer presented none, as when joining.
-    pub fn bearer(&self) -> Result<Option<&Bearer>, &Error> {
-        self.0.bearer.as_ref().map(Option::as_ref)
+    pub fn claims(&self) -> Result<Option<&CertClaims>, &Error> {
+        self.0.claims.as_ref().map(Option::as_ref)
     }
 
     /// Returns the certificate chain.

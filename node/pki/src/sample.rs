@@ -20,7 +20,7 @@ pub fn authority() -> Authority {
 /// Returns the authority that follows another, during the rotation and after it.
 pub fn successor(old: &Authority) -> (Authority, Authority) {
     let next = authority();
-    let bridge = old.vouch_for(&next, SystemTime::now()).expect("it is another one");
+    let bridge = old.cross_sign(&next, SystemTime::now()).expect("it is another one");
     let beside = Authority::from_pem(&format!("{}{bridge}", next.certificate_pem()), &next.key_pem());
     (beside.expect("the key fits"), next)
 }

@@ -40,12 +40,12 @@ mod tests {
     use quorumfence_machine::{AuthorityRecord, ClusterId, Record};
 
     use super::*;
-    use crate::directory::draw_cluster_key;
+    use crate::directory::generate_cluster_key;
 
     #[test]
     fn a_log_that_is_read_from_its_beginning_takes_no_controller_back() {
         let create = || Authority::create(&ClusterId([7; 16]), SystemTime::now()).expect("an authority");
-        let (logged, key) = (create(), draw_cluster_key().expect("entropy"));
+        let (logged, key) = (create(), generate_cluster_key().expect("entropy"));
         let signer = Signer { found: Arc::new(create()), as_of: LogIndex(7), life: None };
         for (changed, expect) in [(7, signer.found.fingerprint()), (8, logged.fingerprint())] {
             let sealed = logged.seal(&key).expect("entropy");

@@ -6,14 +6,14 @@ mod refusals;
 mod traced;
 
 use quorumfence_machine::{Event, HostState, InstanceId, Proof, ProofClass};
-use quorumfence_node_core::controller::{Kind, Moment, Tally};
+use quorumfence_node_core::controller::{EventCounters, TimelineEvent, TimelineKind};
 use quorumfence_node_core::sample::{boot, host};
 
 use self::fixture::{LATE, World};
 
 const VM: InstanceId = InstanceId([9; 16]);
 
-fn kinds(moments: &[Moment]) -> Vec<&Kind> {
+fn kinds(moments: &[TimelineEvent]) -> Vec<&TimelineKind> {
     moments.iter().map(|moment| &moment.kind).collect()
 }
 
@@ -31,21 +31,23 @@ async fn host_without_power_is_fenced_and_its_instance_starts_elsewhere() {
             world.controller.replica().read(|state| state.instance(&VM).is_some_and(|row| row.recovery.is_none()))
         })
         .await;
-    let moments = world.controller.moments_from(0);
+    let moments = world.controller.timeline_from(0);
     let proofs = moments.iter().filter_map(|moment| {
-        let Kind::Committed { event: Event::HostFenced { proof, .. }, .. } = &moment.kind else { return None };
+        let TimelineKind::Committed { event: Event::HostFenced { proof, .. }, .. } = &moment.kind else { return None };
         Some(proof.clone())
     });
     assert_eq!(proofs.collect::<Vec<_>>(), [Proof::PowerOffVerified { level: 0, ordered: false }]);
     let sent = moments.iter().find_map(|moment| {
-        let Kind::StartOrdered { instance, to, since_proof } = &moment.kind else { return None };
+        let TimelineKind::StartOrdered { instance, to, since_proof } = &moment.kind else { return None };
         Some((moment.host.clone(), *instance, to.clone(), *since_proof))
     });
     let (of, instance, to, since_proof) = sent.expect("the order was noted");
     assert_eq!((of, instance, to), (host("a"), VM, host("b")));
     assert!(since_proof.expect("the proof was noted") < LATE);
     assert!(world.controller.report().borrow().hosts.contains_key(&host("a")), "it waits for a new boot");
-    world.wait("that is counted", |world| world.controller.noticed().blocked.contains_key("waits_for_new_boot")).await;
+    world
+        .wait("that is counted", |world| world.controller.local_counters().blocked.contains_key("waits_for_new_boot"))
+        .await;
     world.end().await;
 }
 
@@ -64,41 +66,48 @@ async fn silent_host_that_still_runs_is_switched_off_before_anything_starts() {
 
     assert_eq!(homes_at_once, 1);
     assert_eq!(world.lab.truth()[&host("a")].orders, 1);
-    let moments = world.controller.moments_from(0);
+    let moments = world.controller.timeline_from(0);
     let device = "bmc-a:623".to_owned();
-    let wire: Vec<Kind> = kinds(&moments)
+    let wire: Vec<TimelineKind> = kinds(&moments)
         .into_iter()
         .filter(|kind| {
             matches!(
                 kind,
-                Kind::OffSent { .. } | Kind::OffAccepted { .. } | Kind::OffRead { .. } | Kind::OffConfirmed { .. }
+                TimelineKind::OffSent { .. }
+                    | TimelineKind::OffAccepted { .. }
+                    | TimelineKind::OffRead { .. }
+                    | TimelineKind::OffConfirmed { .. }
             )
         })
         .cloned()
         .collect();
-    let Some(Kind::OffSent { since_lost, .. }) = wire.first() else { panic!("off was not sent: {wire:?}") };
+    let Some(TimelineKind::OffSent { since_lost, .. }) = wire.first() else { panic!("off was not sent: {wire:?}") };
     assert!(since_lost.is_some_and(|added| added < LATE));
     assert_eq!(
         wire,
         [
-            Kind::OffSent { device: device.clone(), since_lost: *since_lost },
-            Kind::OffAccepted { device: device.clone() },
-            Kind::OffRead { device: device.clone() },
-            Kind::OffConfirmed { device },
+            TimelineKind::OffSent { device: device.clone(), since_lost: *since_lost },
+            TimelineKind::OffAccepted { device: device.clone() },
+            TimelineKind::OffRead { device: device.clone() },
+            TimelineKind::OffConfirmed { device },
         ]
     );
-    let is_counted = |tally: &Tally| (tally.fence_durations.count, tally.started) == (1, 1);
-    world.wait("the fence and the start are counted", |world| is_counted(&world.controller.tally())).await;
-    assert_eq!(world.controller.tally().proven, [(ProofClass::PowerOffVerified, 1)].into());
-    world.wait("the recovery is timed", |world| world.controller.tally().recovery_durations.count == 1).await;
-    let mut tally = world.controller.tally();
-    assert!(tally.recovery_durations.sum >= tally.fence_durations.sum, "{tally:?}");
-    let quorumfence_node_core::controller::Phases { detect, decide, place, boot, .. } = tally.phases;
+    let is_counted =
+        |event_counters: &EventCounters| (event_counters.fence_durations.count, event_counters.started) == (1, 1);
+    world.wait("the fence and the start are counted", |world| is_counted(&world.controller.event_counters())).await;
+    assert_eq!(world.controller.event_counters().proven, [(ProofClass::PowerOffVerified, 1)].into());
+    world.wait("the recovery is timed", |world| world.controller.event_counters().recovery_durations.count == 1).await;
+    let mut event_counters = world.controller.event_counters();
+    assert!(event_counters.recovery_durations.sum >= event_counters.fence_durations.sum, "{event_counters:?}");
+    let quorumfence_node_core::controller::Phases { detect, decide, place, boot, .. } = event_counters.phases;
     assert_eq!([detect, decide, place, boot].map(|phase| phase.count), [1; 4]);
-    assert_eq!(tally.fence_durations.sum + place.sum + boot.sum, tally.recovery_durations.sum);
-    world.controller.replica().read(|state| state.events_from(1).for_each(|record| tally.count(record, state)));
-    assert_eq!(tally.recovery_durations.count, 1, "one that finishes again is not timed again");
-    let gaps = world.controller.noticed().heartbeat_gaps;
+    assert_eq!(event_counters.fence_durations.sum + place.sum + boot.sum, event_counters.recovery_durations.sum);
+    world
+        .controller
+        .replica()
+        .read(|state| state.events_from(1).for_each(|record| event_counters.count(record, state)));
+    assert_eq!(event_counters.recovery_durations.count, 1, "one that finishes again is not timed again");
+    let gaps = world.controller.local_counters().heartbeat_gaps;
     assert!((100..LATE.0).contains(&(gaps.sum.0 / gaps.count)), "five a second are sent: {gaps:?}");
     world.end().await;
 }
@@ -110,10 +119,10 @@ async fn host_whose_bmc_is_silent_keeps_its_instance() {
     world.silence(&host("a")).await;
     world
         .wait("an attempt failed", |world| {
-            let failed = |moment: &Moment| {
-                matches!(moment.kind, Kind::Committed { event: Event::FenceAttemptFailed { .. }, .. })
+            let failed = |moment: &TimelineEvent| {
+                matches!(moment.kind, TimelineKind::Committed { event: Event::FenceAttemptFailed { .. }, .. })
             };
-            world.controller.moments_from(0).iter().any(failed)
+            world.controller.timeline_from(0).iter().any(failed)
         })
         .await;
 
@@ -137,8 +146,8 @@ async fn host_that_reboots_is_fenced_by_its_new_boot_and_returns() {
         })
         .await;
     assert_eq!(world.lab.truth()[&host("a")].orders, 0, "a new boot needs no power action");
-    let glimpse = world.controller.sight(&host("a"));
-    assert!(glimpse.attending && glimpse.heartbeat_age.is_some_and(|age| age < LATE));
+    let glimpse = world.controller.host_health(&host("a"));
+    assert!(glimpse.connected && glimpse.heartbeat_age.is_some_and(|age| age < LATE));
     world
         .wait("the agent knows", |world| {
             let status = world.agents[&host("a")].status();

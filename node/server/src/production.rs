@@ -7,7 +7,7 @@ pub(crate) mod probes;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_node_core::environment::{AgentEnvironment, Environment};
-use quorumfence_raft::{Folder, Grpc, Point, Rocks, SystemClock, TokioRuntime};
+use quorumfence_raft::{Failpoint, Folder, Grpc, Rocks, SystemClock, TokioRuntime};
 
 pub use self::devices::SealedDevices;
 pub use self::hypervisor::HostHypervisor;
@@ -25,7 +25,7 @@ impl quorumfence_raft::Environment for Production {
     type Transport = Grpc;
     type Clock = SystemClock;
 
-    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(point: Failpoint) -> impl Future<Output = ()> + Send {
         failpoints::pass(point)
     }
 }
@@ -50,7 +50,7 @@ impl AgentEnvironment for Production {
         random_u64()
     }
 
-    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(point: Failpoint) -> impl Future<Output = ()> + Send {
         failpoints::pass(point)
     }
 }

@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime};
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node_client::dial::{connect, open_line};
+use quorumfence_node_client::dial::{connect, connect_agent};
 use quorumfence_node_pki::authority::NODE_LIFE;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
 use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity};
@@ -128,7 +128,7 @@ async fn an_expired_certificate_is_good_for_renewal_only_and_not_once_it_is_too_
 
     let ended = expired.validity().ended(expired.peer(), SystemTime::now()).expect("it has").to_string();
     let controller = quorumfence_raft::Peer { id: ControllerId(1), address: known.clone() };
-    let mut line = Frames::new(open_line(&expired, &controller, TIMEOUT).await.expect("a handshake"));
+    let mut line = Frames::new(connect_agent(&expired, &controller, TIMEOUT).await.expect("a handshake"));
     let answer = line.receive::<pb::ControllerFrame>().await.expect("an answer");
     assert_eq!(answer.kind, Some(pb::controller_frame::Kind::Refusal(ended.clone())));
     let channel = connect(&known, expired.client_tls(&Peer::Controller(controller.id)), TIMEOUT).await;

@@ -117,11 +117,11 @@ fn a_witness_is_refused_outside_of_a_laboratory_and_due_inside() {
     assert!(written.contains("laboratory = false\n"), "{written}");
     let with_witness = format!("{written}laboratory_socket = \"witness\"\n");
     write(&lab.path("c.toml"), &with_witness);
-    let expected = "error: c.toml: laboratory_socket is set, and this is no laboratory; take it out, or add 'laboratory = \
+    let expected = "error: c.toml: laboratory_socket is only for tests; remove it, or add 'laboratory = \
                     true' where nothing real is fenced\n";
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(2, expected));
     write(&lab.path("c.toml"), &with_witness.replace("laboratory = false", "laboratory = true"));
-    let expected = "error: no laboratory listens at witness, and this controller may not run unseen; start the laboratory \
+    let expected = "error: no laboratory listens at witness, and this controller must report to it; start the laboratory \
                     first\n  because: No such file or directory (os error 2)\n";
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(1, expected));
     let _socket = std::os::unix::net::UnixListener::bind(lab.path("witness")).expect("a socket");
@@ -134,8 +134,7 @@ fn a_controller_without_a_directory_does_not_start() {
     let lab = Lab::empty();
     let address = free_address();
     write(&lab.path("c.toml"), &format!("data_dir = \"d\"\nlisten = \"{address}\"\nadvertise = \"{address}\"\n"));
-    let expected =
-        "error: d holds no identity.toml, so no member lives there; run 'quorumfence cluster init' or join one\n";
+    let expected = "error: d holds no identity.toml, so it is not a member's data directory; run 'quorumfence cluster init' or join a cluster\n";
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(1, expected));
 }
 

@@ -276,8 +276,8 @@ fn an_agent_that_says_it_is_a_laboratorys_is_not_let_in() {
     write(&config, &text.replace("laboratory = false", "laboratory = true"));
     lab.start(&["agent", "run", "--config", "a1/agent.toml"], "a1");
     let said = |wanted: &str| std::fs::read_to_string(lab.path("a1.log")).is_ok_and(|log| log.contains(wanted));
-    lab.eventually(&["host", "list"], |_| said("this controller is no laboratory's, so the host is not heard"));
-    assert!(said("holds this agent at any step"), "it warned at its start");
+    lab.eventually(&["host", "list"], |_| said("this controller does not, so its heartbeats are refused"));
+    assert!(said("can pause this agent at any step"), "it warned at its start");
     assert_eq!(lab.items(&["host", "list"])[0]["heartbeatAgeMs"], json!(null));
 }
 

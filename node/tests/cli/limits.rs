@@ -123,7 +123,7 @@ async fn a_request_beyond_a_members_turns_is_refused_over_whichever_connection_i
         let first = timeout(TIMEOUT, held.next()).await.expect("one is too many").expect("some were sent");
         let refused = first.expect_err("none has its message yet");
         let why = format!(
-            "{} has as many requests under way as it may, so this one was not looked at; wait for an answer first",
+            "{} has too many requests in flight, so this one was not processed; wait for a response first",
             caller.peer()
         );
         assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, why.as_str()));

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::ControllerId;
-use quorumfence_node_client::dial::open_line;
+use quorumfence_node_client::dial::connect_agent;
 use quorumfence_node_pki::directory::{AgentDirectory, ControllerDirectory};
 use quorumfence_node_pki::identity::{AGENT_PROTOCOL, Identity};
 use quorumfence_node_pki::operator::Context;
@@ -31,7 +31,7 @@ struct AgentConnection(Frames<TlsStream<TcpStream>>);
 impl AgentConnection {
     async fn open(identity: &Identity, address: &str) -> Self {
         let controller = Peer { id: ControllerId(1), address: address.into() };
-        Self(Frames::new(open_line(identity, &controller, LIMIT).await.expect("it runs")))
+        Self(Frames::new(connect_agent(identity, &controller, LIMIT).await.expect("it runs")))
     }
 
     /// Trusts the cluster's CA, and presents no certificate.
@@ -109,7 +109,8 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
     let join = ["--controller", &known, "--read-only", "--name", "screen", "--context", "reader.toml"];
     lab.must(&[&["operator", "join", "--token", token.trim()][..], &join].concat());
     let reader = Context::load(&lab.path("reader.toml")).expect("it was written").identity;
-    let not_an_agent = |who: &dyn std::fmt::Display| format!("a line is for agents, and the certificate is {who}'s");
+    let not_an_agent =
+        |who: &dyn std::fmt::Display| format!("this protocol is for agents, and the certificate is {who}'s");
     for (word, answer) in [(beat(1), "heard 1"), (question(1), "1: held by None")] {
         assert_eq!(AgentConnection::open(&agent, &known).await.exchange(word.clone()).await, answer);
         for other in [controller.as_ref().expect("its identity"), &operator, &reader] {
@@ -120,7 +121,7 @@ async fn a_line_is_for_agents_and_everybody_else_is_told_so() {
             );
         }
         let told = AgentConnection::unauthenticated(&agent, &known).await.exchange(word).await;
-        assert_eq!(told, "a line needs an agent's certificate, and none was shown");
+        assert_eq!(told, "the agent protocol needs an agent's certificate, and none was shown");
     }
 }
 
@@ -129,8 +130,8 @@ async fn an_agent_of_a_laboratory_and_one_that_is_not_understood_are_not_heard()
     let (_lab, known, agent) = lab_with_an_agent();
     let mut line = AgentConnection::open(&agent, &known).await;
     let simulated = pb::Heartbeat { boot: vec![7; 16], laboratory: Some(true), ..Default::default() };
-    let why = "the agent of host1 says 'laboratory = true', and this controller is no laboratory's, so the host is not heard; \
-               take the line out of its configuration";
+    let why = "the agent of host1 says 'laboratory = true', and this controller does not, so its heartbeats are refused; \
+               remove the key from the agent's configuration";
     assert_eq!([line.exchange(said(simulated)).await, line.next_message().await], [why, ENDED]);
     let without_a_boot = said(pb::Heartbeat::default());
     assert_eq!(AgentConnection::open(&agent, &known).await.exchange(without_a_boot).await, ENDED);
@@ -169,7 +170,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
         frames.send(pb::AgentFrame { kind }).await.expect("there is room");
     }
     let mut stream =
-        open_line(&agent, &Peer { id: ControllerId(1), address: address.clone() }, LIMIT).await.expect("it runs");
+        connect_agent(&agent, &Peer { id: ControllerId(1), address: address.clone() }, LIMIT).await.expect("it runs");
     stream.write_all(&bytes).await.and(stream.flush().await).expect("it reads");
     let mut line = AgentConnection(Frames::new(stream));
     assert_eq!([line.next_message().await, line.next_message().await], ["heard 1", "heard 2"]);
@@ -190,7 +191,7 @@ async fn a_host_is_not_voted_dead_while_its_heartbeat_waits_to_be_read_nor_befor
 #[tokio::test]
 async fn an_agent_gives_a_line_up_on_which_nothing_gets_through_for_ten_seconds() {
     let (_lab, address, agent) = lab_with_an_agent();
-    let line = open_line(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
+    let line = connect_agent(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
     let (socket, _) = line.get_ref();
     let asked = (sockopt::socket_keepalive(socket), sockopt::tcp_keepidle(socket), sockopt::tcp_user_timeout(socket));
     assert_eq!(asked, (Ok(true), Ok(Duration::from_secs(5)), Ok(10_000)));
@@ -213,11 +214,11 @@ async fn a_line_that_does_not_attend_has_one_question_at_a_time() {
     for number in [1, 2] {
         both.send(pb::AgentFrame { kind: Some(question(number)) }).await.expect("there is room");
     }
-    let mut stream = open_line(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
+    let mut stream = connect_agent(&agent, &Peer { id: ControllerId(1), address }, LIMIT).await.expect("it runs");
     stream.write_all(&frames).await.and(stream.flush().await).expect("it reads");
     let mut line = AgentConnection(Frames::new(stream));
     let answers = [line.next_message().await, line.next_message().await];
-    assert_eq!(answers, ["2: as many questions are under way as may be", "1: held by None"]);
+    assert_eq!(answers, ["2: too many ownership queries are pending", "1: held by None"]);
 }
 
 #[tokio::test]

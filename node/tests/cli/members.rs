@@ -198,7 +198,7 @@ fn a_controller_that_was_taken_out_stays_out() {
         assert_eq!(lab.ended(back), Some(1));
         let log = std::fs::read_to_string(lab.path(&format!("c{id}.log"))).expect("it said why");
         let why = format!(
-            "error: this controller takes no part any more: controller-{id} left the cluster for good, and an id is never used \
+            "error: this controller has stopped: controller-{id} left the cluster for good, and an id is never used \
              again; let its machine join anew in an empty directory, with 'quorumfence controller join'\n"
         );
         assert!(log.ends_with(&why), "{log}");

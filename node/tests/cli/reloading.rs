@@ -98,7 +98,7 @@ fn the_port_for_monitoring_opens_moves_and_closes_while_other_keys_wait() {
         }
         eventually("the first port is closed", || TcpStream::connect(&first.0).err());
         let said = node.reload(&mut lab, "metrics_listen = '192.0.2.1:7421'");
-        assert!(said.contains("was not taken") && said.contains("cannot listen on 192.0.2.1:7421"), "{said}");
+        assert!(said.contains("was not reloaded") && said.contains("cannot listen on 192.0.2.1:7421"), "{said}");
         second.scrape();
         let said = node.reload(&mut lab, "");
         assert!(!said.contains("waiting="), "{said}");
@@ -125,7 +125,7 @@ fn masakaris_files_are_read_again_and_a_request_under_way_is_answered() {
     write_private(&lab, "api.key", &made.signing_key.serialize_pem());
     write(&lab.path("api.pem"), &made.cert.pem());
     let said = controller.reload(&mut lab, &(keys + "masakari_certificate = 'api.pem'\nmasakari_key = 'api.key'"));
-    assert!(said.contains("HTTPS shows this certificate"), "{said}");
+    assert!(said.contains("loaded the HTTPS certificate"), "{said}");
     assert_eq!(answers(), [None; 2], "nobody is answered in clear");
 }
 
@@ -184,10 +184,10 @@ fn nothing_is_taken_of_a_configuration_of_which_one_part_cannot_work() {
         (format!("masakari_listen = '{busy}'"), "cannot listen on"),
         (format!("{open}masakari_tokens = 'none'"), "the tokens of Masakari's clients cannot be read"),
         (format!("{open}masakari_certificate = 'c1/ca.pem'\nmasakari_key = 'c1/node.key'"), "does not fit"),
-        (format!("{open}masakari_keystone = true\n[openstack]\nclouds = 'c'\ncloud = 'n'"), "is not in force"),
+        (format!("{open}masakari_keystone = true\n[openstack]\nclouds = 'c'\ncloud = 'n'"), "which cannot be reloaded"),
     ] {
         let said = controller.reload(&mut lab, &format!("metrics_listen = '{other}'\n{bad}"));
-        assert!(said.contains("was not taken") && said.contains(why), "{said}");
+        assert!(said.contains("was not reloaded") && said.contains(why), "{said}");
         assert!(TcpStream::connect(&other).is_err(), "{bad}");
         Port(monitoring.clone()).scrape();
         assert_eq!(status(begin(&api, "notused")), Some(200), "{bad}");

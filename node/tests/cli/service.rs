@@ -45,11 +45,11 @@ fn a_service_manager_hears_that_a_controller_is_ready_lives_and_stops() {
     let good = std::fs::read_to_string(&config).expect("a configuration");
     let log = |lab: &Lab| std::fs::read_to_string(lab.path("c1.log")).expect("a log");
     for (text, told) in [
-        ("nonsense".to_string(), "the configuration was not taken; this node goes on with the one that it has"),
+        ("nonsense".to_string(), "the configuration was not reloaded; the previous one stays in effect"),
         (good.clone(), "the configuration was read again in_force={}"),
         (
             good.replace("log_kept = 1000", "log_kept = 999"),
-            "some keys hold only once this node is started again waiting={\"log_kept\"}",
+            "some keys take effect only after a restart waiting={\"log_kept\"}",
         ),
     ] {
         write(&config, &text);
@@ -82,8 +82,8 @@ fn a_service_manager_hears_no_sign_of_life_from_a_controller_that_applies_nothin
     let hear = || manager.recv(&mut [0; 256]).map_err(|error| error.kind());
     let signs_missed = || {
         let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
-        let (_, stalled) = log.split_once("the laboratory holds this node at a stall point").unwrap_or_default();
-        stalled.matches("the service manager may start it again").count()
+        let (_, stalled) = log.split_once("pausing at a failpoint").unwrap_or_default();
+        stalled.matches("the service manager may restart this node").count()
     };
     // A watchdog ping that was in flight when the loop stopped arrives before the first missed one.
     eventually("a sign is missed", || {
@@ -122,7 +122,7 @@ fn a_credential_serves_for_the_cluster_key_unless_there_is_a_doubt() {
     };
     for (text, mode, group, why) in [
         ("7".repeat(64).as_str(), 0o400, 0, "and the credential given/cluster.key hold different keys"),
-        ("nonsense", 0o400, 0, "given/cluster.key does not hold 64 hexadecimal digits"),
+        ("nonsense", 0o400, 0, "given/cluster.key does not hold 64 lower-case hexadecimal digits"),
         (&key, 0o444, 0, "others can read it"),
         (&key, 0o440, 1, "others can read it"),
     ] {
@@ -154,7 +154,7 @@ fn a_controller_whose_loop_panics_ends() {
     let process = lab.start_controller("c1");
     assert_eq!(lab.ended(process), Some(1));
     let log = std::fs::read_to_string(lab.path("c1.log")).expect("a log");
-    assert!(log.contains("this controller takes no part any more: its loop 'leader' panicked"), "{log}");
+    assert!(log.contains("this controller has stopped: its loop 'leader' panicked"), "{log}");
 }
 
 #[test]

@@ -171,7 +171,7 @@ fn a_folder_without_a_store_is_refused() {
     let verify = |lab: &Lab, place| lab.run(&["store", "verify", "--data-dir", place]);
     for place in ["empty", "nowhere"] {
         let expected = format!(
-            "error: {place} holds no identity.toml, so no member lives there; run 'quorumfence cluster init' or join one\n"
+            "error: {place} holds no identity.toml, so it is not a member's data directory; run 'quorumfence cluster init' or join a cluster\n"
         );
         assert_eq!(verify(&lab, place), failed(1, &expected));
     }

@@ -133,8 +133,8 @@ fn an_api_that_anybody_could_use_is_not_opened() {
     lab.found();
     let written = std::fs::read_to_string(lab.path("c1/controller.toml")).expect("it was written");
     write(&lab.path("c.toml"), &format!("masakari_listen = \"0.0.0.0:15868\"\n{written}"));
-    let expected = "error: c.toml: masakari_listen is 0.0.0.0:15868, where other machines may ask, and nobody has to show a \
-                    token; add masakari_tokens, masakari_client_ca or masakari_keystone, or listen on 127.0.0.1:15868\n";
+    let expected = "error: c.toml: masakari_listen is 0.0.0.0:15868, which other machines can reach, but no authentication \
+                    is set; add masakari_tokens, masakari_client_ca or masakari_keystone, or listen on 127.0.0.1:15868\n";
     assert_eq!(lab.run(&["controller", "run", "--config", "c.toml"]), failed(2, expected));
     write(&lab.path("c.toml"), &format!("masakari_listen = \"127.0.0.1:0\"\n{written}"));
     assert_eq!(lab.run(&["config", "validate", "c.toml"]).code, 2);

@@ -142,7 +142,7 @@ fn clients_may_show_a_certificate_in_place_of_a_token() {
 
     std::fs::remove_file(lab.path("clients.pem")).expect("it is there");
     eventually("a closed port", || answers(&nobody, "/v1").is_none());
-    assert!(log(&lab).contains("the authorities that sign certificates of clients cannot be read"));
+    assert!(log(&lab).contains("the client CA file cannot be read"));
     write(&lab.path("clients.pem"), &another.0.pem());
     eventually("the other authority", || answers(&other, "/v1/segments") == said("200 OK"));
     assert_eq!(answers(&authority.client(&lab, "ada", None), "/v1/segments"), None, "it was taken away");
@@ -176,7 +176,7 @@ fn a_controller_votes_without_a_certificate_and_shows_it_once_it_is_good() {
     lab.eventually(&["status"], |ran| ran.code == 0);
     assert!(ask(&api, &client, "/v1").is_err());
     let said = log(&lab);
-    assert!(said.contains("others can read it") && said.contains("nobody is answered over HTTPS"), "{said}");
+    assert!(said.contains("others can read it") && said.contains("HTTPS connections are dropped"), "{said}");
     std::fs::set_permissions(lab.path("api.key"), Permissions::from_mode(0o600)).expect("its owner may");
     eventually("the certificate", || ask(&api, &client, "/v1").is_ok());
 }
@@ -190,5 +190,5 @@ fn a_controller_votes_also_where_the_tokens_cannot_be_read() {
     lab.eventually(&["status"], |ran| ran.code == 0);
     assert!(TcpStream::connect(&api.address).is_err(), "nobody is let in without a token");
     let said = log(&lab);
-    assert!(said.contains("Masakari's clients are not answered") && said.contains("No such file"), "{said}");
+    assert!(said.contains("the Masakari API is not served") && said.contains("No such file"), "{said}");
 }

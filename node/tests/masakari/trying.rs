@@ -23,7 +23,7 @@ impl RunningDemo {
         let said = BufReader::new(demo.0.stdout.take().expect("it is piped")).lines().map_while(Result::ok);
         let mut last = Vec::new();
         for line in said {
-            assert!(!line.contains("are not answered"), "the port is taken:\n{}", last.join("\n"));
+            assert!(!line.contains("the Masakari API is not served"), "the port is taken:\n{}", last.join("\n"));
             if line.contains(&format!("http://{ADDRESS}/v1")) {
                 return demo;
             }

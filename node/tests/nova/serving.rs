@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::{Nova, clouds};
-use quorumfence_drivers::order::{ComputeServices, Leave};
-use quorumfence_machine::{ClusterTime, Duty, LogIndex, Outcome, ServiceState, ServiceWork};
+use quorumfence_drivers::order::{ComputeServices, SendDeadline};
+use quorumfence_machine::{ClusterTime, DesiredService, LogIndex, Outcome, ServiceState, ServiceWork};
 
 use super::entering::openstack;
 use super::site::Site;
@@ -115,17 +115,18 @@ fn returns(site: &Site) {
     let described = std::fs::read_to_string(site.lab.path("clouds.yaml")).expect("it was written");
     let nova = Nova::new(Box::new(move || Ok(clouds::Cloud::parse(&described, "credential")?)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
-    let tend = |returns, lasts| {
+    let reconcile = |returns, lasts| {
         let host = "cmp-1".parse().expect("a name");
-        let work = ServiceWork { host, errand: LogIndex(1), returns, duty: Duty::Works, not_before: ClusterTime(0) };
-        runtime.block_on(nova.tend(&work, &Leave::new(move || lasts), Duration::from_secs(60)))
+        let work =
+            ServiceWork { host, errand: LogIndex(1), returns, duty: DesiredService::Works, not_before: ClusterTime(0) };
+        runtime.block_on(nova.reconcile(&work, &SendDeadline::new(move || lasts), Duration::from_secs(60)))
     };
-    assert_eq!(tend(true, true), Outcome::Observed(ServiceState::NotRestarted));
+    assert_eq!(reconcile(true, true), Outcome::Observed(ServiceState::NotRestarted));
     site.cloud.ask::<()>("start/cmp-1");
-    assert_eq!(tend(false, true), Outcome::Observed(ServiceState::ForcedDown), "nobody asked for its return");
-    assert!(matches!(tend(true, false), Outcome::Unknown(_)), "the intent has ended");
+    assert_eq!(reconcile(false, true), Outcome::Observed(ServiceState::ForcedDown), "nobody asked for its return");
+    assert!(matches!(reconcile(true, false), Outcome::Unknown(_)), "the intent has ended");
     assert_eq!(service(site, "cmp-1"), ("disabled".into(), true));
-    let heard = (0..300).map(|_| tend(true, true)).find(|seen| {
+    let heard = (0..300).map(|_| reconcile(true, true)).find(|seen| {
         std::thread::park_timeout(Duration::from_millis(200));
         *seen != Outcome::Observed(ServiceState::Silent)
     });

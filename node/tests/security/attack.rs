@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use quorumfence_machine::ControllerId;
-use quorumfence_node_client::dial::{connect, open_line};
+use quorumfence_node_client::dial::{connect, connect_agent};
 use quorumfence_node_pki::authority::Fingerprint;
 use quorumfence_node_pki::identity::{Identity, Peer};
 use quorumfence_node_pki::pin::fetch_authority;
@@ -254,7 +254,7 @@ impl Attacker {
     async fn talk(&self) {
         let controller = quorumfence_raft::Peer { id: self.id, address: self.address.clone() };
         loop {
-            let Ok(line) = open_line(&self.target.agent, &controller, LIMIT).await else { continue };
+            let Ok(line) = connect_agent(&self.target.agent, &controller, LIMIT).await else { continue };
             let (answers, words) = tokio::io::split(line);
             let (mut answers, mut words) = (Frames::new(answers), Frames::new(words));
             tokio::select! {
@@ -268,7 +268,7 @@ impl Attacker {
         let controller = quorumfence_raft::Peer { id: self.id, address: self.address.clone() };
         let mut held = VecDeque::new();
         loop {
-            let Ok(mut line) = open_line(&self.target.agent, &controller, LIMIT).await else { continue };
+            let Ok(mut line) = connect_agent(&self.target.agent, &controller, LIMIT).await else { continue };
             let blow = self.strikes();
             let (announced, bytes) = match blow % 16 {
                 0 => (CONTROL_MESSAGE_BYTES_MAX, vec![0xff; CONTROL_MESSAGE_BYTES_MAX - 1]),

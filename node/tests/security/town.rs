@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use quorumfence_drivers::lab::{Laboratory, Pace, remote};
+use quorumfence_drivers::lab::{Laboratory, Latencies, remote};
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, SystemUuid};
 use quorumfence_node_pki::authority::Fingerprint;
@@ -59,7 +59,7 @@ impl TestCluster {
     /// Builds a cluster that is armed, with one protected instance on each host.
     pub(crate) fn build(hosts: usize, words: Verbosity) -> Self {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
-        let laboratory = Laboratory::open(Pace::default());
+        let laboratory = Laboratory::open(Latencies::default());
         let happens = laboratory.clone();
         runtime.spawn(async move { happens.run().await });
         let Controllers { lab, monitoring, processes, mut tokens } = controllers(words);

@@ -1,8 +1,8 @@
 //! What Nova has on fenced hosts, and what became of it.
 
 use quorumfence_machine::{
-    ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, InstanceId, LogIndex, NovaInstance, Outcome, Route,
-    Stay, Teller, Token,
+    ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId, LogIndex, NovaInstance,
+    Outcome, Route, Stay, Token,
 };
 
 use super::outcome::outcome;
@@ -183,7 +183,7 @@ impl TryFrom<pb::Evacuation> for Evacuation {
             trouble,
             not_before: ClusterTime(not_before_ms),
             quiet_from: ClusterTime(quiet_from_ms),
-            teller: Teller(teller.map(LogIndex)),
+            teller: ForceDownIntent(teller.map(LogIndex)),
             evacuees: evacuees.into_iter().map(|row| (row.instance.id, row)).collect(),
         })
     }

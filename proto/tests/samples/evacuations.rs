@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Change, ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, Event, LogIndex, Millis, NovaInstance,
-    NovaState, Outcome, Platform, Record, Route, Segment, Stay, Teller,
+    Change, ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, Event, ForceDownIntent, LogIndex, Millis,
+    NovaInstance, NovaState, Outcome, Platform, Record, Route, Segment, Stay,
 };
 
 use super::changes::segment;
@@ -167,7 +167,7 @@ pub(super) fn records() -> Vec<Record> {
         trouble: Some(Outcome::Unknown(doubts()[1])),
         not_before: ClusterTime(94_000),
         quiet_from: ClusterTime(93_000),
-        teller: Teller::default(),
+        teller: ForceDownIntent::default(),
         evacuees: BTreeMap::new(),
     };
     let planned = stages.into_iter().map(|stage| Evacuation {
@@ -179,7 +179,7 @@ pub(super) fn records() -> Vec<Record> {
         ]),
         ..asked.clone()
     });
-    let told = Evacuation { teller: Teller(Some(LogIndex(4724))), ..asked.clone() };
+    let told = Evacuation { teller: ForceDownIntent(Some(LogIndex(4724))), ..asked.clone() };
     let evacuations = planned.chain([asked.clone(), told]).map(Record::Evacuation);
     segments.into_iter().chain(evacuations).collect()
 }

@@ -1,9 +1,9 @@
 //! Samples of recovery methods, rules, reserved hosts and compute services.
 
 use quorumfence_machine::{
-    Availability, Change, ClusterTime, Errand, Evacuation, Evacuee, Event, Finding, Host, LogIndex, Millis,
-    NovaInstance, NovaState, Outcome, Platform, Record, RecoveryMethod, Reserve, Route, Rules, Segment, ServiceNews,
-    ServiceState, ServiceStep, Stay, Teller,
+    Availability, Change, ClusterTime, Errand, Evacuation, Evacuee, Event, Finding, ForceDownIntent, Host, LogIndex,
+    Millis, NovaInstance, NovaState, Outcome, Platform, Record, RecoveryMethod, Reserve, Route, Rules, Segment,
+    ServiceNews, ServiceState, ServiceStep, Stay,
 };
 
 use super::changes::segment;
@@ -91,7 +91,7 @@ pub(super) fn records(plain: &Host) -> Vec<Record> {
         trouble: None,
         not_before: ClusterTime(0),
         quiet_from: ClusterTime(0),
-        teller: Teller::default(),
+        teller: ForceDownIntent::default(),
         evacuees: [(INSTANCE, Evacuee { route, ..Evacuee::of(&instances()[0], Platform::Nova) })].into(),
     };
     vec![

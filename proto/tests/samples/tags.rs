@@ -1,7 +1,8 @@
 //! Instances of Nova whose tags could not be read.
 
 use quorumfence_machine::{
-    Change, ClusterTime, Evacuation, Evacuee, Event, LogIndex, NovaInstance, Outcome, Platform, Record, Stay, Teller,
+    Change, ClusterTime, Evacuation, Evacuee, Event, ForceDownIntent, LogIndex, NovaInstance, Outcome, Platform,
+    Record, Stay,
 };
 
 use super::evacuations::instances;
@@ -33,7 +34,7 @@ pub(super) fn records() -> Vec<Record> {
         trouble: None,
         not_before: ClusterTime(0),
         quiet_from: ClusterTime(0),
-        teller: Teller::default(),
+        teller: ForceDownIntent::default(),
         evacuees: [(INSTANCE, Evacuee { is_wanted: true, ..Evacuee::of(&unread(), Platform::Nova) })].into(),
     })]
 }

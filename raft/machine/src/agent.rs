@@ -32,7 +32,7 @@ pub struct Agent {
     closed: BTreeMap<InstanceId, (Token, StartResult)>,
     open: BTreeMap<InstanceId, OpenOrder>,
     /// The latest inventory. Nothing is started while it is `None`.
-    listed: Option<Listed>,
+    listed: Option<Inventory>,
     acknowledged: BTreeMap<ControllerId, Millis>,
     controllers: BTreeSet<ControllerId>,
     lease: Millis,
@@ -62,7 +62,7 @@ enum StartResult {
 
 /// The instances on this host at the last inventory.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Listed {
+pub struct Inventory {
     /// The last entry that the agent knew of before it took the inventory.
     pub as_of: LogIndex,
     /// The instances that ran.
@@ -184,7 +184,7 @@ pub enum Input {
         holding: Outcome<Holding>,
     },
     /// A new inventory from the hypervisor. It MUST reach the agent before it reaches the log.
-    Listed(Listed),
+    Inventory(Inventory),
     /// The hypervisor answered.
     Hypervisor {
         /// The instance.
@@ -255,7 +255,7 @@ impl Agent {
     }
 
     /// Restores the closed orders that an earlier process of this boot persisted.
-    pub fn recall(&mut self, refusals: impl IntoIterator<Item = Refused>) {
+    pub fn restore(&mut self, refusals: impl IntoIterator<Item = Refused>) {
         for Refused { instance, token, refusal } in refusals {
             self.newest.insert(instance, token);
             self.closed.insert(instance, (token, refusal.map_or(StartResult::Started, StartResult::Refused)));
@@ -273,7 +273,7 @@ impl Agent {
             }
             Input::Order { from, order } => self.on_order(from, order, now),
             Input::Holder { instance, asked, holding } => self.holder(instance, asked, holding),
-            Input::Listed(listed) => self.listed(listed),
+            Input::Inventory(listed) => self.listed(listed),
             Input::Hypervisor { instance, token, outcome } => self.on_hypervisor_result(instance, token, outcome),
         }
     }
@@ -300,7 +300,7 @@ impl Agent {
     /// A starting instance is listed as moving (libvirt: paused, starting up), and may be refused much later. So from
     /// here on an inventory ends the start only if it shows the instance running, and even a late refusal reaches the
     /// leader.
-    pub fn give(&mut self, instance: &InstanceId, token: Token, now: Millis) -> Option<Millis> {
+    pub fn dispatch(&mut self, instance: &InstanceId, token: Token, now: Millis) -> Option<Millis> {
         let open = self.open.get_mut(instance).filter(|open| open.order.token == token)?;
         let age = now - open.asked?;
         open.is_dispatched = age <= QUORUM_READ_TTL;
@@ -360,7 +360,7 @@ impl Agent {
     /// Completes the starts of instances that run here, whether started or migrated in; the same inventory goes to the
     /// log. An undispatched start of any other instance that is here or arriving ends too: it needs a new order and a
     /// new quorum read.
-    fn listed(&mut self, listed: Listed) -> Vec<Output> {
+    fn listed(&mut self, listed: Inventory) -> Vec<Output> {
         let ended = self.open.values().filter_map(|open| {
             let outcome = listed.outcome_for(&open.order)?;
             let is_done = matches!(outcome, Outcome::Observed(_));
@@ -443,7 +443,7 @@ impl StartResult {
     }
 }
 
-impl Listed {
+impl Inventory {
     /// Returns the outcome that this inventory implies for a start, if any. The start is done if the instance runs and
     /// the inventory is newer than the order.
     ///

@@ -21,18 +21,18 @@ mod tests;
 mod verdict;
 mod view;
 
-pub use capacity::{Capacity, LOSSES_MAX, TooMuch, capacity};
+pub use capacity::{Capacity, LOSSES_MAX, Shortfall, capacity};
 pub use drain::{DrainStep, plan_drain};
 pub(crate) use drain::{copied_files, target_obstacle};
 pub use eligibility::{Obstacle, obstacle, pinned};
 pub(crate) use liveness::silence_min;
 pub use liveness::{
-    CALL_AGAIN, VOTE_REFRESH, changed_votes, judge, judge_changes, late_after, outage, silence_that_condemns, suspects,
+    RECONNECT_TIME, VOTE_REFRESH, changed_votes, failure_timeout, judge, judge_changes, late_after, outage, suspects,
 };
-pub use quorum::{lost_under, successors};
+pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};
-pub use view::{Heartbeat, Outage, PowerReading, Sight, View};
+pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
 
 use self::guard::LimitCache;
 use self::quorum::SurvivingVoters;

@@ -35,7 +35,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use authority::{AuthorityRecord, Rotation};
 pub use certificates::Certificates;
 pub use changes::{Record, RecordKey};
-pub use check::Flaw;
+pub use check::InvariantViolation;
 pub(crate) use cluster::REARMED;
 pub use cluster::{Cluster, Controller, JoinToken, JoinTokenState, NEVER_ARMED, REQUESTS_MAX, Rearm, StoredReply};
 pub use digest::Digest;
@@ -52,7 +52,7 @@ pub(crate) use recovery::{awaited_inventories, listed_anywhere, may_run_on, runs
 pub use settings::{HEARTBEAT_INTERVAL_MAX, SETTINGS_FORMAT_HELP, STORM_WINDOW_MAX, Settings};
 use table::Table;
 
-pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, Route, Teller};
+pub use self::openstack::evacuation::{Evacuation, EvacuationStage, Evacuee, ForceDownIntent, Route};
 pub use self::openstack::notification::{Notification, Settled};
 use crate::{
     Actor, Applied, BootId, Command, ControllerId, Event, EventRecord, HostId, InstanceId, InstanceState, JoinTokenId,
@@ -107,7 +107,7 @@ impl State {
     }
 
     /// Returns the invariants that this state violates.
-    pub fn check(&self) -> Vec<Flaw> {
+    pub fn check(&self) -> Vec<InvariantViolation> {
         check::check(self)
     }
 

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, Device, Duty, HostId, InstanceId, LogIndex, Power, Restart, Rules, SystemUuid,
-    Token, WallMillis,
+    BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId, LogIndex, Power, Restart, Rules,
+    SystemUuid, Token, WallMillis,
 };
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
@@ -159,7 +159,7 @@ pub struct ServiceWork {
     /// Whether to clear its forced-down flag first.
     pub returns: bool,
     /// Its desired state.
-    pub duty: Duty,
+    pub duty: DesiredService,
     /// Not before this.
     pub not_before: ClusterTime,
 }

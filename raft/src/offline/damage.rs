@@ -14,19 +14,19 @@ pub struct Damage {
     /// What is wrong there.
     pub reason: String,
     /// Its impact.
-    pub harm: Harm,
+    pub harm: DamageImpact,
 }
 
 /// What a damage means.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Harm {
+pub enum DamageImpact {
     /// Acknowledged votes, entries or changes may be lost: the replica must not run on these files.
     Replica,
     /// A snapshot is lost, which can be built again.
     Snapshot,
 }
 
-impl Harm {
+impl DamageImpact {
     /// Returns what the damage means.
     pub fn meaning(self) -> &'static str {
         match self {
@@ -65,11 +65,15 @@ impl Damage {
             | storage::Error::InstallInterrupted
             | storage::Error::Snapshot { .. } => chain(error),
         };
-        Self { place: place.into(), reason, harm: Harm::Replica }
+        Self { place: place.into(), reason, harm: DamageImpact::Replica }
     }
 
     /// Describes bytes that pass their checksum but do not decode.
     pub(super) fn of_bytes(place: &str, error: &dyn Error) -> Self {
-        Self { place: place.into(), reason: format!("it does not decode: {}", chain(error)), harm: Harm::Replica }
+        Self {
+            place: place.into(),
+            reason: format!("it does not decode: {}", chain(error)),
+            harm: DamageImpact::Replica,
+        }
     }
 }

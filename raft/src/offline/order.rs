@@ -3,7 +3,7 @@
 //! Every write goes through one write-ahead log, so a crash leaves the result of a prefix of all writes. What contradicts
 //! that was lost on the way, although each value by itself is good.
 
-use super::{Damage, Harm};
+use super::{Damage, DamageImpact};
 use crate::types::LogId;
 
 /// A replica's stored log positions.
@@ -41,7 +41,7 @@ impl Positions {
         let index = |id: Option<LogId>| id.map(|id| id.index);
         let mut damages = Vec::new();
         let mut report = |place: &str, reason: String| {
-            damages.push(Damage { place: place.into(), reason, harm: Harm::Replica });
+            damages.push(Damage { place: place.into(), reason, harm: DamageImpact::Replica });
         };
         // A snapshot that is ahead of the records is installed at the next start.
         let state = index(self.applied.max(self.snapshot));

@@ -24,7 +24,7 @@ use quorumfence_machine::{
 };
 use quorumfence_storage::{self as storage, Expect, Fatal, Identity, Records, Rocks};
 
-use super::{Config, Place};
+use super::{Config, StorePaths};
 use crate::codec::{Codec, log_id_to_pb, snapshot, stored_membership_to_pb};
 use crate::types::{LogId, Membership, StoredMembership, Vote};
 use crate::{Backup, Peer, Term};
@@ -41,7 +41,7 @@ pub enum RestoreError {
     )]
     Occupied {
         /// Where.
-        place: Place,
+        place: StorePaths,
     },
     /// The backup is of the time before the cluster was created.
     #[error("the backup holds no cluster, so nothing was written; take an older or a later one")]
@@ -53,7 +53,7 @@ pub enum RestoreError {
     #[error("cannot make {}", place.database.display())]
     Folder {
         /// Where.
-        place: Place,
+        place: StorePaths,
         /// Why.
         #[source]
         source: io::Error,
@@ -62,7 +62,7 @@ pub enum RestoreError {
     #[error("the database was only partly written; remove {} and restore again", place.database.display())]
     Database {
         /// Where.
-        place: Place,
+        place: StorePaths,
         /// Why.
         #[source]
         source: storage::OpenError,
@@ -84,7 +84,7 @@ pub struct Restoration {
 
 /// The position at which a restored cluster resumes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Beginning {
+pub struct RestorePosition {
     /// An index above any that was ever committed.
     pub at: LogIndex,
     /// Its term.
@@ -93,7 +93,7 @@ pub struct Beginning {
     pub last_controller: ControllerId,
 }
 
-impl Beginning {
+impl RestorePosition {
     /// Returns the position at which the backup's cluster resumes.
     ///
     /// A backup may be used twice, and a restored cluster restored again, so all values derive from the wall clock. A
@@ -109,7 +109,7 @@ impl Beginning {
     }
 }
 
-impl Place {
+impl StorePaths {
     /// Refuses paths that already hold a database or snapshots.
     pub fn require_empty(&self) -> Result<(), RestoreError> {
         // An old snapshot would conflict with the start of the new log.
@@ -123,10 +123,14 @@ impl Place {
 /// Writes the database of a restored cluster's first controller. It starts disarmed, as the only voter.
 ///
 /// Refuses a place where a database or a snapshot is. What a crash leaves half written does not start.
-pub async fn restore(place: &Place, backup: &Backup, restoration: &Restoration) -> Result<Beginning, RestoreError> {
+pub async fn restore(
+    place: &StorePaths,
+    backup: &Backup,
+    restoration: &Restoration,
+) -> Result<RestorePosition, RestoreError> {
     place.require_empty()?;
     let cluster = backup.state.cluster().ok_or(RestoreError::NoCluster)?.clone();
-    let beginning = Beginning::after(backup, restoration.now)?;
+    let beginning = RestorePosition::after(backup, restoration.now)?;
     let state = state(backup, &cluster, restoration, beginning);
     assert_eq!(state.check(), [], "settings and enrolments cannot contradict what is not there");
 
@@ -157,7 +161,7 @@ pub async fn restore(place: &Place, backup: &Backup, restoration: &Restoration) 
 }
 
 /// Returns the restored cluster's initial state.
-fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginning: Beginning) -> State {
+fn state(backup: &Backup, cluster: &Cluster, restoration: &Restoration, beginning: RestorePosition) -> State {
     let Peer { id, address } = restoration.controller.clone();
     let own = Controller { id, address, joined_at: beginning.at };
     let kept = backup.state.records().into_iter().filter_map(|record| match record {

@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 use quorumfence_machine::{Command, ControllerId, LogIndex, WallMillis};
 use quorumfence_storage::Identity;
 
-use super::{Error, Harm, Place, survey};
+use super::{DamageImpact, Error, StorePaths, survey};
 use crate::trail::Trail;
-use crate::{Backup, Members, Peer, Said, Term};
+use crate::{Backup, EntryContent, Members, Peer, Term};
 
 /// An entry that the state may not hold yet.
 enum Entry {
@@ -19,19 +19,19 @@ enum Entry {
 }
 
 /// Returns everything that a stopped replica's files hold, as a backup of this moment would. Changes nothing.
-pub fn survivor(place: &Place, identity: &Identity) -> Result<Backup, Error> {
+pub fn survivor(place: &StorePaths, identity: &Identity) -> Result<Backup, Error> {
     let mut entries: Vec<(LogIndex, Entry)> = Vec::new();
     let survey = survey(place, identity, |at, _, said| match said {
-        Said::Blank => {}
-        Said::Command(command) => entries.push((at, Entry::Command(Box::new(command.clone())))),
-        Said::Voters(voters) => entries.push((at, Entry::Voters(voters.clone()))),
+        EntryContent::Blank => {}
+        EntryContent::Command(command) => entries.push((at, Entry::Command(Box::new(command.clone())))),
+        EntryContent::Voters(voters) => entries.push((at, Entry::Voters(voters.clone()))),
     })?;
     let newest = survey.log.map(|log| log.last).max(survey.applied);
     let path = place.database.clone();
     if survey.installing || survey.snapshots.iter().any(|snapshot| Some(snapshot.at) > newest) {
         return Err(Error::Unfinished { path });
     }
-    let is_damaged = survey.damages.iter().any(|damage| damage.harm == Harm::Replica);
+    let is_damaged = survey.damages.iter().any(|damage| damage.harm == DamageImpact::Replica);
     let (Some(mut state), Some(at), false) = (survey.state, newest, is_damaged) else {
         return Err(Error::Damaged { path });
     };

@@ -9,9 +9,9 @@ use crate::Term;
 /// Observes every entry. Called during apply, so it MUST be short and MUST NOT call the replica.
 ///
 /// An observed entry is committed but not yet durable in this replica's records, so a crash may repeat it.
-pub trait Witness: Send + Sync {
+pub trait ApplyObserver: Send + Sync {
     /// An entry was applied.
-    fn applied(&self, passage: &Passage<'_>);
+    fn applied(&self, passage: &AppliedEntry<'_>);
 
     /// A snapshot that ends at this entry replaced the whole state.
     fn installed(&self, at: LogIndex, state: &State);
@@ -19,13 +19,13 @@ pub trait Witness: Send + Sync {
 
 /// One entry and what it changed.
 #[derive(Debug)]
-pub struct Passage<'a> {
+pub struct AppliedEntry<'a> {
     /// The entry.
     pub at: LogIndex,
     /// The term in which it was proposed. A term has one leader.
     pub term: Term,
     /// Its payload.
-    pub entry: Said<'a>,
+    pub entry: EntryContent<'a>,
     /// What it changed.
     pub events: &'a [Event],
     /// The state after it.
@@ -34,7 +34,7 @@ pub struct Passage<'a> {
 
 /// The payload of a log entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Said<'a> {
+pub enum EntryContent<'a> {
     /// Nothing: a new leader's first entry.
     Blank,
     /// A command.

@@ -32,7 +32,7 @@ pub(super) type Waiting<E> = (Proposal, oneshot::Sender<Written<E>>);
 impl<E: Environment> Replica<E> {
     /// Hands a proposal to consensus, and returns when it is applied and durable here.
     pub(super) async fn write(&self, proposal: Proposal) -> Written<E> {
-        let guard = self.inner.batcher.enter(self.inner.options.crowd);
+        let guard = self.inner.batcher.enter(self.inner.options.batch_threshold);
         if !guard.should_batch {
             return self.inner.raft.client_write(proposal).await.map(WriteResponse::from);
         }
@@ -84,11 +84,11 @@ impl<T> ProposalBatcher<T> {
         Self(Arc::new(Mutex::new(Queue { in_flight: 0, expected: 0, batch: Vec::new(), lacks: None })))
     }
 
-    fn enter(&self, crowd: usize) -> InFlightGuard<'_, T> {
+    fn enter(&self, batch_threshold: usize) -> InFlightGuard<'_, T> {
         let mut queue = lock(&self.0);
         queue.in_flight += 1;
         queue.expected = queue.expected.max(queue.in_flight);
-        InFlightGuard { queue: &self.0, should_batch: queue.expected >= crowd }
+        InFlightGuard { queue: &self.0, should_batch: queue.expected >= batch_threshold }
     }
 }
 

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use super::jobs::Job;
 use crate::codec::snapshot;
 use crate::types::{Snapshot, SnapshotMeta, TypeConfig};
-use crate::{Environment, Point, Runtime};
+use crate::{Environment, Failpoint, Runtime};
 
 /// Two streams of the same point in time: the header needs the record count before the records are written.
 pub(super) struct SnapshotView {
@@ -70,7 +70,7 @@ impl<E: Environment> RaftSnapshotBuilder<TypeConfig<E::Runtime>> for SnapshotBui
     /// Returns it without its data, which is as large as the state. Openraft 0.10.0-alpha.37 keeps only the meta of what is built
     /// (`core/sm/worker.rs`), and asks for the current snapshot when it has one to send.
     async fn build_snapshot(&mut self) -> Result<Snapshot, io::Error> {
-        E::pass(Point::SnapshotBeforePublish).await;
+        E::pass(Failpoint::SnapshotBeforePublish).await;
         let snapshot_view = self.snapshot_view.get_mut().ok().and_then(Option::take);
         let snapshot_view = snapshot_view.ok_or_else(|| io::Error::other("a builder builds one snapshot"))??;
         let Streamed { applied, membership, .. } = &snapshot_view.counted;

@@ -11,7 +11,7 @@ use crate::codec::{log_id_from_pb, log_id_to_pb, snapshot, vote_from_pb, vote_to
 use crate::error::chain;
 use crate::types::{LogId, Proposal, Snapshot, TypeConfig, Vote};
 use crate::{
-    Clock, CodecError, Environment, HandleError, Peer, Point, Request, Response, Runtime, SnapshotTransfer, wire,
+    Clock, CodecError, Environment, Failpoint, HandleError, Peer, Request, Response, Runtime, SnapshotTransfer, wire,
 };
 
 /// What a request of consensus says about its sender.
@@ -66,13 +66,13 @@ impl<E: Environment> Replica<E> {
                 self.require_supported("the log", needs.unwrap_or_default())?;
                 let request = wire::append_request(message).map_err(malformed)?;
                 let reply = raft.append_entries(request).await.map_err(unwrap)?;
-                E::pass(Point::AppendBeforeReply).await;
+                E::pass(Failpoint::AppendBeforeReply).await;
                 Response::AppendEntries(wire::append_reply(&reply))
             }
             Request::Vote(message) => {
                 let request = wire::vote_request(&message).map_err(malformed)?;
                 let reply = raft.vote(request).await.map_err(unwrap)?;
-                E::pass(Point::VoteBeforeReply).await;
+                E::pass(Failpoint::VoteBeforeReply).await;
                 Response::Vote(wire::vote_reply(&reply))
             }
             Request::PreVote(message) => {
@@ -92,7 +92,7 @@ impl<E: Environment> Replica<E> {
                 }
                 let snapshot = Snapshot { meta, snapshot: data };
                 let response = raft.install_full_snapshot(sender, snapshot).await.map_err(ended)?;
-                E::pass(Point::InstallBeforeReply).await;
+                E::pass(Failpoint::InstallBeforeReply).await;
                 Response::InstallSnapshot(pb::SnapshotReply { vote: Some(vote_to_pb(&response.vote)) })
             }
             Request::TransferLeader(message) => {
@@ -136,12 +136,12 @@ impl<E: Environment> Replica<E> {
         let clock = self.inner.cluster_clock.read(term, &self.inner.shared);
         let version = change.version_after(self.version());
         let command = Command { by, wall: self.inner.clock.wall(), clock, request, change };
-        E::pass(Point::ProposeBeforeWrite).await;
+        E::pass(Failpoint::ProposeBeforeWrite).await;
         let write = self.write(Proposal { version, command: command.into() });
         let written = E::Runtime::timeout(self.inner.options.call_deadline.into(), write)
             .await
             .map_err(|_| HandleError::Unknown("the entry was not applied in time".into()))?;
-        E::pass(Point::ProposeAfterWrite).await;
+        E::pass(Failpoint::ProposeAfterWrite).await;
         match written {
             Ok(written) => Ok(Response::Propose(pb::ProposeReply {
                 log_id: Some(log_id_to_pb(&written.log_id)),
@@ -196,13 +196,13 @@ impl<E: Environment> Replica<E> {
 }
 
 /// Returns the failpoint that precedes a consensus request.
-fn before(request: &Request) -> Option<Point> {
+fn before(request: &Request) -> Option<Failpoint> {
     match request {
-        Request::AppendEntries(_) => Some(Point::AppendBeforeHandle),
-        Request::Vote(_) => Some(Point::VoteBeforeHandle),
-        Request::PreVote(_) => Some(Point::PreVoteBeforeHandle),
-        Request::InstallSnapshot(_) => Some(Point::InstallBeforeHandle),
-        Request::TransferLeader(_) => Some(Point::TransferBeforeHandle),
+        Request::AppendEntries(_) => Some(Failpoint::AppendBeforeHandle),
+        Request::Vote(_) => Some(Failpoint::VoteBeforeHandle),
+        Request::PreVote(_) => Some(Failpoint::PreVoteBeforeHandle),
+        Request::InstallSnapshot(_) => Some(Failpoint::InstallBeforeHandle),
+        Request::TransferLeader(_) => Some(Failpoint::TransferBeforeHandle),
         Request::Propose(_) | Request::ReadIndex(_) | Request::Speaks(_) => None,
     }
 }

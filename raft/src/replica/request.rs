@@ -10,7 +10,8 @@ use quorumfence_proto::{COMMAND_BYTES_MAX, pb};
 use super::Replica;
 use crate::error::Proposed;
 use crate::{
-    CallError, Clock, Environment, Lane, Peer, Point, ProposeError, ReadError, Request, Response, Runtime, Transport,
+    CallError, Clock, Environment, Failpoint, Lane, Peer, ProposeError, ReadError, Request, Response, Runtime,
+    Transport,
 };
 
 /// Why a request got no response.
@@ -51,9 +52,9 @@ impl<E: Environment> Replica<E> {
         }
         let repeat = if request.is_some() { Retry::Safe } else { Retry::Never };
         let deadline = self.inner.clock.now() + self.inner.options.call_deadline;
-        E::pass(Point::ProposeBeforeAsk).await;
+        E::pass(Failpoint::ProposeBeforeAsk).await;
         let answered = self.call_leader(Request::Propose(message), repeat, deadline).await;
-        E::pass(Point::ProposeBeforeAnswer).await;
+        E::pass(Failpoint::ProposeBeforeAnswer).await;
         match answered {
             Ok(Response::Propose(reply)) => answer(reply),
             Ok(other) => Err(ProposeError::Unknown(format!("the leader answered with {other:?}"))),
@@ -85,14 +86,14 @@ impl<E: Environment> Replica<E> {
         if self.stopped() {
             return Err(ReadError::Stopped);
         }
-        E::pass(Point::ReadBeforeIndex).await;
+        E::pass(Failpoint::ReadBeforeIndex).await;
         let deadline = self.inner.clock.now() + self.inner.options.call_deadline;
         let reply = match self.call_leader(Request::ReadIndex(pb::ReadIndexRequest {}), Retry::Safe, deadline).await {
             Ok(Response::ReadIndex(reply)) => reply,
             Ok(_) | Err(ForwardError::Unknown(_)) => return Err(ReadError::TimedOut),
             Err(ForwardError::NoLeader(leader)) => return Err(ReadError::NoLeader(leader)),
         };
-        E::pass(Point::ReadAfterIndex).await;
+        E::pass(Failpoint::ReadAfterIndex).await;
         let wanted = LogIndex(reply.log_id.map_or(0, |id| id.index));
         let mut applied = self.applied();
         let left = deadline - self.inner.clock.now();

@@ -20,7 +20,7 @@ use crate::types::TypeConfig;
 use crate::{Environment, InitializeError, OpenError, Runtime};
 
 pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, OpenError> {
-    let Setup { identity, expect, options, kv, files, transport, clock, fatal, witness } = setup;
+    let Setup { identity, expect, options, kv, files, transport, clock, fatal, apply_observer } = setup;
     let config = Arc::new(options.config(&identity.cluster)?);
     let options = Arc::new(options);
     let store = quorumfence_storage::open(kv, &identity, expect, fatal).await?;
@@ -29,7 +29,7 @@ pub(super) async fn open<E: Environment>(setup: Setup<E>) -> Result<Replica<E>, 
     let stored = log.get_log_state().await.map_err(|error| OpenError::Start(error.to_string()))?;
     let (records, snapshots) = (Records::new(store), Snapshots::keeping(files, options.snapshots_kept));
     let machine =
-        StateMachine::<E>::open(records, snapshots, &stored, log.committed(), options.speaks, witness).await?;
+        StateMachine::<E>::open(records, snapshots, &stored, log.committed(), options.speaks, apply_observer).await?;
     let shared = machine.shared();
     let (ended, ended_seen) = watch::channel(None);
     let ended = Arc::new(ended);

@@ -22,7 +22,10 @@ use super::jobs::{Job, Jobs};
 use crate::codec::{anchor, log_id_to_pb, row_from_value, row_to_stored, snapshot, stored_membership_to_pb};
 use crate::trail::Trail;
 use crate::types::{Answer, Entry, LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
-use crate::{Audited, CodecError, Environment, Link, OpenError, Passage, Point, Runtime, Said, Term, TooOld, Witness};
+use crate::{
+    AppliedEntry, ApplyObserver, Audited, CodecError, EntryContent, Environment, Failpoint, Link, OpenError, Runtime,
+    Term, TooOld,
+};
 
 /// Entries in one synced batch: after a long absence the memory must not hold all answers at once.
 const BATCH_ENTRIES_MAX: usize = 1024;
@@ -146,7 +149,7 @@ pub(crate) struct StateMachine<E: Environment> {
     committed: Committed,
     unsynced: Unsynced<E>,
     speaks: Version,
-    witness: Option<Arc<dyn Witness>>,
+    apply_observer: Option<Arc<dyn ApplyObserver>>,
 }
 
 impl<E: Environment> StateMachine<E> {
@@ -157,7 +160,7 @@ impl<E: Environment> StateMachine<E> {
         log: &LogState<Config<E>>,
         committed: Committed,
         speaks: Version,
-        witness: Option<Arc<dyn Witness>>,
+        apply_observer: Option<Arc<dyn ApplyObserver>>,
     ) -> Result<Self, OpenError> {
         let loaded = match records.load() {
             Err(Error::InstallInterrupted) => {
@@ -188,7 +191,18 @@ impl<E: Environment> StateMachine<E> {
         let trail = Trail::open(anchor(loaded.records.first().map(|record| record.value.as_slice()))?, &state);
         let shared = Arc::new(Shared::new(state, trail, index(applied.as_ref()), members));
         let (snapshot_end, unsynced) = Default::default();
-        Ok(Self { shared, records, snapshots, snapshot_end, applied, membership, committed, unsynced, speaks, witness })
+        Ok(Self {
+            shared,
+            records,
+            snapshots,
+            snapshot_end,
+            applied,
+            membership,
+            committed,
+            unsynced,
+            speaks,
+            apply_observer,
+        })
     }
 
     /// Reads the records as they are between two entries.
@@ -231,15 +245,15 @@ impl<E: Environment> StateMachine<E> {
                 Applied { reply: Ok(Reply::Done), events }
             }
         };
-        if let Some(witness) = &self.witness {
+        if let Some(apply_observer) = &self.apply_observer {
             let said = match &entry.payload {
-                EntryPayload::Blank => Said::Blank,
-                EntryPayload::Normal(proposal) => Said::Command(&proposal.command),
-                EntryPayload::Membership(_) => Said::Voters(&voters),
+                EntryPayload::Blank => EntryContent::Blank,
+                EntryPayload::Normal(proposal) => EntryContent::Command(&proposal.command),
+                EntryPayload::Membership(_) => EntryContent::Voters(&voters),
             };
             let term = Term(*entry.log_id.leader_id);
             self.shared.read(|state| {
-                witness.applied(&Passage { at, term, entry: said, events: &events, state });
+                apply_observer.applied(&AppliedEntry { at, term, entry: said, events: &events, state });
             });
         }
         Answer { at, reply }
@@ -251,9 +265,9 @@ impl<E: Environment> StateMachine<E> {
         if unsynced.entries == 0 {
             return Ok(());
         }
-        E::pass(Point::ApplyBeforePersist).await;
+        E::pass(Failpoint::ApplyBeforePersist).await;
         self.persist(unsynced.members_changed).await?;
-        E::pass(Point::ApplyBeforeAnswers).await;
+        E::pass(Failpoint::ApplyBeforeAnswers).await;
         for (responder, answer) in unsynced.answers {
             responder.into_inner().send(answer);
         }
@@ -302,7 +316,7 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
     where
         S: Stream<Item = Result<EntryResponder<Config<E>>, io::Error>> + Unpin + OptionalSend,
     {
-        E::pass(Point::ApplyBeforeEntries).await;
+        E::pass(Failpoint::ApplyBeforeEntries).await;
         // A disk failure at the start of a snapshot reaches openraft only when the builder runs.
         self.records.refuse_if_stopped()?;
         let committed = self.committed.index();
@@ -346,12 +360,12 @@ impl<E: Environment> RaftStateMachine<Config<E>> for StateMachine<E> {
         // The file first: a crash while the records are replaced leaves it to install from again.
         self.snapshots.publish(index(meta.last_log_id.as_ref()).0, &header, &data).await?;
         self.snapshot_end.fetch_max(index(meta.last_log_id.as_ref()).0, Ordering::SeqCst);
-        E::pass(Point::InstallBeforeRecords).await;
+        E::pass(Failpoint::InstallBeforeRecords).await;
         install(&self.records, meta, &rows, &trail).await?;
-        E::pass(Point::InstallBeforeState).await;
+        E::pass(Failpoint::InstallBeforeState).await;
         self.shared.replace(state, trail);
-        if let Some(witness) = &self.witness {
-            self.shared.read(|state| witness.installed(index(meta.last_log_id.as_ref()), state));
+        if let Some(apply_observer) = &self.apply_observer {
+            self.shared.read(|state| apply_observer.installed(index(meta.last_log_id.as_ref()), state));
         }
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();

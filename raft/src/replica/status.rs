@@ -94,7 +94,7 @@ impl<E: Environment> Replica<E> {
     /// Liveness check: returns once both the consensus task and the apply task have responded.
     ///
     /// Waits for as long as one of them takes, a snapshot's installation included; the caller limits it.
-    pub async fn pulse(&self) -> Result<(), ReadError> {
+    pub async fn check_liveness(&self) -> Result<(), ReadError> {
         let raft = &self.inner.raft;
         raft.with_raft_state(|_| ()).await.map_err(|_| ReadError::Stopped)?;
         raft.with_state_machine(|_| Box::pin(std::future::ready(()))).await.map_err(|_| ReadError::Stopped)

@@ -13,8 +13,8 @@ use quorumfence_machine::{
     Actor, Change, ClusterId, ControllerId, Digest, LogIndex, RequestId, Segment, SegmentId, Settings, Version,
 };
 use quorumfence_raft::{
-    CallError, Credentials, Environment, Expect, Fatal, Folder, Grpc, Identity, Lane, Options, Peer, Replica, Request,
-    Response, Rocks, Setup, SystemClock, TokioRuntime, Transport, Witness, raft_service,
+    ApplyObserver, CallError, Credentials, Environment, Expect, Fatal, Folder, Grpc, Identity, Lane, Options, Peer,
+    Replica, Request, Response, Rocks, Setup, SystemClock, TokioRuntime, Transport, raft_service,
 };
 use tempfile::TempDir;
 use tokio::net::TcpListener;
@@ -218,7 +218,7 @@ impl Group {
             transport,
             clock: SystemClock,
             fatal: Fatal::new(|error| panic!("the disk failed: {error}")),
-            witness: self.is_observed.then(|| Arc::clone(&observed) as Arc<dyn Witness>),
+            apply_observer: self.is_observed.then(|| Arc::clone(&observed) as Arc<dyn ApplyObserver>),
         })
         .await
         .unwrap();
@@ -387,7 +387,7 @@ fn calls_can_be_spawned<E: Environment>(replica: &Replica<E>, setup: Setup<E>, c
     spawned(Replica::open(setup));
     spawned(replica.propose(operator(), None, change));
     spawned(replica.linearizable());
-    spawned(replica.pulse());
+    spawned(replica.check_liveness());
     spawned(replica.backup());
     spawned(replica.add_learner(Peer { id: ControllerId(1), address: String::new() }));
     spawned(replica.promote(ControllerId(1)));

@@ -1,16 +1,16 @@
 //! Offline inspection of a replica's files.
 
 use quorumfence_machine::LogIndex;
-use quorumfence_raft::offline::{Place, Survey, survey};
-use quorumfence_raft::{Expect, Options, Said};
+use quorumfence_raft::offline::{StorePaths, StoreReport, survey};
+use quorumfence_raft::{EntryContent, Expect, Options};
 
 use crate::group::{Group, create, eventually, eventually_some, identity};
 
-fn read(group: &Group, id: u64) -> Option<(Survey, Vec<LogIndex>)> {
-    let place = Place { database: group.path(id).join("db"), snapshots: group.path(id).join("snapshots") };
+fn read(group: &Group, id: u64) -> Option<(StoreReport, Vec<LogIndex>)> {
+    let place = StorePaths { database: group.path(id).join("db"), snapshots: group.path(id).join("snapshots") };
     let mut commands = Vec::new();
     let survey = survey(&place, &identity(id), |at, _, said| {
-        if matches!(said, Said::Command(_)) {
+        if matches!(said, EntryContent::Command(_)) {
             commands.push(at);
         }
     });

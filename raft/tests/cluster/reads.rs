@@ -56,7 +56,7 @@ async fn a_replica_has_a_pulse_without_a_quorum_and_none_once_it_stopped() {
     let (leading, following) = (group.replica(leader).clone(), group.replica(follower).clone());
     assert_eq!((leading.quorum_silence().is_some(), following.quorum_silence()), (true, None));
     group.stop(leader).await;
-    assert_eq!(leading.pulse().await, Err(ReadError::Stopped));
+    assert_eq!(leading.check_liveness().await, Err(ReadError::Stopped));
     assert!(following.linearizable().await.is_err());
-    assert_eq!(following.pulse().await, Ok(()));
+    assert_eq!(following.check_liveness().await, Ok(()));
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorumfence_machine::{Change, ControllerId, LogIndex, Settings, WallMillis};
 use quorumfence_proto::pb;
-use quorumfence_raft::offline::{Beginning, Place, Restoration, RestoreError, restore};
+use quorumfence_raft::offline::{Restoration, RestoreError, RestorePosition, StorePaths, restore};
 use quorumfence_raft::{Backup, CallError, Clock, Expect, Lane, Request, SystemClock, Term, Transport};
 
 use crate::group::{Group, create, eventually, has_segment, operator, segments};
@@ -12,8 +12,8 @@ use crate::group::{Group, create, eventually, has_segment, operator, segments};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Loses controller 1 with its disk, and restores it from a backup while the others live: what an operator must never do.
-async fn restored_beside_the_living(group: &mut Group, backup: &[u8]) -> Beginning {
-    let place = Place { database: group.path(1).join("db"), snapshots: group.path(1).join("snapshots") };
+async fn restored_beside_the_living(group: &mut Group, backup: &[u8]) -> RestorePosition {
+    let place = StorePaths { database: group.path(1).join("db"), snapshots: group.path(1).join("snapshots") };
     group.lose_disk(1).await;
     let restoration =
         Restoration { controller: group.peer(1), by: "ada".into(), reason: "a fire".into(), now: SystemClock.wall() };
@@ -106,7 +106,7 @@ async fn one_backup_restored_twice_begins_at_two_places() {
     let mut begun = Vec::new();
     for days in [1, 3] {
         let database = group.path(10 + days).join("db");
-        let place = Place { snapshots: database.clone(), database };
+        let place = StorePaths { snapshots: database.clone(), database };
         let now = WallMillis(backup.taken.0 + days * 86_400_000);
         let restoration = Restoration { controller: group.peer(1), by: "ada".into(), reason: "a fire".into(), now };
         begun.push(restore(&place, &backup, &restoration).await.unwrap());
@@ -116,14 +116,14 @@ async fn one_backup_restored_twice_begins_at_two_places() {
     assert!(second.last_controller.0 - first.last_controller.0 >= 20, "{begun:?}");
     assert!(first.at > LogIndex(1_000_000_000) && first.term > Term(1_000_000), "{begun:?}");
 
-    let left = Place { database: group.path(21).join("db"), snapshots: group.path(21).join("snapshots") };
+    let left = StorePaths { database: group.path(21).join("db"), snapshots: group.path(21).join("snapshots") };
     std::fs::create_dir_all(&left.snapshots).unwrap();
     let now = SystemClock.wall();
     let restoration = Restoration { controller: group.peer(1), by: "ada".into(), reason: "x".into(), now };
     let refused = restore(&left, &backup, &restoration).await;
     assert!(matches!(refused, Err(RestoreError::Occupied { .. })), "an old snapshot would stop it at its start");
 
-    let place = Place { database: group.path(20).join("db"), snapshots: group.path(20).join("snapshots") };
+    let place = StorePaths { database: group.path(20).join("db"), snapshots: group.path(20).join("snapshots") };
     let earlier = WallMillis(backup.taken.0 - 1);
     let restoration = Restoration { controller: group.peer(1), by: "ada".into(), reason: "x".into(), now: earlier };
     assert!(matches!(restore(&place, &backup, &restoration).await, Err(RestoreError::Clock)));
@@ -141,7 +141,7 @@ async fn a_restored_cluster_that_is_lost_again_goes_on_behind_itself_each_time()
     let backup = Backup::read(&restored.backup().await.unwrap()).unwrap();
     for minutes in [1, 2] {
         let folder = group.path(30 + minutes);
-        let place = Place { database: folder.join("db"), snapshots: folder.join("snapshots") };
+        let place = StorePaths { database: folder.join("db"), snapshots: folder.join("snapshots") };
         let now = WallMillis(backup.taken.0 + minutes * 60_000);
         let restoration = Restoration { controller: group.peer(1), by: "ada".into(), reason: "again".into(), now };
         let next = restore(&place, &backup, &restoration).await.unwrap();

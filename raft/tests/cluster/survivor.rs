@@ -6,7 +6,7 @@ use quorumfence_machine::{
     AgentReport, BootId, Change, ControllerId, Device, Driver, Enrolment, Evidence, HostId, JoinTokenId, Joiner, Level,
     LogIndex, Millis, OffSeen, Outcome, Rejected, Reply, Role, Segment, Token, Verdict, Vote,
 };
-use quorumfence_raft::offline::{Place, Restoration, restore, survey, survivor};
+use quorumfence_raft::offline::{Restoration, StorePaths, restore, survey, survivor};
 use quorumfence_raft::{Backup, Clock, Expect, Options, ProposeError, SystemClock};
 
 use crate::group::{Group, Member, create, eventually, eventually_some, identity, operator};
@@ -73,8 +73,8 @@ async fn proves_nothing_after(group: &mut Group, known: &Backup, (old_token, old
     assert_eq!(ask(member, off(token, permit)).await, Ok(Reply::Done));
 }
 
-fn place(group: &Group, id: u64) -> Place {
-    Place { database: group.path(id).join("db"), snapshots: group.path(id).join("snapshots") }
+fn place(group: &Group, id: u64) -> StorePaths {
+    StorePaths { database: group.path(id).join("db"), snapshots: group.path(id).join("snapshots") }
 }
 
 async fn left_of(group: &Group, id: u64) -> Backup {

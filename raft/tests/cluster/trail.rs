@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{Actor, LogIndex, Record};
 use quorumfence_proto::convert::{decode_record, encode_record};
-use quorumfence_raft::offline::{Place, Restoration, restore};
+use quorumfence_raft::offline::{Restoration, StorePaths, restore};
 use quorumfence_raft::{Audited, Backup, Clock, Expect, Fatal, Link, Options, SystemClock};
 use quorumfence_storage::{self as storage, Change, Records};
 
@@ -42,7 +42,7 @@ async fn a_restart_a_snapshot_and_a_restored_backup_carry_the_chain_on() {
 
     let backup = Backup::read(&group.replica(1).backup().await.unwrap()).unwrap();
     let folder = group.path(30);
-    let place = Place { database: folder.join("db"), snapshots: folder.join("snapshots") };
+    let place = StorePaths { database: folder.join("db"), snapshots: folder.join("snapshots") };
     let restoration =
         Restoration { controller: group.peer(1), by: "ada".into(), reason: "a fire".into(), now: SystemClock.wall() };
     restore(&place, &backup, &restoration).await.unwrap();

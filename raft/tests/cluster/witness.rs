@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use quorumfence_machine::{LogIndex, State};
-use quorumfence_raft::{Passage, Said, Witness};
+use quorumfence_raft::{AppliedEntry, ApplyObserver, EntryContent};
 
 use crate::group::{Group, create};
 
@@ -17,14 +17,14 @@ impl RecordingObserver {
     }
 }
 
-impl Witness for RecordingObserver {
-    fn applied(&self, passage: &Passage<'_>) {
+impl ApplyObserver for RecordingObserver {
+    fn applied(&self, passage: &AppliedEntry<'_>) {
         let said = match passage.entry {
-            Said::Blank => "blank".into(),
-            Said::Command(command) => format!("{:?}", command.change),
-            Said::Voters(voters) => format!("voters {voters:?}"),
+            EntryContent::Blank => "blank".into(),
+            EntryContent::Command(command) => format!("{:?}", command.change),
+            EntryContent::Voters(voters) => format!("voters {voters:?}"),
         };
-        let Passage { term, events, state, .. } = passage;
+        let AppliedEntry { term, events, state, .. } = passage;
         self.note(passage.at, format!("term {term}: {said}, {events:?}, {}", state.digest()));
     }
 

@@ -75,7 +75,7 @@ impl World {
                 Ok(())
             }
             Fault::Bmc(host, BmcTrouble::Works) => {
-                self.host(host)?.bmc().speak();
+                self.host(host)?.bmc().wake();
                 Ok(())
             }
             Fault::Hypervisor(host, HypervisorTrouble::Hangs) => Ok(self.powered(host)?.freeze_libvirt()?),

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, anyhow, ensure};
 use quorumfence_machine::{ControllerId, LogIndex, WallMillis};
 use quorumfence_node_server::telemetry::apply_observer;
-use quorumfence_node_server::telemetry::apply_observer::{Line, Said};
+use quorumfence_node_server::telemetry::apply_observer::{ObserverEvent, ObserverRecord};
 use tempfile::TempDir;
 use tokio::runtime::{Builder, Runtime};
 
@@ -26,7 +26,7 @@ const SOCKET: &str = "witness";
 /// Listens on a thread of its own: this world's calls block.
 #[derive(Debug)]
 pub(super) struct Witness {
-    heard: Arc<Mutex<Vec<Result<Line, String>>>>,
+    heard: Arc<Mutex<Vec<Result<ObserverRecord, String>>>>,
     /// When this machine booted, since the epoch: lines count from there, the rig's facts from the epoch.
     booted: Duration,
     ears: Ears,
@@ -60,18 +60,18 @@ impl Witness {
     /// Waits until each of these controllers has told of an entry that it is known to have, or of a later one.
     pub(super) fn wait_for(&self, listed: &[(ControllerId, LogIndex)]) -> anyhow::Result<()> {
         for (id, last) in listed {
-            let reaches = |line: &Line| match line.said {
-                Said::Runs { applied: index } | Said::Applied { index, .. } | Said::Installed { index } => {
-                    line.controller == *id && index >= *last
-                }
-                Said::OffSent { .. } => false,
+            let reaches = |line: &ObserverRecord| match line.said {
+                ObserverEvent::Runs { applied: index }
+                | ObserverEvent::Applied { index, .. }
+                | ObserverEvent::Installed { index } => line.controller == *id && index >= *last,
+                ObserverEvent::OffSent { .. } => false,
             };
             ensure!(soon(|| self.heard().iter().flatten().any(reaches)), "{id} lists {last} and told no witness of it");
         }
         Ok(())
     }
 
-    fn heard(&self) -> Vec<Result<Line, String>> {
+    fn heard(&self) -> Vec<Result<ObserverRecord, String>> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 

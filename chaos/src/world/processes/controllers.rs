@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Context;
 use quorumfence_machine::{ControllerId, Millis};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::clock::Clock;
@@ -179,7 +179,7 @@ impl Processes {
     /// Lets the next task of a controller that comes by a point stand there. The product's own laboratory switch: a file.
     ///
     /// A controller that has yet to join finds the file at its first start, so before its first snapshot arrives.
-    pub(super) fn stall(&mut self, id: ControllerId, point: Point, time: Millis) -> anyhow::Result<()> {
+    pub(super) fn stall(&mut self, id: ControllerId, point: Failpoint, time: Millis) -> anyhow::Result<()> {
         if let Some(seat) = self.seats.get(&id) {
             return stall(seat.directory(), point, time);
         }
@@ -254,7 +254,7 @@ impl Processes {
 }
 
 /// Leaves word in a node's data directory that whoever comes by a point stands there. On a full disk nobody can.
-pub(super) fn stall(directory: &Path, point: Point, time: Millis) -> anyhow::Result<()> {
+pub(super) fn stall(directory: &Path, point: Failpoint, time: Millis) -> anyhow::Result<()> {
     let folder = directory.join("stalls");
     let told = fs::create_dir_all(&folder).and_then(|()| fs::write(folder.join(point.name()), time.0.to_string()));
     match told {

@@ -161,7 +161,7 @@ fn stalls_hit(place: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
     let mut hit = BTreeMap::new();
     for path in logs(place)? {
         let said = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-        for line in said.lines().filter(|line| line.contains("the laboratory holds this node at a stall point")) {
+        for line in said.lines().filter(|line| line.contains("pausing at a failpoint")) {
             let point = line.split_whitespace().find_map(|word| word.strip_prefix("point="));
             *hit.entry(point.unwrap_or("unknown").to_string()).or_default() += 1;
         }
@@ -206,7 +206,7 @@ impl Processes {
     /// Lets a tick pass, or less when something happens to the hardware.
     pub(super) async fn tick(&mut self) -> anyhow::Result<()> {
         // The laboratory lives as long as this world, so only time can end the wait without news.
-        drop(timeout(TICK, self.news.changed()).await);
+        drop(timeout(TICK, self.fact_count.changed()).await);
         self.tend()
     }
 

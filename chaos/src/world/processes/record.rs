@@ -6,10 +6,10 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::ensure;
-use quorumfence_drivers::lab::{Happening, Laboratory};
+use quorumfence_drivers::lab::{FactKind, Laboratory};
 use quorumfence_machine::{BootId, ControllerId, Destination, Event, HostId, InstanceId, LogIndex, Millis};
 use quorumfence_node_server::telemetry::apply_observer;
-use quorumfence_node_server::telemetry::apply_observer::{Line, Said};
+use quorumfence_node_server::telemetry::apply_observer::{ObserverEvent, ObserverRecord};
 
 use super::clock::Bend;
 use crate::observation::{Observation, Seen};
@@ -86,9 +86,9 @@ impl Record {
     ///
     /// Whether an instance ended by hand or by itself is told by the moment, so the hand's is that of its effect.
     pub(super) fn see_end(&self, laboratory: &Laboratory, instance: InstanceId, word: Seen, end: impl FnOnce()) {
-        let known = *laboratory.news().borrow();
+        let known = *laboratory.fact_count().borrow();
         end();
-        let ended = |what: &Happening| matches!(what, Happening::Ended { instance: gone, .. } if *gone == instance);
+        let ended = |what: &FactKind| matches!(what, FactKind::Ended { instance: gone, .. } if *gone == instance);
         let effect = laboratory.facts_from(known).into_iter().find(|fact| ended(&fact.what));
         let at = effect.map_or_else(apply_observer::now, |fact| self.nanos(fact.at));
         self.lock().seen.push((at, word));
@@ -104,13 +104,13 @@ impl Record {
     }
 
     /// Writes down what a controller said.
-    pub(super) fn hear(&self, line: Line) {
+    pub(super) fn hear(&self, line: ObserverRecord) {
         let mut inner = self.lock();
         let at_ns = inner.bends.get(&line.controller).map_or(line.at_ns, |bend| bend.straight(line.at_ns));
-        if let Said::Applied { index, events, .. } = &line.said {
+        if let ObserverEvent::Applied { index, events, .. } = &line.said {
             inner.board.take(*index, events, at_ns);
         }
-        inner.seen.push(ear::seen(Line { at_ns, ..line }));
+        inner.seen.push(ear::seen(ObserverRecord { at_ns, ..line }));
     }
 
     /// Notes by which clocks a controller speaks.
@@ -150,7 +150,7 @@ impl Record {
 
     /// Returns for how long neither the log nor the hardware has changed.
     pub(super) fn quiet_for(&self, laboratory: &Laboratory) -> Millis {
-        let facts = *laboratory.news().borrow();
+        let facts = *laboratory.fact_count().borrow();
         let last = laboratory.facts_from(facts.saturating_sub(1)).pop().map_or(Millis::ZERO, |fact| fact.at);
         (self.now() - last).min(self.now() - self.millis(self.lock().board.noise))
     }
@@ -252,7 +252,7 @@ mod tests {
     use std::thread::sleep;
     use std::time::Duration;
 
-    use quorumfence_drivers::lab::Pace;
+    use quorumfence_drivers::lab::Latencies;
     use quorumfence_machine::SystemUuid;
 
     use super::*;
@@ -262,7 +262,7 @@ mod tests {
     /// Seed 1798040754: the hand that ended a guest was written down a millisecond before the guest's end.
     #[test]
     fn who_ends_an_instance_and_its_end_share_a_moment() {
-        let laboratory = Laboratory::open(Pace::default());
+        let laboratory = Laboratory::open(Latencies::default());
         let record = Record::begin();
         let (host, instance) = (host(1), instance(1));
         let word = Seen::Fault { what: "instance vm1a end".into() };

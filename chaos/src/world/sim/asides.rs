@@ -77,7 +77,7 @@ impl Sim {
             let controller = station.controller?;
             let reasons = controller.report().borrow().hosts.get(host).cloned().unwrap_or_default();
             let mut standing = standing(&station.replica, host);
-            let looked = controller.sight(host).readiness;
+            let looked = controller.host_health(host).readiness;
             if looked.is_some_and(|looked| looked.fenceable_at != Some(looked.at)) {
                 standing.push_str(", not fenceable when its devices were asked last");
             }

@@ -174,7 +174,7 @@ impl Sim {
             transport,
             clock: clock.clone(),
             fatal: Fatal::new(move |error| dying.end(&error.to_string())),
-            witness: Some(process.record.clerk(id, disk)),
+            apply_observer: Some(process.record.clerk(id, disk)),
         };
         in_the_world(async move { process.run(setup, clock).await });
     }

@@ -7,7 +7,7 @@ use openraft_rt::AsyncRuntime;
 use quorumfence_drivers::lab::LaboratoryHypervisor;
 use quorumfence_machine::{ControllerId, Device, Doubt, Driver, HostId, Millis, Outcome, Refusal, WallMillis};
 use quorumfence_node_core::environment::{AgentEnvironment, Devices, Environment, Probes};
-use quorumfence_raft::{Clock, Point};
+use quorumfence_raft::{Clock, Failpoint};
 use tokio::time::Instant;
 
 use super::disk::SimDisk;
@@ -25,7 +25,7 @@ impl quorumfence_raft::Environment for SimEnvironment {
     type Transport = SimTransport;
     type Clock = SimClock;
 
-    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(point: Failpoint) -> impl Future<Output = ()> + Send {
         pass(point)
     }
 }
@@ -50,13 +50,13 @@ impl AgentEnvironment for SimEnvironment {
         Node::current().map_or(0, |node| node.draw())
     }
 
-    fn pass(point: Point) -> impl Future<Output = ()> + Send {
+    fn pass(point: Failpoint) -> impl Future<Output = ()> + Send {
         pass(point)
     }
 }
 
 /// Stands still where the nemesis wants it.
-async fn pass(point: Point) {
+async fn pass(point: Failpoint) {
     if let Some(node) = Node::current() {
         node.pass(point).await;
     }

@@ -276,12 +276,12 @@ impl Sim {
             link,
             clock: SimClock { opened: self.opened, offset: Millis(number * 7_000), node: Arc::clone(&node) },
             refusals,
-            keep: Box::new(move |refusals| {
+            save_refusals: Box::new(move |refusals| {
                 let mut refused = refused.lock().unwrap_or_else(PoisonError::into_inner);
                 refused.insert(boot, refusals.to_vec());
                 true
             }),
-            found: Box::new(move |controllers| {
+            save_controllers: Box::new(move |controllers| {
                 *known.lock().unwrap_or_else(PoisonError::into_inner) = Some(controllers.clone());
             }),
             laboratory: false,

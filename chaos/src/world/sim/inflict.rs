@@ -8,7 +8,7 @@ use quorumfence_machine::{
     Actor, AuthorityStep, BootId, CertificatesEnd, Change, ControllerId, HostId, Joiner, Label, Millis, Notice,
     NoticeKind, PersonId, Platform, Role, SealedAuthority, Segment, Settings, State, Version, WallMillis,
 };
-use quorumfence_raft::{Expect, Point};
+use quorumfence_raft::{Expect, Failpoint};
 use quorumfence_storage::Column;
 
 use super::asides::Aside;
@@ -130,7 +130,7 @@ impl Sim {
         }
     }
 
-    fn stall(&self, id: ControllerId, point: Point, time: Millis) {
+    fn stall(&self, id: ControllerId, point: Failpoint, time: Millis) {
         if let Some(seat) = self.seats.get(&id) {
             seat.node.stall(point, time.into());
         }

@@ -8,10 +8,10 @@ mod restart;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorumfence_drivers::lab::{Fact, Happening, Laboratory};
-use quorumfence_drivers::order::{Disks, Domain, Sight};
+use quorumfence_drivers::lab::{Fact, FactKind, Laboratory};
+use quorumfence_drivers::order::{Disks, Domain, EvacuationStatus};
 use quorumfence_machine::{
-    Duty, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
+    DesiredService, Ending, EvacuateWork, HostId, InstanceId, Millis, NovaInstance, NovaState, Outcome, Refusal, Rules,
     ServiceState, ServiceWork, SurveyWork,
 };
 use tokio::time::sleep;
@@ -164,7 +164,7 @@ impl Nova {
     }
 
     /// Answers a question; `None` is silence.
-    pub(super) fn answer<T>(&self, look: impl FnOnce(&Self) -> Outcome<T>) -> Option<Outcome<T>> {
+    pub(super) fn answer<T>(&self, poll: impl FnOnce(&Self) -> Outcome<T>) -> Option<Outcome<T>> {
         match self.trouble() {
             NovaTrouble::Silent => None,
             NovaTrouble::RefusesLogin => Some(Outcome::Refused(Refusal::Credentials)),
@@ -172,7 +172,7 @@ impl Nova {
             | NovaTrouble::LosesAnswer
             | NovaTrouble::Late(_)
             | NovaTrouble::Fails
-            | NovaTrouble::StartsAndFails => Some(look(self)),
+            | NovaTrouble::StartsAndFails => Some(poll(self)),
         }
     }
 
@@ -206,7 +206,7 @@ impl Nova {
     }
 
     /// Makes a compute service what it is to be. Here `nova-compute` starts with its machine.
-    pub(super) fn tend(&self, work: &ServiceWork) -> Outcome<ServiceState> {
+    pub(super) fn reconcile(&self, work: &ServiceWork) -> Outcome<ServiceState> {
         let mut database = self.database();
         let Some(row) = database.hosts.get_mut(&work.host) else { return Outcome::Refused(Refusal::Unsupported) };
         let is_on = self.laboratory.is_up(&work.host);
@@ -215,12 +215,16 @@ impl Nova {
         }
         row.is_forced_down &= !work.returns;
         row.is_disabled = match work.duty {
-            Duty::Works | Duty::StandsIn { .. } | Duty::Reserved if row.is_forced_down => {
+            DesiredService::Works | DesiredService::StandsIn { .. } | DesiredService::Reserved
+                if row.is_forced_down =>
+            {
                 return Outcome::Observed(ServiceState::ForcedDown);
             }
-            Duty::Works | Duty::StandsIn { .. } if !is_on => return Outcome::Observed(ServiceState::Silent),
-            Duty::Works | Duty::StandsIn { .. } => false,
-            Duty::Reserved | Duty::Stopped => true,
+            DesiredService::Works | DesiredService::StandsIn { .. } if !is_on => {
+                return Outcome::Observed(ServiceState::Silent);
+            }
+            DesiredService::Works | DesiredService::StandsIn { .. } => false,
+            DesiredService::Reserved | DesiredService::Stopped => true,
         };
         Outcome::Observed(if row.is_disabled { ServiceState::Disabled } else { ServiceState::Enabled })
     }
@@ -255,29 +259,29 @@ impl Nova {
         Outcome::Observed(rules.evacuate_all_instances || is_tagged)
     }
 
-    pub(super) fn look(&self, work: &EvacuateWork) -> Outcome<Sight> {
+    pub(super) fn poll(&self, work: &EvacuateWork) -> Outcome<EvacuationStatus> {
         let database = self.database();
         let Some(server) = database.servers.get(&work.instance) else {
-            return Outcome::Observed(Sight::Ended(Ending::Deleted));
+            return Outcome::Observed(EvacuationStatus::Ended(Ending::Deleted));
         };
         let is_later = |(number, row): &(u64, &Migration)| *number > work.last_migration && row.from == work.host;
         let later = || database.migrations_of(work.instance).filter(is_later);
         if later().any(|(_, row)| row.status == Status::Running) {
-            return Outcome::Observed(Sight::Moving);
+            return Outcome::Observed(EvacuationStatus::Moving);
         }
         if server.host != work.host {
-            return Outcome::Observed(Sight::Ended(Ending::On(server.host.clone())));
+            return Outcome::Observed(EvacuationStatus::Ended(Ending::On(server.host.clone())));
         }
         Outcome::Observed(match later().last() {
-            None => Sight::Untouched(Disks::Kept),
-            Some((_, Migration { status: Status::Broken, .. })) => Sight::Ended(Ending::Unclear),
-            Some((number, Migration { status: Status::Failed, .. })) => Sight::Ended(Ending::Failed(number)),
-            Some((number, _)) => Sight::Ended(Ending::NoHost(number)),
+            None => EvacuationStatus::Untouched(Disks::Kept),
+            Some((_, Migration { status: Status::Broken, .. })) => EvacuationStatus::Ended(Ending::Unclear),
+            Some((number, Migration { status: Status::Failed, .. })) => EvacuationStatus::Ended(Ending::Failed(number)),
+            Some((number, _)) => EvacuationStatus::Ended(Ending::NoHost(number)),
         })
     }
 
     /// Returns when a host's compute service spoke last.
-    pub(super) fn heard(&self, host: &HostId) -> Outcome<String> {
+    pub(super) fn last_heartbeat(&self, host: &HostId) -> Outcome<String> {
         let spoke = self.laboratory.is_up(host).then(|| self.laboratory.now().0 / SPEAKS.0);
         Outcome::Observed(spoke.map_or_else(|| "long ago".into(), |spoke| spoke.to_string()))
     }
@@ -348,7 +352,7 @@ impl Nova {
     /// Returns whether Nova takes a host for up: it does until somebody says otherwise, or it has not spoken for long.
     fn is_up(&self, database: &Database, host: &HostId) -> bool {
         let is_forced_down = database.hosts.get(host).is_none_or(|row| row.is_forced_down);
-        let went_off = |fact: &Fact| matches!(&fact.what, Happening::PowerOff { host: of, .. } if of == host);
+        let went_off = |fact: &Fact| matches!(&fact.what, FactKind::PowerOff { host: of, .. } if of == host);
         let off = self.laboratory.facts().into_iter().rev().find(went_off).map(|fact| fact.at);
         let speaks = self.laboratory.is_up(host) || off.is_some_and(|off| self.laboratory.now() < off + DOWN_AFTER);
         !is_forced_down && speaks

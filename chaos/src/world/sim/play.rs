@@ -7,7 +7,7 @@ use quorumfence_machine::{
     CastVote, ControllerId, Evacuation, EvacuationStage, Evacuee, Host, HostId, HostState, Instance, Millis, Parking,
     RecoveryStage, State, Verdict,
 };
-use quorumfence_raft::{Expect, Options, Point};
+use quorumfence_raft::{Expect, Failpoint, Options};
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
@@ -77,7 +77,7 @@ pub struct Ended {
     /// How often each promise was put to the test.
     pub judged: BTreeMap<&'static str, u64>,
     /// How often a task of the product stood at each stall point.
-    pub stood: BTreeMap<Point, u64>,
+    pub stood: BTreeMap<Failpoint, u64>,
     /// How long the run was, in simulated time.
     pub simulated: Millis,
     /// What the log said; nothing where the world is real.
@@ -172,8 +172,9 @@ enum Source {
 impl Sim {
     fn equip(&mut self, shape: &Shape) {
         let log_kept = shape.snapshot_after / 4;
-        let crowd = if shape.crowded { 1 } else { Options::default().crowd };
-        self.options = Options { snapshot_after: shape.snapshot_after, log_kept, crowd, ..Options::default() };
+        let batch_threshold = if shape.crowded { 1 } else { Options::default().batch_threshold };
+        self.options =
+            Options { snapshot_after: shape.snapshot_after, log_kept, batch_threshold, ..Options::default() };
         self.memory_mib = shape.memory_mib();
         self.ping = shape.ping;
         self.storage_ping = shape.storage_ping();

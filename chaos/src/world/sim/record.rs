@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorumfence_drivers::lab::{self, Happening, Laboratory};
-use quorumfence_machine::{ClusterTime, ControllerId, Flaw, LogIndex, State};
+use quorumfence_drivers::lab::{self, FactKind, Laboratory};
+use quorumfence_machine::{ClusterTime, ControllerId, InvariantViolation, LogIndex, State};
 use quorumfence_proto::pb;
-use quorumfence_raft::{Passage, Witness};
+use quorumfence_raft::{AppliedEntry, ApplyObserver};
 
 use super::disk::SimDisk;
 use super::platters::Platters;
@@ -60,7 +60,7 @@ impl Record {
 
     /// Remembers the first state that contradicts itself. It breaks the run in the end, unless a promise did so before: the
     /// judges must see by public facts what comes of it.
-    fn accept(&self, controller: ControllerId, at: LogIndex, flaws: &[Flaw]) {
+    fn accept(&self, controller: ControllerId, at: LogIndex, flaws: &[InvariantViolation]) {
         if flaws.is_empty() {
             return;
         }
@@ -118,7 +118,7 @@ impl Record {
     }
 
     /// Returns the witness of one controller, which has this disk.
-    pub(super) fn clerk(&self, controller: ControllerId, disk: SimDisk) -> Arc<dyn Witness> {
+    pub(super) fn clerk(&self, controller: ControllerId, disk: SimDisk) -> Arc<dyn ApplyObserver> {
         self.lock().platters.disks.insert(controller, disk);
         Arc::new(Clerk { record: self.clone(), controller })
     }
@@ -137,17 +137,17 @@ impl Inner {
     }
 }
 
-pub(in crate::world) fn told(fact: Happening) -> Seen {
+pub(in crate::world) fn told(fact: FactKind) -> Seen {
     match fact {
-        Happening::PowerOff { host, cause: lab::Cause::Bmc } => Seen::PowerOff { host, cause: Cause::Bmc },
-        Happening::PowerOff { host, cause: lab::Cause::Outside } => Seen::PowerOff { host, cause: Cause::Outside },
-        Happening::PowerOff { host, cause: lab::Cause::Watchdog } => Seen::PowerOff { host, cause: Cause::Watchdog },
-        Happening::PowerOn { host, boot } => Seen::PowerOn { host, boot },
-        Happening::OffOrdered { host } => Seen::OffTaken { host },
-        Happening::Started { instance, host, token } => Seen::Started { instance, host, token },
-        Happening::Ended { instance, host } => Seen::Ended { instance, host },
-        Happening::Changed { instance, host, change } => Seen::Changed { instance, host, change },
-        Happening::Corrupted { instance, writers } => Seen::Corrupted { instance, writers },
+        FactKind::PowerOff { host, cause: lab::Cause::Bmc } => Seen::PowerOff { host, cause: Cause::Bmc },
+        FactKind::PowerOff { host, cause: lab::Cause::Outside } => Seen::PowerOff { host, cause: Cause::Outside },
+        FactKind::PowerOff { host, cause: lab::Cause::Watchdog } => Seen::PowerOff { host, cause: Cause::Watchdog },
+        FactKind::PowerOn { host, boot } => Seen::PowerOn { host, boot },
+        FactKind::OffOrdered { host } => Seen::OffTaken { host },
+        FactKind::Started { instance, host, token } => Seen::Started { instance, host, token },
+        FactKind::Ended { instance, host } => Seen::Ended { instance, host },
+        FactKind::Changed { instance, host, change } => Seen::Changed { instance, host, change },
+        FactKind::Corrupted { instance, writers } => Seen::Corrupted { instance, writers },
     }
 }
 
@@ -157,9 +157,9 @@ struct Clerk {
     controller: ControllerId,
 }
 
-impl Witness for Clerk {
-    fn applied(&self, passage: &Passage<'_>) {
-        let Passage { at, term, entry, events, state } = passage;
+impl ApplyObserver for Clerk {
+    fn applied(&self, passage: &AppliedEntry<'_>) {
+        let AppliedEntry { at, term, entry, events, state } = passage;
         self.record.lock().journal.note(*at, *entry);
         let why = self.record.lock().platters.lacks_entry(*at, *term);
         if let Some(why) = why {
@@ -187,16 +187,20 @@ fn hash(text: &str) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_drivers::lab::Pace;
+    use quorumfence_drivers::lab::Latencies;
 
     use super::*;
 
     #[tokio::test(start_paused = true)]
     async fn a_state_that_contradicts_itself_breaks_the_run_in_the_end() {
-        let record = Record::new(Laboratory::open(Pace::default()));
+        let record = Record::new(Laboratory::open(Latencies::default()));
         let controller = ControllerId(2);
         record.accept(controller, LogIndex(16), &[]);
-        record.accept(controller, LogIndex(32), &[Flaw::ControllerUnallocated { controller: ControllerId(9) }]);
+        record.accept(
+            controller,
+            LogIndex(32),
+            &[InvariantViolation::ControllerUnallocated { controller: ControllerId(9) }],
+        );
         assert_eq!(record.broken(), None);
         record.close();
         let broken = record.broken().expect("it was told");
@@ -207,7 +211,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_clock_that_goes_back_in_the_log_breaks_the_run_and_a_replica_that_lags_does_not() {
         let verdict = |readings: [(u64, u64); 3]| {
-            let record = Record::new(Laboratory::open(Pace::default()));
+            let record = Record::new(Laboratory::open(Latencies::default()));
             readings.into_iter().for_each(|(at, clock)| record.read_clock(LogIndex(at), ClusterTime(clock)));
             record.close();
             record.broken().map(|broken| broken.why)

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::{TokioMpsc, TokioMutex, TokioOneshot, TokioRuntime, TokioWatch};
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 use rand::SeedableRng;
 use rand::rngs::SmallRng;
 pub use time::{Rate, SimInstant};
@@ -40,11 +40,11 @@ pub struct Node {
     rate: Rate,
     wall_offset_ms: AtomicI64,
     /// Where the next task that comes by stands still, and for how long.
-    stalls: Mutex<BTreeMap<Point, Duration>>,
+    stalls: Mutex<BTreeMap<Failpoint, Duration>>,
     /// Wakes whoever stands still.
     released: Notify,
     /// How often a task stood at each point.
-    stood: Mutex<BTreeMap<Point, u64>>,
+    stood: Mutex<BTreeMap<Failpoint, u64>>,
 }
 
 thread_local! {
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Makes the next task of the node that comes by `point` stand there for `time`.
-    pub fn stall(&self, point: Point, time: Duration) {
+    pub fn stall(&self, point: Failpoint, time: Duration) {
         self.stalls.lock().unwrap_or_else(PoisonError::into_inner).insert(point, time);
     }
 
@@ -133,12 +133,12 @@ impl Node {
     }
 
     /// Returns how often a task of the node stood at each point.
-    pub fn stood(&self) -> BTreeMap<Point, u64> {
+    pub fn stood(&self) -> BTreeMap<Failpoint, u64> {
         self.stood.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Returns when the task that comes by `point` now may go on.
-    pub(super) async fn pass(&self, point: Point) {
+    pub(super) async fn pass(&self, point: Failpoint) {
         let stall = self.stalls.lock().unwrap_or_else(PoisonError::into_inner).remove(&point);
         if let Some(stall) = stall {
             *self.stood.lock().unwrap_or_else(PoisonError::into_inner).entry(point).or_default() += 1;

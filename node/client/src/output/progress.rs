@@ -121,7 +121,7 @@ impl Progress {
     }
 
     /// Returns whether the bar is visible.
-    pub fn is_seen(&self) -> bool {
+    pub fn is_visible(&self) -> bool {
         !self.bar.is_hidden()
     }
 

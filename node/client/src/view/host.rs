@@ -8,10 +8,10 @@ use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
 use super::super::Failure;
-use super::super::client::understood;
+use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::problem::{HostProblemView, span};
-use super::{age, carried, dash, instant};
+use super::{age, dash, instant, required_field};
 use crate::output::columns::{Column, Listed};
 
 /// One host with what the answering controller knows of it.
@@ -123,7 +123,7 @@ impl Printed for HostView {
 impl HostView {
     /// Returns the view of a controller's report.
     pub fn of(report: pb::HostReport) -> Result<Self, Failure> {
-        let host: Host = understood(carried(report.host)?)?;
+        let host: Host = from_proto(required_field(report.host)?)?;
         let reasons: Vec<Reason> = convert::list(report.reasons, "reasons")
             .map_err(|error| Failure::of(super::super::Exit::Failed, &error))?;
         let (boot, fence) = match host.state {

@@ -6,7 +6,7 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::Failure;
-use super::super::client::understood;
+use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::dash;
 use super::targets::TargetsView;
@@ -57,7 +57,7 @@ impl Printed for InstanceView {
 impl InstanceView {
     pub fn of(row: pb::Instance) -> Result<Self, Failure> {
         let presence = row.presence();
-        let instance: Instance = understood(row)?;
+        let instance: Instance = from_proto(row)?;
         let details = instance.details.as_deref();
         let text = |text: &String| (!text.is_empty()).then(|| text.clone());
         Ok(Self {
@@ -97,7 +97,7 @@ impl From<Recovery> for RecoveryView {
 
 impl RecoveryView {
     /// Returns the recovery in a few words.
-    pub fn words(&self) -> String {
+    pub fn description(&self) -> String {
         let target = self.target.as_ref().map(|host| format!(" on {host}")).unwrap_or_default();
         let why = self.why.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         format!("{}{target}{why}", self.stage)
@@ -127,7 +127,7 @@ impl Listed for InstanceView {
         Column::new("HA", |instance| if instance.ha_enabled { "yes" } else { "no" }.to_string()),
         Column::new("PRIORITY", |instance| instance.priority.to_string()),
         Column::new("MEMORY MIB", |instance| instance.memory_mib.to_string()),
-        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::words))),
+        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::description))),
     ];
     const NONE: &'static str = "No instance is known: agents report them.";
 }
@@ -142,7 +142,7 @@ pub fn instance_facts(instance: &InstanceView) -> String {
         ("high availability", if instance.ha_enabled { "yes" } else { "no" }.to_string()),
         ("priority", instance.priority.to_string()),
         ("memory", format!("{} MiB", instance.memory_mib)),
-        ("recovery", dash(instance.recovery.as_ref().map(RecoveryView::words))),
+        ("recovery", dash(instance.recovery.as_ref().map(RecoveryView::description))),
         ("disk lock", instance.disk_lock.unwrap_or("none in its definition").into()),
     ];
     let definition = match (instance.defined, instance.persistent) {

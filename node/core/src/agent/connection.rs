@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_drivers::order::Hypervisor;
 use quorumfence_machine::{Custody, CustodyMode, Input, LogIndex, Millis};
-use quorumfence_raft::{Clock, Peer, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::mpsc;
 
 use super::{ConnectionHandle, Shared};
@@ -24,7 +24,7 @@ const QUEUE_MAX: usize = 256;
 const INTERVAL_FIRST: Millis = Millis(1000);
 
 /// Unacknowledged heartbeats after which a connection is dead, and the minimum time for that.
-pub const BEATS_LOST: u64 = 3;
+pub const MISSED_ACKS_MAX: u64 = 3;
 const SILENCE_MIN: Millis = Millis(2000);
 
 /// Initial reconnect backoff; it doubles up to the maximum. Jitter keeps a whole site from reconnecting to a restarted
@@ -82,12 +82,12 @@ async fn reconnect_loop<E: AgentEnvironment>(shared: Arc<Shared<E>>, peer: Peer)
 async fn run_connection<E: AgentEnvironment>(shared: &Arc<Shared<E>>, peer: &Peer) -> bool {
     let (messages, outbound) = mpsc::channel(QUEUE_MAX);
     let (deliver, inbound) = mpsc::channel(QUEUE_MAX);
-    E::pass(Point::AgentBeforeCall).await;
+    E::pass(Failpoint::AgentBeforeCall).await;
     shared.activity().last_sent = shared.clock.now();
     let mut connection = Connection::begin(shared, peer, messages, inbound);
     let ended = tokio::select! {
         biased;
-        ended = shared.link.attend(peer, outbound, deliver) => ended.map_or_else(|error| error.to_string(), |()| "closed".into()),
+        ended = shared.link.run_session(peer, outbound, deliver) => ended.map_or_else(|error| error.to_string(), |()| "closed".into()),
         why = connection.exchange() => why.to_owned(),
     };
     tracing::debug!(host = %shared.host, controller = %peer, %ended, "a controller connection ended");
@@ -152,7 +152,7 @@ impl<'a, E: AgentEnvironment> Connection<'a, E> {
         let mut stopping = self.shared.stopping.subscribe();
         loop {
             let now = self.shared.clock.now();
-            if now - self.acknowledged.unwrap_or(self.begun) > self.interval.times(BEATS_LOST).max(SILENCE_MIN) {
+            if now - self.acknowledged.unwrap_or(self.begun) > self.interval.times(MISSED_ACKS_MAX).max(SILENCE_MIN) {
                 return "no acknowledgement";
             }
             if now >= self.next_beat && !self.beat(now) {

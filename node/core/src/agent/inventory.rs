@@ -7,10 +7,10 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use quorumfence_drivers::order::{Domain, GuestControl, Hypervisor};
 use quorumfence_machine::{
-    Added, AgentReport, Doubt, HostDetails, Input, InstanceReport, InstanceState, Listed, Location, LogIndex, Outcome,
-    RequestResult,
+    Added, AgentReport, Doubt, HostDetails, Input, InstanceReport, InstanceState, Inventory, Location, LogIndex,
+    Outcome, RequestResult,
 };
-use quorumfence_raft::{Clock, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Runtime};
 
 use super::{Shared, custody, limits, requests};
 use crate::environment::AgentEnvironment;
@@ -62,7 +62,7 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>) {
 /// An unchanged inventory is never resent, unless a controller asked for a later one.
 async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) {
     let as_of = LogIndex(shared.known_index.load(Ordering::SeqCst));
-    E::pass(Point::AgentBeforeInventory).await;
+    E::pass(Failpoint::AgentBeforeInventory).await;
     // Taken before the list, which then shows what they did. Successes leave the log at once, so they go first.
     let mut results: Vec<RequestResult> = shared.results().values().cloned().collect();
     results.sort_by_key(|result| (!result.failure.is_empty(), std::cmp::Reverse(result.token)));
@@ -91,7 +91,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
             return;
         }
     };
-    E::pass(Point::AgentAfterInventory).await;
+    E::pass(Failpoint::AgentAfterInventory).await;
     let last = shared.report.borrow().clone();
     let digests =
         last.iter().flat_map(|last| &last.instances).filter_map(|row| Some((row.id, row.details.as_ref()?.digest)));
@@ -103,7 +103,7 @@ async fn read<E: AgentEnvironment>(shared: &Shared<E>, asked: Option<LogIndex>) 
     instances.sort_by_key(|row| row.id);
     let are = |state| instances.iter().filter(move |row| row.state == state).map(|row| row.id).collect();
     let (running, moving) = (are(InstanceState::Running), are(InstanceState::Moving));
-    shared.handle(Input::Listed(Listed { as_of, running, moving }));
+    shared.handle(Input::Inventory(Inventory { as_of, running, moving }));
     shared.report.send_if_modified(|last| {
         let report = AgentReport {
             boot: shared.boot,

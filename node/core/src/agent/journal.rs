@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use quorumfence_machine::{AgentReport, Answer, ControllerId};
-use quorumfence_raft::{Point, Runtime};
+use quorumfence_raft::{Failpoint, Runtime};
 use tokio::sync::{mpsc, watch};
 
 use super::Shared;
@@ -91,9 +91,9 @@ async fn save<E: AgentEnvironment>(shared: &Arc<Shared<E>>) -> bool {
     let refusals = shared.machine().refusals();
     let (writer, list) = (Arc::clone(shared), refusals.clone());
     let mut saving = async move {
-        E::pass(Point::AgentBeforeKeep).await;
-        let saved = E::Runtime::spawn_blocking(move || (writer.keep)(&list)).await;
-        E::pass(Point::AgentAfterKeep).await;
+        E::pass(Failpoint::AgentBeforeKeep).await;
+        let saved = E::Runtime::spawn_blocking(move || (writer.save_refusals)(&list)).await;
+        E::pass(Failpoint::AgentAfterKeep).await;
         saved.unwrap_or_else(|error| {
             tracing::error!(%error, "the thread that saves refusals failed");
             false
@@ -134,7 +134,7 @@ fn set_can_refuse<E: AgentEnvironment>(shared: &Shared<E>, can: bool) {
 
 async fn save_controller_list<E: AgentEnvironment>(shared: &Arc<Shared<E>>, controllers: Arc<Controllers>) {
     let writer = Arc::clone(shared);
-    if let Err(error) = E::Runtime::spawn_blocking(move || (writer.found)(&controllers)).await {
+    if let Err(error) = E::Runtime::spawn_blocking(move || (writer.save_controllers)(&controllers)).await {
         tracing::error!(%error, "the thread that saves the controller list failed");
     }
 }

@@ -8,7 +8,7 @@ use quorumfence_drivers::order::{GuestControl, Hypervisor, Operation, StartOrder
 use quorumfence_machine::{
     Action, Doubt, GuestRecord, Holding, Input, InstanceId, InstanceState, Millis, Order, Outcome, Refusal, Token,
 };
-use quorumfence_raft::{Clock, Peer, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Peer, Runtime};
 use tokio::sync::mpsc;
 
 use super::Shared;
@@ -57,13 +57,13 @@ pub(crate) async fn run<E: AgentEnvironment>(shared: Arc<Shared<E>>, jobs: mpsc:
         async move {
             let input = match job {
                 Job::ReadHolder { instance } => {
-                    E::pass(Point::AgentBeforeHolder).await;
+                    E::pass(Failpoint::AgentBeforeHolder).await;
                     let (asked, holding) = read_holder(&shared, instance).await;
                     if let Outcome::Observed(holding) = &holding {
                         shared.starts().entry(instance).or_default().plan =
                             holding.guest.as_deref().map(StartPlan::of).unwrap_or_default();
                     }
-                    E::pass(Point::AgentAfterHolder).await;
+                    E::pass(Failpoint::AgentAfterHolder).await;
                     Input::Holder { instance, asked, holding }
                 }
                 Job::Execute { order } => {
@@ -127,15 +127,15 @@ async fn execute<E: AgentEnvironment>(shared: &Shared<E>, order: Order) -> Outco
     let Order { token, instance, boot: _, action } = order;
     let hypervisor = &shared.hypervisor;
     let (before, after) = match &action {
-        Action::Start { .. } => (Point::AgentBeforeStart, Point::AgentAfterStart),
-        Action::Stop => (Point::AgentBeforeStop, Point::AgentAfterStop),
+        Action::Start { .. } => (Failpoint::AgentBeforeStart, Failpoint::AgentAfterStart),
+        Action::Stop => (Failpoint::AgentBeforeStop, Failpoint::AgentAfterStop),
     };
     if matches!(action, Action::Start { .. }) && is_refused_unsent(shared, instance, token).await {
         shared.starts().entry(instance).or_default().reason = "its hypervisor does not answer".into();
         return Outcome::Refused(Refusal::Hypervisor);
     }
     E::pass(before).await;
-    let Some(left) = shared.machine().give(&instance, token, shared.clock.now()) else {
+    let Some(left) = shared.machine().dispatch(&instance, token, shared.clock.now()) else {
         tracing::warn!(host = %shared.host, %instance, %token, "the agent was delayed and skips this order; it is either done or must be confirmed again");
         return Outcome::Unknown(Doubt::Timeout);
     };

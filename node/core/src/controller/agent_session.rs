@@ -7,7 +7,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    AgentReport, Answer, BootId, CALL_AGAIN, Custody, HostId, InstanceId, LogIndex, Millis, State, inventory,
+    AgentReport, Answer, BootId, Custody, HostId, InstanceId, LogIndex, Millis, RECONNECT_TIME, State, inventory,
     late_after, outage,
 };
 use quorumfence_raft::Clock;
@@ -22,7 +22,7 @@ use crate::message::{Ack, AgentMessage, Beat, ControllerMessage, Controllers};
 const OUTBOUND_MAX: usize = 256;
 
 /// One agent's session with this controller. Dropping it ends the session.
-pub struct Attendance<E: Environment> {
+pub struct AgentSession<E: Environment> {
     shared: Arc<Shared<E>>,
     host: HostId,
     session_id: u64,
@@ -40,13 +40,13 @@ pub struct Attendance<E: Environment> {
     custody_hash: Option<u64>,
 }
 
-impl<E: Environment> Drop for Attendance<E> {
+impl<E: Environment> Drop for AgentSession<E> {
     fn drop(&mut self) {
         self.shared.local_for_cleanup().remove_session(&self.host, self.session_id);
     }
 }
 
-impl<E: Environment> fmt::Debug for Attendance<E> {
+impl<E: Environment> fmt::Debug for AgentSession<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AgentSession").field("host", &self.host).finish_non_exhaustive()
     }
@@ -66,14 +66,14 @@ struct AckInputs {
     stop_logged: bool,
 }
 
-impl<E: Environment> Attendance<E> {
+impl<E: Environment> AgentSession<E> {
     pub(super) fn begin(shared: Arc<Shared<E>>, host: HostId, backlog: Backlog) -> Self {
         let (sender, outbound) = mpsc::channel(OUTBOUND_MAX);
         // An agent that timed out before may also have abandoned this connection before any of it was read.
         let was_kept_waiting =
-            shared.board().disconnected.get(&host).is_some_and(|disconnected| disconnected.was_kept_waiting);
+            shared.local().disconnected.get(&host).is_some_and(|disconnected| disconnected.was_kept_waiting);
         let overdue = was_kept_waiting.then(|| shared.clock.now());
-        let session_id = shared.board().add_session(&host, sender, backlog);
+        let session_id = shared.local().add_session(&host, sender, backlog);
         Self {
             shared,
             host,
@@ -91,7 +91,7 @@ impl<E: Environment> Attendance<E> {
     /// Waits for the next unsolicited message to the agent. Cancel-safe.
     ///
     /// Returns `None` when the host opens a newer session, and at shutdown. The connection MUST then be closed.
-    pub async fn errand(&mut self) -> Option<ControllerMessage> {
+    pub async fn next_outbound(&mut self) -> Option<ControllerMessage> {
         loop {
             match self.outbound.recv().await? {
                 OutboundMessage::Order(order) => return Some(ControllerMessage::Order(*order)),
@@ -105,7 +105,7 @@ impl<E: Environment> Attendance<E> {
     }
 
     /// Handles a message that has just arrived, and returns the reply.
-    pub fn hear(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
+    pub fn receive(&mut self, message: AgentMessage) -> Option<ControllerMessage> {
         match message {
             AgentMessage::Beat(beat) => return Some(ControllerMessage::Ack(self.beat(beat))),
             AgentMessage::Report(report) => self.report(report),
@@ -115,12 +115,12 @@ impl<E: Environment> Attendance<E> {
     }
 
     /// Ends the session because the agent closed the connection.
-    pub fn hang_up(self) {
+    pub fn closed_by_agent(self) {
         let now = self.shared.clock.now();
-        let mut board = self.shared.board();
-        if board.is_current_session(&self.host, self.session_id) {
-            let was_kept_waiting = self.overdue.is_some_and(|overdue| now - overdue <= CALL_AGAIN);
-            board.disconnected.insert(self.host.clone(), Disconnect { at: now, was_kept_waiting });
+        let mut local = self.shared.local();
+        if local.is_current_session(&self.host, self.session_id) {
+            let was_kept_waiting = self.overdue.is_some_and(|overdue| now - overdue <= RECONNECT_TIME);
+            local.disconnected.insert(self.host.clone(), Disconnect { at: now, was_kept_waiting });
         }
     }
 
@@ -131,26 +131,26 @@ impl<E: Environment> Attendance<E> {
         let at = self.shared.clock.now();
         self.detect_outage(facts.late_after, at);
         let has_changed = {
-            let mut board = self.shared.board();
-            let last = board.view.hosts.get(&self.host).and_then(|observation| observation.heartbeat);
+            let mut local = self.shared.local();
+            let last = local.view.hosts.get(&self.host).and_then(|observation| observation.heartbeat);
             let has_changed = last.is_none_or(|last| last.boot != beat.boot || at - last.at > facts.suspect_after);
             if let Some(last) = last.filter(|last| last.boot == beat.boot) {
-                board.noticed.heartbeat_gaps.add(at - last.at);
+                local.local_counters.heartbeat_gaps.add(at - last.at);
             }
-            board.view.heard(&self.host, beat.boot, at, facts.suspect_after);
-            board.view.next_within(&self.host, beat.next_within);
-            board.view.announced(&self.host, beat.sent, beat.stop);
+            local.view.heard(&self.host, beat.boot, at, facts.suspect_after);
+            local.view.next_within(&self.host, beat.next_within);
+            local.view.announced(&self.host, beat.sent, beat.stop);
             if last.is_some_and(|last| last.stop != beat.stop) {
                 self.shared.evidence_changed.notify_one();
             }
             if beat.hypervisor_down && facts.guards_guests {
-                board.view.hypervisors_down.insert(self.host.clone());
-                board.hypervisor_down_since.entry(self.host.clone()).or_insert(at);
+                local.view.hypervisors_down.insert(self.host.clone());
+                local.hypervisor_down_since.entry(self.host.clone()).or_insert(at);
             } else {
-                board.view.hypervisors_down.remove(&self.host);
-                board.hypervisor_down_since.remove(&self.host);
+                local.view.hypervisors_down.remove(&self.host);
+                local.hypervisor_down_since.remove(&self.host);
             }
-            if let Some(session) = board.sessions.get_mut(&self.host)
+            if let Some(session) = local.sessions.get_mut(&self.host)
                 && session.session_id == self.session_id
             {
                 session.lease_left = beat.lease_left;
@@ -177,9 +177,9 @@ impl<E: Environment> Attendance<E> {
 
     fn acknowledge(&mut self, beat: &Beat, facts: &AckInputs, applied: LogIndex) -> Ack {
         let (peers, list_as_of) = {
-            let board = self.shared.board();
-            let unlisted = board.unlisted.get(&self.host).copied();
-            (Arc::clone(&board.peers), unlisted.max(facts.new_boot_since))
+            let local = self.shared.local();
+            let unlisted = local.unlisted.get(&self.host).copied();
+            (Arc::clone(&local.peers), unlisted.max(facts.new_boot_since))
         };
         let known =
             self.sent_controllers.as_ref().is_some_and(|sent_controllers| Arc::ptr_eq(sent_controllers, &peers));
@@ -211,19 +211,19 @@ impl<E: Environment> Attendance<E> {
 
     /// Checks whether most hosts were late, before a late host's heartbeat is recorded.
     fn detect_outage(&self, late_after: Millis, at: Millis) {
-        let outage_check_due = self.shared.board().outage_check_due(&self.host, late_after, at);
+        let outage_check_due = self.shared.local().outage_check_due(&self.host, late_after, at);
         if outage_check_due {
             self.shared.replica.read(|state| {
-                let mut board = self.shared.board();
-                if let Some(outage) = outage(state, &board.view, at) {
-                    board.view.outage = Some(outage);
+                let mut local = self.shared.local();
+                if let Some(outage) = outage(state, &local.view, at) {
+                    local.view.outage = Some(outage);
                 }
             });
         }
     }
 
     fn report(&mut self, mut report: Arc<AgentReport>) {
-        if !self.shared.board().is_current_session(&self.host, self.session_id) {
+        if !self.shared.local().is_current_session(&self.host, self.session_id) {
             // The agent has reconnected, and reports in its newer session.
             return;
         }
@@ -239,18 +239,18 @@ impl<E: Environment> Attendance<E> {
             tracing::warn!(host = %self.host, "the agent's system UUID differs from the enrolled host's; its reports are ignored until the host is fenced and enrolled again");
         }
         if has_changed {
-            self.shared.board().queue_report(&self.host, report);
+            self.shared.local().queue_report(&self.host, report);
             self.shared.evidence_changed.notify_one();
             self.shared.reports.notify_one();
         } else {
-            self.shared.board().settle(&self.host, report, listed);
+            self.shared.local().settle(&self.host, report, listed);
         }
     }
 
     fn answer(&self, answer: Answer) {
         let Answer { token, instance, .. } = answer;
         let key = OrderKey { host: self.host.clone(), instance, token };
-        let waits = self.shared.board().waiting.get(&key).cloned();
+        let waits = self.shared.local().waiting.get(&key).cloned();
         // A dropped answer is harmless: the order is resent while an answer is still needed.
         let taken = waits.is_some_and(|waits| waits.try_send(answer).is_ok());
         tracing::debug!(host = %self.host, %instance, %token, taken, "an agent answered an order");

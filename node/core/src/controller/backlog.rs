@@ -10,13 +10,13 @@ pub struct Backlog(Option<Box<dyn Fn() -> bool + Send + Sync>>);
 
 impl Backlog {
     /// `has_unread` MUST NOT block: it is called under the local state's lock.
-    pub fn new(waits: impl Fn() -> bool + Send + Sync + 'static) -> Self {
-        Self(Some(Box::new(waits)))
+    pub fn new(has_unread: impl Fn() -> bool + Send + Sync + 'static) -> Self {
+        Self(Some(Box::new(has_unread)))
     }
 
     /// Returns whether received data is still unprocessed.
-    pub fn waits(&self) -> bool {
-        self.0.as_ref().is_some_and(|waits| waits())
+    pub fn has_unread(&self) -> bool {
+        self.0.as_ref().is_some_and(|has_unread| has_unread())
     }
 }
 

@@ -12,7 +12,7 @@ use quorumfence_machine::{
 use super::Phases;
 
 /// Upper bounds of the cumulative histogram buckets.
-pub const DURATIONS: [Millis; 9] = [
+pub const DURATION_BUCKETS: [Millis; 9] = [
     Millis(100),
     Millis(500),
     Millis(1000),
@@ -26,11 +26,11 @@ pub const DURATIONS: [Millis; 9] = [
 
 /// Counters of the replicated events since this controller started.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Tally {
+pub struct EventCounters {
     /// Completed fences, by class of proof.
     pub proven: BTreeMap<ProofClass, u64>,
     /// Time from fence decision to proof.
-    pub fence_durations: Durations,
+    pub fence_durations: DurationHistogram,
     /// Attempts at a level that did not prove a host off, because a device refused.
     pub attempts_refused: u64,
     /// Attempts that failed because an order's outcome is unknown, or off was not read twice.
@@ -48,7 +48,7 @@ pub struct Tally {
     /// Instances for which no target host was found.
     pub parked: u64,
     /// Time from fence decision to the end of a recovery that started at least one instance.
-    pub recovery_durations: Durations,
+    pub recovery_durations: DurationHistogram,
     /// The phases before and after a fence.
     pub phases: Phases,
     /// Each host's last timed fence. A recovery finishes again whenever a parked instance is retried.
@@ -57,11 +57,11 @@ pub struct Tally {
 
 /// Counters of local observations, which have no replicated event.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Noticed {
+pub struct LocalCounters {
     /// Changes of leader.
     pub leader_changes: u64,
     /// Gaps between heartbeats of one boot, over all hosts.
-    pub heartbeat_gaps: Durations,
+    pub heartbeat_gaps: DurationHistogram,
     /// Dead votes that the overload guard withheld.
     pub verdicts_withheld: u64,
     /// How often each kind of reason began to hold a host back while this controller led.
@@ -70,16 +70,16 @@ pub struct Noticed {
 
 /// A histogram of durations.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Durations {
-    /// How many took no longer than each of [`DURATIONS`].
-    pub within: [u64; DURATIONS.len()],
+pub struct DurationHistogram {
+    /// How many took no longer than each of [`DURATION_BUCKETS`].
+    pub within: [u64; DURATION_BUCKETS.len()],
     /// Number of samples.
     pub count: u64,
     /// Sum of all samples.
     pub sum: Millis,
 }
 
-impl Tally {
+impl EventCounters {
     /// Counts one event. `state` is at least as new.
     #[expect(clippy::too_many_lines, reason = "one arm per event reads best in one table")]
     pub fn count(&mut self, record: &EventRecord, state: &State) {
@@ -167,9 +167,9 @@ impl Tally {
     }
 }
 
-impl Durations {
+impl DurationHistogram {
     pub(super) fn add(&mut self, duration: Millis) {
-        for (count, bound) in self.within.iter_mut().zip(DURATIONS) {
+        for (count, bound) in self.within.iter_mut().zip(DURATION_BUCKETS) {
             *count += u64::from(duration <= bound);
         }
         self.count += 1;
@@ -183,10 +183,13 @@ mod tests {
 
     #[test]
     fn a_duration_counts_under_every_bound_that_it_keeps() {
-        let mut durations = Durations::default();
+        let mut durations = DurationHistogram::default();
         for millis in [100, 101, 300_001] {
             durations.add(Millis(millis));
         }
-        assert_eq!(durations, Durations { within: [1, 2, 2, 2, 2, 2, 2, 2, 2], count: 3, sum: Millis(300_202) });
+        assert_eq!(
+            durations,
+            DurationHistogram { within: [1, 2, 2, 2, 2, 2, 2, 2, 2], count: 3, sum: Millis(300_202) }
+        );
     }
 }

@@ -18,7 +18,7 @@ const DECISIONS_MAX: usize = 4;
 
 /// What a change would do.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Foresight {
+pub struct DryRunResult {
     /// What it would change.
     pub events: Vec<Event>,
     /// What would change next, by what the leader decides because of it.
@@ -33,7 +33,7 @@ impl<E: Environment> Controller<E> {
     ///
     /// Only the leader has the full view for deciding, so a follower may predict fewer effects. Copying the state
     /// blocks the caller and the apply loop, some milliseconds for ten thousand instances.
-    pub fn foresee(&self, by: Actor, change: Change) -> Result<Foresight, Rejected> {
+    pub fn dry_run(&self, by: Actor, change: Change) -> Result<DryRunResult, Rejected> {
         self.project(|projection| {
             let applied = projection.apply(by, change);
             applied.reply.map(|_| applied.events)
@@ -41,12 +41,12 @@ impl<E: Environment> Controller<E> {
     }
 
     /// Dry run of a membership change: `voters` become the voters, and `leaver` retires.
-    pub fn foresee_members(
+    pub fn dry_run_members(
         &self,
         by: Actor,
         voters: Option<&BTreeSet<ControllerId>>,
         leaver: Option<ControllerId>,
-    ) -> Result<Foresight, Rejected> {
+    ) -> Result<DryRunResult, Rejected> {
         self.project(|projection| {
             let at = projection.next();
             let mut events = voters.map(|voters| projection.state.apply_voters(at, voters)).unwrap_or_default();
@@ -64,10 +64,10 @@ impl<E: Environment> Controller<E> {
     fn project(
         &self,
         begin: impl FnOnce(&mut Projection) -> Result<Vec<Event>, Rejected>,
-    ) -> Result<Foresight, Rejected> {
+    ) -> Result<DryRunResult, Rejected> {
         let shared = &self.shared;
         let state = shared.replica.read(State::clone);
-        let view = shared.board().view.clone();
+        let view = shared.local().view.clone();
         let (now, wall) = (shared.clock.now(), shared.clock.wall());
         let (at, clock) =
             state.cluster().map_or((LogIndex(0), ClusterTime::default()), |cluster| (cluster.applied, cluster.clock));
@@ -89,7 +89,7 @@ impl<E: Environment> Controller<E> {
         } else {
             Vec::new()
         };
-        Ok(Foresight { events, next, arm_effects })
+        Ok(DryRunResult { events, next, arm_effects })
     }
 }
 

@@ -18,16 +18,16 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, LogIndex, Millis, Settings, Sight, State, Vote, judge_changes, outage,
-    suspects,
+    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Settings, State, Vote, judge_changes,
+    outage, suspects,
 };
-use quorumfence_raft::{Clock, Leadership, Members, Point, ProposeError, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
 
 use self::overload_guard::OverloadGuard;
 use self::pending_votes::PendingVotes;
 use super::probes::{bmc, network};
-use crate::controller::{Kind, NewTimelineEvent, Shared, share_definitions};
+use crate::controller::{NewTimelineEvent, Shared, TimelineKind, share_definitions};
 use crate::environment::Environment;
 use crate::message::Controllers;
 
@@ -166,7 +166,7 @@ impl<E: Environment> FailureDetector<E> {
     fn tick(&mut self, now: Millis) {
         if now - self.last_judgement > self.tick.times(TICKS_MISSED_MAX) {
             tracing::warn!(paused = %(now - self.last_judgement), "this controller was paused; heartbeat timeouts start over");
-            self.shared.board().view.since = now;
+            self.shared.local().view.since = now;
         }
         self.follow_members(now);
         self.check_inventories(now);
@@ -184,13 +184,13 @@ impl<E: Environment> FailureDetector<E> {
         let deadline: Duration = judged.settings.device_deadline.into();
         for request in judged.bmc {
             if request.trigger == bmc::Trigger::Suspect {
-                self.shared.note(&request.host, None, Kind::BmcAsked);
+                self.shared.note(&request.host, None, TimelineKind::BmcAsked);
             }
             let devices = self.shared.devices.clone();
             let probe = async move {
-                E::pass(Point::EvidenceBeforeLook).await;
+                E::pass(Failpoint::EvidenceBeforeLook).await;
                 let result = bmc::probe(devices, request, deadline).await;
-                E::pass(Point::EvidenceAfterLook).await;
+                E::pass(Failpoint::EvidenceAfterLook).await;
                 result
             };
             self.bmc_probes.push(probe.boxed());
@@ -212,37 +212,37 @@ impl<E: Environment> FailureDetector<E> {
         let has_changed = self.unlisted_at.replace(applied) != Some(applied);
         shared.replica.read(|state| {
             let unlisted = has_changed.then(|| state.unlisted());
-            let mut board = shared.board();
+            let mut local = shared.local();
             if let Some(unlisted) = unlisted {
-                board.request_inventories(unlisted);
+                local.request_inventories(unlisted);
             }
-            board.reconcile_reports(
+            local.reconcile_reports(
                 state.cluster().map(|cluster| cluster.applied).unwrap_or_default(),
                 |host, report| differs(state, host, report),
                 |host, report| listed_in(state, host, report.boot),
                 |report| share_definitions(state, report),
             );
         });
-        self.next_inventory_check = now + Millis(shared.board().sessions.len() as u64 / HOSTS_PER_MILLISECOND);
+        self.next_inventory_check = now + Millis(shared.local().sessions.len() as u64 / HOSTS_PER_MILLISECOND);
     }
 
     fn judge(&mut self, now: Millis) -> Judgement {
         let shared = Arc::clone(&self.shared);
         shared.replica.read(|state| {
-            let mut board = shared.board();
-            let mut verdicts = judge_changes(state, &board.view, self.me, now);
-            let is_unprobed = |id: &HostId, observation: &Sight| {
+            let mut local = shared.local();
+            let mut verdicts = judge_changes(state, &local.view, self.me, now);
+            let is_unprobed = |id: &HostId, observation: &HostObservation| {
                 state.host(id).is_some_and(|host| self.network.may_answer(host, observation))
             };
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
-            self.overload_guard.withhold(uncast, &mut board, is_unprobed, now);
-            board.judged = now;
-            if let Some(outage) = outage(state, &board.view, now) {
-                board.view.outage = Some(outage);
+            self.overload_guard.withhold(uncast, &mut local, is_unprobed, now);
+            local.judged = now;
+            if let Some(outage) = outage(state, &local.view, now) {
+                local.view.outage = Some(outage);
             }
-            let view = &board.view;
+            let view = &local.view;
             let may_vote = self.casts.len() < CASTS_MAX;
             let votes = if may_vote { self.pending_votes.changed(state, self.me, verdicts, now) } else { Vec::new() };
             let suspects = suspects(state, view, now);
@@ -260,7 +260,7 @@ impl<E: Environment> FailureDetector<E> {
 
     fn note_suspects(&mut self, suspects: Vec<HostId>, now: Millis) {
         for host in suspects.iter().filter(|host| self.suspected.binary_search(host).is_err()) {
-            let heard = self.shared.board().view.hosts.get(host).and_then(|observation| observation.heartbeat);
+            let heard = self.shared.local().view.hosts.get(host).and_then(|observation| observation.heartbeat);
             let Some(at) = heard.map(|beat| beat.at) else { continue };
             let wall = quorumfence_machine::WallMillis(self.shared.clock.wall().0.saturating_sub((now - at).0));
             self.shared.timeline.note(NewTimelineEvent {
@@ -268,7 +268,7 @@ impl<E: Environment> FailureDetector<E> {
                 wall,
                 host: host.clone(),
                 token: None,
-                kind: Kind::LastHeartbeat,
+                kind: TimelineKind::LastHeartbeat,
             });
             tracing::info!(%host, silent_for = %(now - at), "heartbeats are late");
         }
@@ -280,15 +280,15 @@ impl<E: Environment> FailureDetector<E> {
             return;
         }
         for vote in &votes {
-            self.shared.note(&vote.host, None, Kind::Voted(vote.verdict));
+            self.shared.note(&vote.host, None, TimelineKind::Voted(vote.verdict));
         }
         let (replica, me) = (self.shared.replica.clone(), self.me);
         let cast = async move {
-            E::pass(Point::VotesBeforeCast).await;
+            E::pass(Failpoint::VotesBeforeCast).await;
             let change = Change::Votes { controller: me, votes: votes.clone() };
             let proposed = replica.propose(Actor::Controller(me), None, change);
             let ended = E::Runtime::timeout(CAST_DEADLINE, proposed).await.ok();
-            E::pass(Point::VotesAfterCast).await;
+            E::pass(Failpoint::VotesAfterCast).await;
             (votes, ended.map(|proposed| proposed.map(|(at, _)| at)))
         };
         self.casts.push(cast.boxed());
@@ -311,20 +311,20 @@ impl<E: Environment> FailureDetector<E> {
         let enrolment = self.shared.replica.read(|state| state.host(host).and_then(|row| row.enrolment.clone()));
         self.bmc.ended(result, enrolment.as_ref(), now);
         {
-            let mut board = self.shared.board();
+            let mut local = self.shared.local();
             if let Some(reading) = result.reading() {
-                board.view.read_power(host, reading);
+                local.view.read_power(host, reading);
             }
-            let was_unfenceable = board.readiness.get(host).is_some_and(|last| last.unfenceable_since.is_some());
+            let was_unfenceable = local.readiness.get(host).is_some_and(|last| last.unfenceable_since.is_some());
             if result.is_complete() || (was_unfenceable && result.is_fenceable()) {
-                let readiness = result.readiness(wall, board.readiness.get(host));
-                board.readiness.insert(host.clone(), readiness);
+                let readiness = result.readiness(wall, local.readiness.get(host));
+                local.readiness.insert(host.clone(), readiness);
             }
         }
         match result.request.trigger {
             bmc::Trigger::Suspect => {
                 if let Some(power) = result.power() {
-                    self.shared.note(host, None, Kind::BmcRead(power));
+                    self.shared.note(host, None, TimelineKind::BmcRead(power));
                 }
                 self.evidence_changed();
             }
@@ -337,9 +337,9 @@ impl<E: Environment> FailureDetector<E> {
 
     fn on_network_result(&mut self, result: &network::ProbeResult) {
         self.network.ended(&result.request);
-        let mut board = self.shared.board();
-        result.record(&mut board.view);
-        let results = board.probes.entry(result.request.host.clone()).or_default();
+        let mut local = self.shared.local();
+        result.record(&mut local.view);
+        let results = local.probes.entry(result.request.host.clone()).or_default();
         results.retain(|(address, _)| *address != result.request.address);
         results.push((result.request.address.clone(), result.outcome.clone()));
     }
@@ -350,9 +350,9 @@ impl<E: Environment> FailureDetector<E> {
         if leader.is_none() || leader == self.leader {
             return;
         }
-        self.shared.board().noticed.leader_changes += u64::from(self.leader.is_some());
+        self.shared.local().local_counters.leader_changes += u64::from(self.leader.is_some());
         self.leader = leader;
-        self.shared.board().view.since = self.shared.clock.now();
+        self.shared.local().view.since = self.shared.clock.now();
     }
 
     fn follow_members(&mut self, now: Millis) {
@@ -361,10 +361,10 @@ impl<E: Environment> FailureDetector<E> {
         }
         self.next_members = now + MEMBERS_INTERVAL;
         let Members { at, peers } = self.shared.replica.applied_members();
-        let mut board = self.shared.board();
+        let mut local = self.shared.local();
         let controllers = Controllers { at, peers };
-        if *board.peers != controllers {
-            board.peers = Arc::new(controllers);
+        if *local.peers != controllers {
+            local.peers = Arc::new(controllers);
         }
     }
 }

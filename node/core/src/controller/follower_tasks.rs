@@ -19,7 +19,7 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{Actor, AgentReport, Change, ClusterTime, FenceWork, HostId, Millis, Work, WorkId};
-use quorumfence_raft::{Clock, Point, Replica, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Replica, Runtime};
 
 use self::agents::TakeoverTimers;
 use super::executor::{ExecutorRole, Tasks, assigned_attempts, fence, start, stop};
@@ -103,10 +103,10 @@ fn overdue<E: Environment>(shared: &Shared<E>, timers: &mut TakeoverTimers, room
             *timers = TakeoverTimers::default();
             return Overdue::default();
         }
-        let (board, rank) = (shared.board(), rank(state, me));
+        let (local, rank) = (shared.local(), rank(state, me));
         Overdue {
-            orders: timers.orders(state.work(), &board, rank, now),
-            reports: timers.reports(state, &board, rank, room, now),
+            orders: timers.orders(state.work(), &local, rank, now),
+            reports: timers.reports(state, &local, rank, room, now),
         }
     })
 }
@@ -157,7 +157,7 @@ impl Assignments {
 
 fn execute<E: Environment>(shared: Arc<Shared<E>>, due: Millis, work: Work) -> BoxFuture<'static, ()> {
     async move {
-        E::pass(Point::WorkBeforeBegin).await;
+        E::pass(Failpoint::WorkBeforeBegin).await;
         match work {
             Work::Fence(work) => fence::run(shared, ExecutorRole::Assignee { due }, work).await,
             Work::Start(work) => start::run(shared, work).await,

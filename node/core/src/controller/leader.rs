@@ -18,10 +18,10 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
-    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, Millis, Report, Work, decide, lost_under,
-    successors,
+    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, Millis, Report, Work, decide,
+    lost_host_of, successors,
 };
-use quorumfence_raft::{Clock, Leadership, Point, ProposeError, Replica, Runtime, Term};
+use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runtime, Term};
 use tokio::sync::watch::Receiver;
 
 use self::proposals::{ProposalKey, ProposalResult, Proposals};
@@ -103,10 +103,10 @@ struct LeaderTerm<E: Environment> {
 
 impl<E: Environment> Drop for LeaderTerm<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.local_for_cleanup();
-        board.view.leading = None;
-        board.view.answering.clear();
-        drop(board);
+        let mut local = self.shared.local_for_cleanup();
+        local.view.leading = None;
+        local.view.answering.clear();
+        drop(local);
         self.shared.report.send_replace(Arc::default());
     }
 }
@@ -116,7 +116,7 @@ impl<E: Environment> LeaderTerm<E> {
         tracing::info!(controller = %shared.replica.id(), %term, "leadership began");
         let applied = || shared.replica.read(|state| state.cluster().map_or(ClusterTime::default(), |row| row.clock));
         let clock = shared.replica.cluster_time().unwrap_or_else(applied);
-        shared.board().view.leading = Some((shared.clock.now(), clock));
+        shared.local().view.leading = Some((shared.clock.now(), clock));
         Self {
             shared,
             term,
@@ -130,7 +130,7 @@ impl<E: Environment> LeaderTerm<E> {
     }
 
     async fn lead(mut self) {
-        E::pass(Point::LeadBeforeFirstDecision).await;
+        E::pass(Failpoint::LeadBeforeFirstDecision).await;
         let shared = Arc::clone(&self.shared);
         let mut applied = shared.replica.applied();
         let mut is_due = true;
@@ -188,11 +188,11 @@ impl<E: Environment> LeaderTerm<E> {
 
     /// Rate-limits handovers from a lost host. The successor may run there too, and would hand straight back.
     fn may_hand_over(&self, now: Millis) -> bool {
-        let mut board = self.shared.board();
-        let (last, pause) = board.handover.unwrap_or_default();
+        let mut local = self.shared.local();
+        let (last, pause) = local.handover.unwrap_or_default();
         let is_due = self.transfer.is_none() && now - last >= pause;
         if is_due {
-            board.handover = Some((now, pause.times(4).clamp(HANDOVER_PAUSE_MIN, HANDOVER_PAUSE_MAX)));
+            local.handover = Some((now, pause.times(4).clamp(HANDOVER_PAUSE_MIN, HANDOVER_PAUSE_MAX)));
         }
         is_due
     }
@@ -218,10 +218,10 @@ impl<E: Environment> LeaderTerm<E> {
         let shared = Arc::clone(&self.shared);
         let me = shared.replica.id();
         let answering: BTreeSet<ControllerId> = shared.replica.answering().into_iter().chain([me]).collect();
-        shared.board().view.answering.clone_from(&answering);
+        shared.local().view.answering.clone_from(&answering);
         let (decision, mut work, own_lost_host) = shared.replica.read(|state| {
-            let decision = decide(state, &shared.board().view, now);
-            let own_lost_host = shared.boot.and_then(|boot| lost_under(state, boot)).cloned();
+            let decision = decide(state, &shared.local().view, now);
+            let own_lost_host = shared.boot.and_then(|boot| lost_host_of(state, boot)).cloned();
             (decision, leader_work(state.work(), me), own_lost_host)
         });
         let is_own_host = |host: &HostId| own_lost_host.as_ref() == Some(host);
@@ -238,7 +238,7 @@ impl<E: Environment> LeaderTerm<E> {
                 );
             }
         } else {
-            shared.board().handover = None;
+            shared.local().handover = None;
         }
         let by = Actor::Controller(me);
         // The state does not yet show the capacity that a plan in flight allocates; a second plan would reuse it.
@@ -262,7 +262,7 @@ impl<E: Environment> LeaderTerm<E> {
             return;
         }
         for (reason, hosts) in newly_blocked(&shown, &report) {
-            *self.shared.board().noticed.blocked.entry(reason).or_default() += hosts;
+            *self.shared.local().local_counters.blocked.entry(reason).or_default() += hosts;
         }
         self.shared.report.send_replace(Arc::new(report));
     }
@@ -271,11 +271,11 @@ impl<E: Environment> LeaderTerm<E> {
     fn forward_reports(&mut self, now: Millis) {
         let shared = Arc::clone(&self.shared);
         let reports: BTreeMap<HostId, (Arc<AgentReport>, HostState)> = shared.replica.read(|state| {
-            let board = shared.board();
+            let local = shared.local();
             let suspect_after = state.settings().suspect_after;
-            let unsettled = board.reports.iter().filter(|(host, report)| differs(state, host, report));
+            let unsettled = local.reports.iter().filter(|(host, report)| differs(state, host, report));
             let unsettled =
-                unsettled.filter(|(host, report)| board.is_report_current(host, report, suspect_after, now));
+                unsettled.filter(|(host, report)| local.is_report_current(host, report, suspect_after, now));
             unsettled
                 .filter_map(|(host, report)| Some((host.clone(), (Arc::clone(report), state.host(host)?.state))))
                 .collect()
@@ -335,7 +335,7 @@ fn finish_change<E: Environment>(replica: Replica<E>) -> BoxFuture<'static, ()> 
 
 fn execute<E: Environment>(shared: Arc<Shared<E>>, term: Term, work: Work) -> BoxFuture<'static, ()> {
     async move {
-        E::pass(Point::WorkBeforeBegin).await;
+        E::pass(Failpoint::WorkBeforeBegin).await;
         match work {
             Work::Fence(work) => fence::run(shared, ExecutorRole::Leader(term), work).await,
             Work::Start(work) => start::run(shared, work).await,

@@ -8,7 +8,7 @@ use quorumfence_machine::{
 };
 use tokio::sync::mpsc;
 
-use super::{Backlog, Noticed, Readiness};
+use super::{Backlog, LocalCounters, Readiness};
 use crate::message::Controllers;
 
 /// Shortest interval between checks for a local network outage when late hosts return. A check scans all hosts.
@@ -16,7 +16,7 @@ const OUTAGE_CHECK_INTERVAL: Millis = Millis(100);
 
 /// What one controller knows and does not replicate.
 #[derive(Debug, Default)]
-pub struct Board {
+pub struct LocalState {
     /// Its evidence.
     pub view: View,
     /// When the failure detector last ran.
@@ -50,7 +50,7 @@ pub struct Board {
     /// The members of the group.
     pub(crate) peers: Arc<Controllers>,
     /// Counters for metrics.
-    pub(crate) noticed: Noticed,
+    pub(crate) local_counters: LocalCounters,
     /// Whether the controller ended.
     pub(crate) closed: bool,
     last_session_id: u64,
@@ -100,7 +100,7 @@ pub(crate) struct OrderKey {
     pub(crate) token: Token,
 }
 
-impl Board {
+impl LocalState {
     /// Registers a session and returns its id. Dropping the previous session's sender ends that session.
     pub(crate) fn add_session(
         &mut self,
@@ -282,98 +282,98 @@ mod tests {
         Arc::new(AgentReport { listed: Millis(listed), ..sample::report(1, vec![]) })
     }
 
-    fn newest(board: &Board) -> Option<u64> {
-        board.reports.get(&host("a")).map(|report| report.listed.0)
+    fn newest(local: &LocalState) -> Option<u64> {
+        local.reports.get(&host("a")).map(|report| report.listed.0)
     }
 
     /// Reconciles the reports with a changed state whose inventory was taken at `listed`.
-    fn sort(board: &mut Board, differs: bool, listed: u64) -> Option<u64> {
-        let applied = LogIndex(board.compared.map_or(0, |at| at.0 + 1));
-        board.reconcile_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
-        newest(board)
+    fn sort(local: &mut LocalState, differs: bool, listed: u64) -> Option<u64> {
+        let applied = LogIndex(local.compared.map_or(0, |at| at.0 + 1));
+        local.reconcile_reports(applied, |_, _| differs, |_, _| Some(Millis(listed)), |_| {});
+        newest(local)
     }
 
     #[test]
     fn a_settled_report_is_requeued_when_an_older_list_was_committed_late() {
-        let mut board = Board::default();
-        board.queue_report(&host("a"), report(5));
-        board.settle(&host("a"), report(9), Some(Millis(1)));
-        assert_eq!(newest(&board), None, "the state holds what the newer one says");
-        assert_eq!(sort(&mut board, true, 5), Some(9), "the older one was committed");
-        assert_eq!(sort(&mut board, false, 9), None);
+        let mut local = LocalState::default();
+        local.queue_report(&host("a"), report(5));
+        local.settle(&host("a"), report(9), Some(Millis(1)));
+        assert_eq!(newest(&local), None, "the state holds what the newer one says");
+        assert_eq!(sort(&mut local, true, 5), Some(9), "the older one was committed");
+        assert_eq!(sort(&mut local, false, 9), None);
     }
 
     #[test]
     fn what_is_put_aside_is_compared_again_only_when_something_has_changed() {
-        let mut board = Board::default();
-        let comparisons = |board: &mut Board, applied| {
+        let mut local = LocalState::default();
+        let comparisons = |local: &mut LocalState, applied| {
             let comparisons = std::cell::Cell::new(0);
             let listed = |_: &HostId, _: &AgentReport| {
                 comparisons.set(comparisons.get() + 1);
                 None
             };
-            board.reconcile_reports(LogIndex(applied), |_, _| false, listed, |_| {});
+            local.reconcile_reports(LogIndex(applied), |_, _| false, listed, |_| {});
             comparisons.get()
         };
-        board.settle(&host("a"), report(9), None);
-        assert_eq!([7, 7, 8].map(|applied| comparisons(&mut board, applied)), [1, 0, 1]);
-        board.request_inventories(BTreeMap::new());
-        assert_eq!(comparisons(&mut board, 8), 1);
-        board.settle(&host("a"), report(10), None);
-        assert_eq!(comparisons(&mut board, 8), 1);
+        local.settle(&host("a"), report(9), None);
+        assert_eq!([7, 7, 8].map(|applied| comparisons(&mut local, applied)), [1, 0, 1]);
+        local.request_inventories(BTreeMap::new());
+        assert_eq!(comparisons(&mut local, 8), 1);
+        local.settle(&host("a"), report(10), None);
+        assert_eq!(comparisons(&mut local, 8), 1);
     }
 
     #[test]
     fn what_no_older_list_changed_is_not_said_again() {
-        let mut board = Board::default();
-        board.settle(&host("a"), report(9), Some(Millis(5)));
-        assert_eq!(sort(&mut board, true, 5), None, "a proof says more than the list that came before it");
-        assert_eq!(sort(&mut board, true, 9), None, "it was committed itself");
-        assert_eq!(sort(&mut board, true, 10), None, "a later one was");
-        assert_eq!(sort(&mut board, false, 6), None, "an older one says the same");
-        assert_eq!(sort(&mut board, true, 6), None, "and something else changed the state");
-        assert_eq!(sort(&mut board, true, 7), Some(9));
-        board.reconcile_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
-        assert_eq!(sort(&mut board, true, 8), Some(9));
+        let mut local = LocalState::default();
+        local.settle(&host("a"), report(9), Some(Millis(5)));
+        assert_eq!(sort(&mut local, true, 5), None, "a proof says more than the list that came before it");
+        assert_eq!(sort(&mut local, true, 9), None, "it was committed itself");
+        assert_eq!(sort(&mut local, true, 10), None, "a later one was");
+        assert_eq!(sort(&mut local, false, 6), None, "an older one says the same");
+        assert_eq!(sort(&mut local, true, 6), None, "and something else changed the state");
+        assert_eq!(sort(&mut local, true, 7), Some(9));
+        local.reconcile_reports(LogIndex(99), |_, _| false, |_, _| None, |_| {});
+        assert_eq!(sort(&mut local, true, 8), Some(9));
     }
 
     #[test]
     fn what_answers_a_question_that_came_after_it_is_taken_out_again() {
-        let mut board = Board::default();
+        let mut local = LocalState::default();
         let as_of = |at| Arc::new(AgentReport { as_of: Some(LogIndex(at)), ..(*report(9)).clone() });
-        board.settle(&host("a"), as_of(7), Some(Millis(9)));
-        assert_eq!(sort(&mut board, true, 9), None, "nobody has asked");
-        board.unlisted = [(host("a"), LogIndex(8))].into();
-        assert_eq!(sort(&mut board, true, 9), None, "it is older than the question");
-        board.settle(&host("a"), as_of(8), Some(Millis(9)));
-        assert_eq!(sort(&mut board, false, 9), None, "it tells nothing new");
-        board.settle(&host("a"), as_of(8), Some(Millis(9)));
-        assert_eq!(sort(&mut board, true, 9), Some(9));
+        local.settle(&host("a"), as_of(7), Some(Millis(9)));
+        assert_eq!(sort(&mut local, true, 9), None, "nobody has asked");
+        local.unlisted = [(host("a"), LogIndex(8))].into();
+        assert_eq!(sort(&mut local, true, 9), None, "it is older than the question");
+        local.settle(&host("a"), as_of(8), Some(Millis(9)));
+        assert_eq!(sort(&mut local, false, 9), None, "it tells nothing new");
+        local.settle(&host("a"), as_of(8), Some(Millis(9)));
+        assert_eq!(sort(&mut local, true, 9), Some(9));
     }
 
     #[test]
     fn a_report_of_an_earlier_session_is_not_requeued() {
         for leaves in [false, true] {
-            let mut board = Board::default();
-            let session_id = board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
-            board.settle(&host("a"), report(9), None);
+            let mut local = LocalState::default();
+            let session_id = local.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
+            local.settle(&host("a"), report(9), None);
             if leaves {
-                board.remove_session(&host("a"), session_id);
+                local.remove_session(&host("a"), session_id);
             } else {
-                board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
+                local.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
             }
-            assert_eq!(sort(&mut board, true, 1), None);
+            assert_eq!(sort(&mut local, true, 1), None);
         }
     }
 
     #[test]
     fn a_host_comes_back_when_it_was_late_and_one_look_serves_for_a_while() {
-        let mut board = Board::default();
-        assert!(!board.outage_check_due(&host("a"), LATE, Millis(9000)), "it was never heard");
-        board.view.heard(&host("a"), boot(1), Millis(1000), LATE);
-        assert!(!board.outage_check_due(&host("a"), LATE, Millis(2500)));
-        assert!(board.outage_check_due(&host("a"), LATE, Millis(2501)));
-        assert!(!board.outage_check_due(&host("a"), LATE, Millis(2600)));
-        assert!(board.outage_check_due(&host("a"), LATE, Millis(2601)));
+        let mut local = LocalState::default();
+        assert!(!local.outage_check_due(&host("a"), LATE, Millis(9000)), "it was never heard");
+        local.view.heard(&host("a"), boot(1), Millis(1000), LATE);
+        assert!(!local.outage_check_due(&host("a"), LATE, Millis(2500)));
+        assert!(local.outage_check_due(&host("a"), LATE, Millis(2501)));
+        assert!(!local.outage_check_due(&host("a"), LATE, Millis(2600)));
+        assert!(local.outage_check_due(&host("a"), LATE, Millis(2601)));
     }
 }

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use quorumfence_machine::{ClusterTime, Destination, Event, EventRecord, HostId, InstanceId, LogIndex, State};
 
-use super::Durations;
+use super::DurationHistogram;
 
 /// How long each phase of recoveries took since this controller's start.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Phases {
     /// From the last heartbeat until the host was lost. Measured only while this controller leads.
-    pub detect: Durations,
+    pub detect: DurationHistogram,
     /// From there until its fence was decided, which a safety limit may delay.
-    pub decide: Durations,
+    pub decide: DurationHistogram,
     /// From its proof until an instance was ordered elsewhere.
-    pub place: Durations,
+    pub place: DurationHistogram,
     /// From that order until the instance ran.
-    pub boot: Durations,
+    pub boot: DurationHistogram,
     lost: BTreeMap<HostId, (LogIndex, ClusterTime)>,
     proven: BTreeMap<HostId, ClusterTime>,
     ordered: BTreeMap<InstanceId, ClusterTime>,

@@ -15,7 +15,7 @@ const EVENTS_MAX: usize = 4096;
 
 /// One event of the timeline.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Moment {
+pub struct TimelineEvent {
     /// Its number, from 1, without gaps.
     pub sequence: u64,
     /// When, on this controller's monotonic clock.
@@ -27,12 +27,12 @@ pub struct Moment {
     /// The token of the related decision, if any.
     pub token: Option<Token>,
     /// What happened.
-    pub kind: Kind,
+    pub kind: TimelineKind,
 }
 
 /// What happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Kind {
+pub enum TimelineKind {
     /// The last heartbeat before the host became suspect.
     LastHeartbeat,
     /// The host's fencing devices are asked whether its power is off.
@@ -97,13 +97,13 @@ pub(crate) struct NewTimelineEvent {
     pub(crate) wall: WallMillis,
     pub(crate) host: HostId,
     pub(crate) token: Option<Token>,
-    pub(crate) kind: Kind,
+    pub(crate) kind: TimelineKind,
 }
 
 /// Ring buffer of the newest events.
 #[derive(Debug)]
 pub(crate) struct Timeline {
-    events: Mutex<VecDeque<Moment>>,
+    events: Mutex<VecDeque<TimelineEvent>>,
     newest: watch::Sender<u64>,
 }
 
@@ -120,7 +120,7 @@ impl Timeline {
                 events.pop_front();
             }
             let sequence = events.back().map_or(0, |last| last.sequence) + 1;
-            events.push_back(Moment { sequence, at, wall, host, token, kind });
+            events.push_back(TimelineEvent { sequence, at, wall, host, token, kind });
             sequence
         };
         // Two tasks may record concurrently; the newest number never decreases.
@@ -135,29 +135,29 @@ impl Timeline {
         self.newest.subscribe()
     }
 
-    pub(crate) fn from(&self, first: u64) -> Vec<Moment> {
+    pub(crate) fn from(&self, first: u64) -> Vec<TimelineEvent> {
         self.events().iter().filter(|entry| entry.sequence >= first).cloned().collect()
     }
 
     /// Returns when this controller applied the newest entry about `host` that `predicate` picks.
     pub(crate) fn committed_at(&self, host: &HostId, predicate: impl Fn(&Event) -> bool) -> Option<Millis> {
-        let picks = |entry: &&Moment| match &entry.kind {
-            Kind::Committed { event, .. } => entry.host == *host && predicate(event),
-            Kind::LastHeartbeat
-            | Kind::BmcAsked
-            | Kind::BmcRead(_)
-            | Kind::Voted(_)
-            | Kind::OffSent { .. }
-            | Kind::OffAccepted { .. }
-            | Kind::OffRead { .. }
-            | Kind::OffConfirmed { .. }
-            | Kind::StartOrdered { .. }
-            | Kind::StartAnswered { .. } => false,
+        let picks = |entry: &&TimelineEvent| match &entry.kind {
+            TimelineKind::Committed { event, .. } => entry.host == *host && predicate(event),
+            TimelineKind::LastHeartbeat
+            | TimelineKind::BmcAsked
+            | TimelineKind::BmcRead(_)
+            | TimelineKind::Voted(_)
+            | TimelineKind::OffSent { .. }
+            | TimelineKind::OffAccepted { .. }
+            | TimelineKind::OffRead { .. }
+            | TimelineKind::OffConfirmed { .. }
+            | TimelineKind::StartOrdered { .. }
+            | TimelineKind::StartAnswered { .. } => false,
         };
         self.events().iter().rev().find(picks).map(|entry| entry.at)
     }
 
-    fn events(&self) -> MutexGuard<'_, VecDeque<Moment>> {
+    fn events(&self) -> MutexGuard<'_, VecDeque<TimelineEvent>> {
         self.events.lock().expect("nothing panics while it holds the timeline")
     }
 }

@@ -15,7 +15,7 @@ use quorumfence_proto::status::{self, Detail};
 use tonic::Status;
 use tonic::transport::Channel;
 
-use super::load::{Asked, Target};
+use super::load::{Operation, Target};
 
 const CONNECT_LIMIT: Duration = Duration::from_secs(5);
 
@@ -24,12 +24,12 @@ const UNKNOWN_TOKEN: &str = "bench-commit";
 
 /// What the cluster keeps of each commit besides its entry in the log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Traces {
+pub enum Footprint {
     /// Nothing: each client reuses one request id, so only its first reply is recorded.
-    Few,
+    Minimal,
     /// An idempotency record. These are bounded, so the load evicts other clients' records, whose retries would then be
     /// applied twice. For test clusters only.
-    EachARow,
+    RowPerCommit,
 }
 
 /// A cluster as an operator reaches it.
@@ -43,7 +43,7 @@ struct Shared {
     context: Context,
     /// The leader first.
     members: Vec<pb::Peer>,
-    traces: Traces,
+    traces: Footprint,
     /// Unique request ids used so far.
     asked: AtomicU64,
 }
@@ -57,7 +57,7 @@ pub struct Connection {
 
 impl Commits {
     /// Returns the cluster that answered `status`; `None` when it has no voter or no leader.
-    pub fn of(context: Context, status: &pb::StatusReply, traces: Traces) -> Option<Self> {
+    pub fn of(context: Context, status: &pb::StatusReply, traces: Footprint) -> Option<Self> {
         let leader = status.leader.clone()?;
         let voters = status.members.iter().filter(|member| member.role() == pb::MemberRole::Voter);
         let others = voters.filter_map(|member| member.peer.clone()).filter(|peer| peer.id != leader.id);
@@ -82,11 +82,11 @@ impl Target for Commits {
         Ok(Connection { client: ClusterClient::new(channel), request: request_id().0 })
     }
 
-    async fn send(&self, connection: &mut Connection, asked: Asked) -> Result<(), Status> {
-        if asked == Asked::Read {
+    async fn send(&self, connection: &mut Connection, asked: Operation) -> Result<(), Status> {
+        if asked == Operation::Read {
             return connection.client.segment_list(pb::ReadRequest { local: false }).await.map(drop);
         }
-        if self.shared.traces == Traces::EachARow {
+        if self.shared.traces == Footprint::RowPerCommit {
             let number = self.shared.asked.fetch_add(1, Ordering::Relaxed);
             connection.request[..8].copy_from_slice(&number.to_be_bytes());
         }

@@ -73,7 +73,7 @@ pub struct Fences {
     /// How many fences it decided.
     pub decided: u64,
     /// Whether the storm limit has tripped, which blocks further fences.
-    pub brake_is_closed: bool,
+    pub storm_limit_tripped: bool,
 }
 
 /// Simulated hosts connected to three controllers of their own. Dropping it stops them all.
@@ -92,7 +92,7 @@ pub struct Fleet {
 
 /// The load on one controller.
 #[derive(Debug, Clone)]
-pub struct Borne {
+pub struct ControllerLoad {
     /// The controller.
     pub controller: ControllerId,
     /// Cores that it kept busy.
@@ -113,7 +113,7 @@ pub struct Borne {
 ///
 /// There are no times when all of them were lost too soon.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Missed {
+pub struct DetectionDelay {
     /// How many fell silent at once.
     pub hosts: usize,
     /// Median.
@@ -136,7 +136,7 @@ pub struct WronglyLost {
 impl Fleet {
     /// Starts three controllers of `program`, joins and connects all hosts, and waits until they are admitted. `bar`
     /// creates a progress bar for each step.
-    pub async fn raise(
+    pub async fn start(
         program: &Path,
         size: Size,
         fencing: Fencing,
@@ -166,7 +166,7 @@ impl Fleet {
     }
 
     /// Measures each controller's load for about this long.
-    pub async fn bear(&mut self, lasts: Duration) -> Result<Vec<Borne>, Failure> {
+    pub async fn measure_load(&mut self, lasts: Duration) -> Result<Vec<ControllerLoad>, Failure> {
         let (began, before) = (Instant::now(), self.usages()?);
         try_join_all(self.workers.iter_mut().map(Worker::forget_answers)).await?;
         sleep(lasts).await;
@@ -178,7 +178,7 @@ impl Fleet {
             let (Some(p50), Some(p99)) = (percentile(&took, 50), percentile(&took, 99)) else { return Err(no_reply()) };
             let (before, after) = (before[&controller], after[&controller]);
             let answered = u32::try_from(took.len()).unwrap_or(u32::MAX);
-            Ok(Borne {
+            Ok(ControllerLoad {
                 controller,
                 cores: (after.cpu - before.cpu).as_secs_f64() / lasts.as_secs_f64(),
                 memory_mib: after.memory_mib,
@@ -206,7 +206,7 @@ impl Fleet {
     }
 
     /// Silences this many hosts at once, and measures the detection delay.
-    pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<Missed, Failure> {
+    pub async fn lose(&mut self, hosts: usize, bar: &ProgressBar) -> Result<DetectionDelay, Failure> {
         let group = self.active.split_off(self.active.len().saturating_sub(hosts));
         let lost_before = self.history.ever_lost();
         try_join_all(self.workers.iter_mut().map(|worker| worker.silence(&group))).await?;
@@ -232,7 +232,7 @@ impl Fleet {
         }
         late.sort_unstable();
         let rank = |percent| percentile(&late, percent);
-        Ok(Missed { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
+        Ok(DetectionDelay { hosts: group.len(), p50: rank(50), p99: rank(99), max: rank(100) })
     }
 
     /// Waits until this many fences are decided or the storm limit trips, and returns what was decided.

@@ -20,7 +20,7 @@ const DIALS_MAX: usize = 16;
 /// The kind of request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Asked {
+pub enum Operation {
     /// A change that is committed.
     Commit,
     /// A read that sees every change that was committed before it.
@@ -36,20 +36,24 @@ pub trait Target: Clone + Send + Sync + 'static {
     fn connect(&self, member: usize) -> impl Future<Output = Result<Self::Connection, Status>> + Send;
 
     /// Sends one request. MUST NOT return `Ok` before it has completed.
-    fn send(&self, connection: &mut Self::Connection, asked: Asked) -> impl Future<Output = Result<(), Status>> + Send;
+    fn send(
+        &self,
+        connection: &mut Self::Connection,
+        asked: Operation,
+    ) -> impl Future<Output = Result<(), Status>> + Send;
 }
 
 /// Parameters of one measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Load {
     /// The kind of request.
-    pub asked: Asked,
+    pub asked: Operation,
     /// Concurrent clients, each with its own connection.
     pub clients: usize,
     /// For how long.
     pub lasts: Duration,
     /// A client that waits for longer asks the next member.
-    pub patience: Duration,
+    pub request_timeout: Duration,
 }
 
 /// Results of one measurement.
@@ -111,7 +115,7 @@ async fn run_client<S: Target>(target: S, connection: S::Connection, load: Load,
         if began >= from + load.lasts {
             return results;
         }
-        let asked = timeout(load.patience, async {
+        let asked = timeout(load.request_timeout, async {
             if connection.is_none() {
                 connection = Some(target.connect(member).await?);
             }

@@ -47,7 +47,7 @@ impl Cable {
 }
 
 impl Link for Cable {
-    async fn attend(
+    async fn run_session(
         &self,
         controller: &Peer,
         outbound: mpsc::Receiver<AgentMessage>,
@@ -56,7 +56,7 @@ impl Link for Cable {
         tokio::select! {
             biased;
             () = self.pulled() => Err(LinkError("the cable is pulled".into())),
-            ended = self.link.attend(controller, outbound, inbound) => ended,
+            ended = self.link.run_session(controller, outbound, inbound) => ended,
         }
     }
 

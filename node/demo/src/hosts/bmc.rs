@@ -117,7 +117,7 @@ impl Bmc {
     }
 
     /// Ends its silence.
-    pub fn speak(&self) {
+    pub fn wake(&self) {
         self.signal(Signal::CONT);
     }
 

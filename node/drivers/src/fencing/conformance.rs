@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use tokio::time::{Instant, sleep};
 
-use super::sequence::{Expected, IdentityCheck, Moment, OffOrder, OffProof, ensure_off, read_off_twice};
+use super::sequence::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, ensure_off, read_off_twice};
 use crate::order::{FenceDevice, FenceSession};
 
 /// Time for an order on a healthy network.
@@ -54,9 +54,9 @@ pub trait Bench: Send + Sync {
 }
 
 /// A bench whose network can be impaired.
-pub trait StormyBench: Bench {
+pub trait ImpairedBench: Bench {
     /// Changes what the network does to datagrams from then on.
-    fn weather(&self, weather: Weather);
+    fn impairment(&self, impairment: Impairment);
 
     /// Returns the number of login attempts since the bench was set up.
     fn logins(&self) -> usize;
@@ -82,7 +82,7 @@ pub enum Order {
 
 /// What the network does to the device's answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Weather {
+pub enum Impairment {
     /// They arrive.
     Clear,
     /// They do not arrive.
@@ -110,14 +110,16 @@ pub async fn all<B: Bench>(bench: &B) {
 }
 
 /// Runs everything.
-pub async fn all_in_bad_weather<B: StormyBench>(bench: &B) {
+pub async fn all_with_impairments<B: ImpairedBench>(bench: &B) {
     all(bench).await;
     silence_is_unknown_within_the_deadline(bench).await;
     silence_after_the_first_reading_is_unknown(bench).await;
     a_wrong_password_is_tried_once(bench).await;
     a_late_answer_is_not_taken_for_a_fresh_one(bench).await;
-    for weather in [Weather::Doubled, Weather::Late(Duration::from_millis(600)), Weather::Lossy, Weather::Shuffled] {
-        bad_weather_changes_no_answer(bench, weather).await;
+    for impairment in
+        [Impairment::Doubled, Impairment::Late(Duration::from_millis(600)), Impairment::Lossy, Impairment::Shuffled]
+    {
+        impairments_change_no_answer(bench, impairment).await;
     }
 }
 
@@ -149,7 +151,7 @@ pub async fn a_running_machine_is_switched_off_and_proven_off<B: Bench>(bench: &
     assert_eq!((proof.ordered, proof.identity), (true, expected_check(bench)));
     let sent_after = proof.order_sent_after.expect("an order was sent");
     assert!(sent_after <= proof.first_off_after && proof.first_off_after <= proof.confirmed_after, "{proof:?}");
-    assert_eq!(moments, [Moment::OffSent, Moment::OffAccepted, Moment::OffRead, Moment::OffConfirmed]);
+    assert_eq!(moments, [OffStep::OffSent, OffStep::OffAccepted, OffStep::OffRead, OffStep::OffConfirmed]);
     assert_eq!(bench.truth(), Power::Off);
     assert_eq!(bench.orders()[before..], [Order::Off]);
 }
@@ -224,20 +226,20 @@ pub async fn closed_sessions_free_their_slots<B: Bench>(bench: &B) {
 }
 
 /// A silent device yields `Unknown` within the deadline.
-pub async fn silence_is_unknown_within_the_deadline<B: StormyBench>(bench: &B) {
+pub async fn silence_is_unknown_within_the_deadline<B: ImpairedBench>(bench: &B) {
     bench.switch(Power::Off);
-    bench.weather(Weather::Silent);
+    bench.impairment(Impairment::Silent);
     let started = Instant::now();
     let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     let took = started.elapsed();
-    bench.weather(Weather::Clear);
+    bench.impairment(Impairment::Clear);
     assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
     assert!(took <= SHORT_TIMEOUT + SLACK, "took {took:?}");
 }
 
 /// A single reading of Off is no proof.
-pub async fn silence_after_the_first_reading_is_unknown<B: StormyBench>(bench: &B) {
+pub async fn silence_after_the_first_reading_is_unknown<B: ImpairedBench>(bench: &B) {
     bench.switch(Power::On);
     let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(
@@ -245,17 +247,17 @@ pub async fn silence_after_the_first_reading_is_unknown<B: StormyBench>(bench: &
         order,
         || async { true },
         |moment, _| match moment {
-            Moment::OffRead => bench.weather(Weather::Silent),
-            Moment::OffSent | Moment::OffAccepted | Moment::OffConfirmed => {}
+            OffStep::OffRead => bench.impairment(Impairment::Silent),
+            OffStep::OffSent | OffStep::OffAccepted | OffStep::OffConfirmed => {}
         },
     )
     .await;
-    bench.weather(Weather::Clear);
+    bench.impairment(Impairment::Clear);
     assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
 }
 
 /// Devices lock accounts, so a refused password is not tried again.
-pub async fn a_wrong_password_is_tried_once<B: StormyBench>(bench: &B) {
+pub async fn a_wrong_password_is_tried_once<B: ImpairedBench>(bench: &B) {
     let Some(device) = bench.device_with_wrong_password() else { return };
     let before = bench.logins();
     let outcome = ensure_off(&device, order(bench), || async { true }, |_, _| {}).await;
@@ -264,14 +266,14 @@ pub async fn a_wrong_password_is_tried_once<B: StormyBench>(bench: &B) {
 }
 
 /// A delayed Off answer must not be reported once the machine is on again.
-pub async fn a_late_answer_is_not_taken_for_a_fresh_one<B: StormyBench>(bench: &B) {
+pub async fn a_late_answer_is_not_taken_for_a_fresh_one<B: ImpairedBench>(bench: &B) {
     let late = Duration::from_millis(900);
     bench.switch(Power::Off);
     let mut session = open(bench).await;
-    bench.weather(Weather::Late(late));
+    bench.impairment(Impairment::Late(late));
     assert_eq!(session.power(late / 3).await, Outcome::Unknown(Doubt::Timeout));
     bench.switch(Power::On);
-    bench.weather(Weather::Clear);
+    bench.impairment(Impairment::Clear);
     let arrived = Instant::now() + late * 2;
     while Instant::now() < arrived {
         assert_ne!(session.power(TIMEOUT).await, Outcome::Observed(Power::Off));
@@ -282,24 +284,24 @@ pub async fn a_late_answer_is_not_taken_for_a_fresh_one<B: StormyBench>(bench: &
 }
 
 /// Late, doubled, lost and shuffled datagrams cost time and change nothing, neither in one session nor over several.
-pub async fn bad_weather_changes_no_answer<B: StormyBench>(bench: &B, weather: Weather) {
+pub async fn impairments_change_no_answer<B: ImpairedBench>(bench: &B, impairment: Impairment) {
     bench.switch(Power::On);
     let before = bench.orders().len();
     let mut session = open(bench).await;
-    bench.weather(weather);
+    bench.impairment(impairment);
     for power in [Power::Off, Power::On, Power::Off, Power::On] {
         bench.switch(power);
-        assert_eq!(session.power(IMPAIRED_TIMEOUT).await, Outcome::Observed(power), "{weather:?}");
+        assert_eq!(session.power(IMPAIRED_TIMEOUT).await, Outcome::Observed(power), "{impairment:?}");
     }
     session.close().await;
     let order = OffOrder { deadline: IMPAIRED_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
-    bench.weather(Weather::Clear);
-    assert!(proof(outcome, &format!("a machine in {weather:?}")).ordered);
+    bench.impairment(Impairment::Clear);
+    assert!(proof(outcome, &format!("a machine in {impairment:?}")).ordered);
     assert_eq!(bench.truth(), Power::Off);
     // A request whose answer was lost is resent, so the machine may get off twice, but never another order.
     let orders = &bench.orders()[before..];
-    assert!(!orders.is_empty() && orders.iter().all(|order| *order == Order::Off), "{weather:?}: {orders:?}");
+    assert!(!orders.is_empty() && orders.iter().all(|order| *order == Order::Off), "{impairment:?}: {orders:?}");
 }
 
 fn order<B: Bench>(bench: &B) -> OffOrder {

@@ -121,7 +121,7 @@ pub enum IdentityCheck {
 /// What just happened in a sequence, for the timeline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[expect(clippy::enum_variant_names, reason = "timelines and logs show them by these names")]
-pub enum Moment {
+pub enum OffStep {
     /// Off is being sent; from here on the host may go off.
     OffSent,
     /// The device accepted the order, which is not off.
@@ -140,7 +140,7 @@ pub async fn ensure_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     device: &D,
     order: OffOrder,
     mut permit: impl FnMut() -> P + Send,
-    mut progress: impl FnMut(Moment, Duration) + Send,
+    mut progress: impl FnMut(OffStep, Duration) + Send,
 ) -> Outcome<OffProof> {
     let run = Run::start(order);
     let mut sent_after = None;
@@ -216,7 +216,7 @@ async fn prove_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     run: &Run,
     permit: &mut (impl FnMut() -> P + Send),
     sent_after: &mut Option<Duration>,
-    progress: &mut (impl FnMut(Moment, Duration) + Send),
+    progress: &mut (impl FnMut(OffStep, Duration) + Send),
 ) -> Result<OffProof, Stop> {
     let (mut session, _) = open_checked(device, run).await?;
     let switched = switch_off(&mut session, run, permit, sent_after, progress).await;
@@ -224,7 +224,7 @@ async fn prove_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     switched?;
     let order_sent_after = *sent_after;
     let first_off_after = run.elapsed();
-    progress(Moment::OffRead, first_off_after);
+    progress(OffStep::OffRead, first_off_after);
     let (power, identity) = read_anew(device, run).await?;
     match power {
         Power::Off => {}
@@ -232,7 +232,7 @@ async fn prove_off<D: FenceDevice, P: Future<Output = bool> + Send>(
         Power::On => return Err(Stop::Unknown(Doubt::Ambiguous)),
     }
     let confirmed_after = run.elapsed();
-    progress(Moment::OffConfirmed, confirmed_after);
+    progress(OffStep::OffConfirmed, confirmed_after);
     Ok(OffProof { ordered: order_sent_after.is_some(), identity, order_sent_after, first_off_after, confirmed_after })
 }
 
@@ -262,7 +262,7 @@ async fn switch_off<S: FenceSession, P: Future<Output = bool> + Send>(
     run: &Run,
     permit: &mut (impl FnMut() -> P + Send),
     sent_after: &mut Option<Duration>,
-    progress: &mut (impl FnMut(Moment, Duration) + Send),
+    progress: &mut (impl FnMut(OffStep, Duration) + Send),
 ) -> Result<(), Stop> {
     match run.within(run.answer(), session.power(run.answer())).await? {
         Power::Off => return Ok(()),
@@ -271,9 +271,9 @@ async fn switch_off<S: FenceSession, P: Future<Output = bool> + Send>(
     if !permit().await {
         return Err(Stop::Refused(Refusal::PermitEnded));
     }
-    progress(Moment::OffSent, *sent_after.insert(run.elapsed()));
+    progress(OffStep::OffSent, *sent_after.insert(run.elapsed()));
     run.within(run.answer(), session.power_off(run.answer())).await?;
-    progress(Moment::OffAccepted, run.elapsed());
+    progress(OffStep::OffAccepted, run.elapsed());
     poll(session, run, Power::Off).await
 }
 

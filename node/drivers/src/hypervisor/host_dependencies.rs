@@ -10,7 +10,7 @@ use super::definition::{Error, document};
 
 /// A host resource that an instance needs.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tie {
+pub enum HostDependency {
     /// A TPM whose state is stored on the host: its keys are missing elsewhere.
     Tpm,
     /// A device that is passed through.
@@ -22,13 +22,13 @@ pub enum Tie {
 }
 
 /// Returns all host dependencies of a definition.
-pub fn ties(xml: &str) -> Result<BTreeSet<Tie>, Error> {
+pub fn dependencies(xml: &str) -> Result<BTreeSet<HostDependency>, Error> {
     let document = document(xml)?;
     let devices = document.root_element().children().filter(|child| child.has_tag_name("devices"));
-    Ok(devices.flat_map(|devices| devices.children()).filter_map(tie).collect())
+    Ok(devices.flat_map(|devices| devices.children()).filter_map(dependency).collect())
 }
 
-fn tie(device: Node<'_, '_>) -> Option<Tie> {
+fn dependency(device: Node<'_, '_>) -> Option<HostDependency> {
     let child = |name| device.children().find(|child| child.has_tag_name(name));
     let source = |names: &[&str]| {
         let source = child("source")?;
@@ -36,14 +36,14 @@ fn tie(device: Node<'_, '_>) -> Option<Tie> {
     };
     match device.tag_name().name() {
         "tpm" => match child("backend")?.attribute("type") {
-            Some("emulator") => Some(Tie::Tpm),
-            Some("passthrough") => Some(Tie::Device),
+            Some("emulator") => Some(HostDependency::Tpm),
+            Some("passthrough") => Some(HostDependency::Device),
             Some(_) | None => None,
         },
-        "hostdev" => Some(Tie::Device),
-        "interface" if device.attribute("type") == Some("hostdev") => Some(Tie::Device),
-        "filesystem" => source(&["dir"]).map(Tie::Folder),
-        "disk" => source(&["file", "dev", "dir"]).map(Tie::File),
+        "hostdev" => Some(HostDependency::Device),
+        "interface" if device.attribute("type") == Some("hostdev") => Some(HostDependency::Device),
+        "filesystem" => source(&["dir"]).map(HostDependency::Folder),
+        "disk" => source(&["file", "dev", "dir"]).map(HostDependency::File),
         _ => None,
     }
 }
@@ -52,20 +52,23 @@ fn tie(device: Node<'_, '_>) -> Option<Tie> {
 mod tests {
     use super::*;
 
-    fn check(devices: &str, expect: &[Tie]) {
+    fn check(devices: &str, expect: &[HostDependency]) {
         let xml = format!("<domain type='kvm'><name>a</name><devices>{devices}</devices></domain>");
-        assert_eq!(ties(&xml), Ok(expect.iter().cloned().collect()), "{devices}");
+        assert_eq!(dependencies(&xml), Ok(expect.iter().cloned().collect()), "{devices}");
     }
 
     #[test]
     fn what_only_its_host_has_ties_an_instance_to_it() {
-        check("<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>", &[Tie::Tpm]);
-        check("<tpm><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>", &[Tie::Device]);
-        check("<hostdev mode='subsystem' type='pci'/>", &[Tie::Device]);
-        check("<interface type='hostdev'/>", &[Tie::Device]);
-        check("<filesystem type='mount'><source dir='/srv/a'/></filesystem>", &[Tie::Folder("/srv/a".into())]);
-        check("<disk type='file'><source file='/srv/a.img'/></disk>", &[Tie::File("/srv/a.img".into())]);
-        check("<disk type='block'><source dev='/dev/vg/a'/></disk>", &[Tie::File("/dev/vg/a".into())]);
+        check("<tpm model='tpm-crb'><backend type='emulator' version='2.0'/></tpm>", &[HostDependency::Tpm]);
+        check("<tpm><backend type='passthrough'><device path='/dev/tpm0'/></backend></tpm>", &[HostDependency::Device]);
+        check("<hostdev mode='subsystem' type='pci'/>", &[HostDependency::Device]);
+        check("<interface type='hostdev'/>", &[HostDependency::Device]);
+        check(
+            "<filesystem type='mount'><source dir='/srv/a'/></filesystem>",
+            &[HostDependency::Folder("/srv/a".into())],
+        );
+        check("<disk type='file'><source file='/srv/a.img'/></disk>", &[HostDependency::File("/srv/a.img".into())]);
+        check("<disk type='block'><source dev='/dev/vg/a'/></disk>", &[HostDependency::File("/dev/vg/a".into())]);
     }
 
     #[test]
@@ -73,6 +76,6 @@ mod tests {
         check("<interface type='bridge'><source bridge='br0'/></interface>", &[]);
         check("<disk type='network'><source protocol='rbd' name='pool/a'/></disk>", &[]);
         check("<disk type='file' device='cdrom'><target dev='sda'/></disk><console type='pty'/>", &[]);
-        assert!(ties("<domain").is_err());
+        assert!(dependencies("<domain").is_err());
     }
 }

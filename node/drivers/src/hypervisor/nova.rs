@@ -1,7 +1,7 @@
 //! OpenStack Nova driver: has Nova evacuate the instances of a fenced host.
 //!
 //! Nova carries out every call to evacuate, also two for one instance, and then both fail. Nothing here calls twice:
-//! [`Evacuator::look`] reads back what became of a call whose answer was lost.
+//! [`Evacuator::poll`] reads back what became of a call whose answer was lost.
 
 pub mod clouds;
 pub mod credential;
@@ -34,7 +34,7 @@ use self::messages::{
 use self::reading::{instance, judge, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
-use crate::order::{Called, Evacuator, Leave, Sight};
+use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
 
 /// Requested page size. Nova may be configured with a lower limit.
 const PAGE: usize = 1000;
@@ -82,7 +82,7 @@ impl fmt::Debug for Nova {
 }
 
 impl Evacuator for Nova {
-    async fn take_down(&self, work: &SurveyWork, send_deadline: &Leave, deadline: Duration) -> Outcome<()> {
+    async fn take_down(&self, work: &SurveyWork, send_deadline: &SendDeadline, deadline: Duration) -> Outcome<()> {
         to_outcome(
             "take down",
             &work.host,
@@ -94,24 +94,24 @@ impl Evacuator for Nova {
         to_outcome("survey", &work.host, timeout(deadline, self.try_survey(work)).await)
     }
 
-    async fn look(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Sight> {
-        to_outcome("look", &work.host, timeout(deadline, self.try_look(work)).await)
+    async fn poll(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<EvacuationStatus> {
+        to_outcome("look", &work.host, timeout(deadline, self.try_poll(work)).await)
     }
 
     async fn evacuate(
         &self,
         work: &EvacuateWork,
         to: Option<&HostId>,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
         deadline: Duration,
-    ) -> Called {
+    ) -> CallOutcome {
         let (host, deadline) = match to {
             None => (None, deadline),
             // Nova wants the name as it writes it.
             Some(to) => match to_outcome("ask for", to, timeout(deadline / 2, self.compute_host(to)).await) {
                 Outcome::Observed(service) => (Some(service.host), deadline / 2),
-                Outcome::Refused(refusal) => return Called::Refused(refusal),
-                Outcome::Unknown(_) => return Called::NotSent,
+                Outcome::Refused(refusal) => return CallOutcome::Refused(refusal),
+                Outcome::Unknown(_) => return CallOutcome::NotSent,
             },
         };
         let answer =
@@ -127,7 +127,7 @@ impl Evacuator for Nova {
         to_outcome("read a fault", &work.host, timeout(deadline, fault).await)
     }
 
-    async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
+    async fn last_heartbeat(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let service = async { self.compute_host(host).await?.updated_at.ok_or(Error::CellDown) };
         to_outcome("ask for", host, timeout(deadline, service).await)
     }
@@ -145,8 +145,8 @@ impl Nova {
     }
 
     /// Validates a Keystone token and returns its user; `None` for an unknown token.
-    pub async fn whose(&self, token: &str, deadline: Duration) -> Outcome<Option<User>> {
-        let found = match timeout(deadline, self.session.whose(token)).await {
+    pub async fn validate_token(&self, token: &str, deadline: Duration) -> Outcome<Option<User>> {
+        let found = match timeout(deadline, self.session.validate_token(token)).await {
             Ok(Ok(found)) => found,
             Ok(Err(error)) => {
                 let cause = std::error::Error::source(&error).map(ToString::to_string);
@@ -161,7 +161,12 @@ impl Nova {
         Outcome::Observed(found.map(User::from))
     }
 
-    async fn try_evacuate(&self, work: &EvacuateWork, target: Target, send_deadline: &Leave) -> Result<(), Error> {
+    async fn try_evacuate(
+        &self,
+        work: &EvacuateWork,
+        target: Target,
+        send_deadline: &SendDeadline,
+    ) -> Result<(), Error> {
         let path = format!("/servers/{}/action", work.instance);
         let to = (&Method::POST, path.as_str());
         if work.takes_disk {
@@ -172,7 +177,7 @@ impl Nova {
     }
 
     /// A service that operators have disabled keeps their reason.
-    async fn try_take_down(&self, work: &SurveyWork, send_deadline: &Leave) -> Result<(), Error> {
+    async fn try_take_down(&self, work: &SurveyWork, send_deadline: &SendDeadline) -> Result<(), Error> {
         let service = self.compute_host(&work.host).await?;
         let is_others = service.status == "disabled"
             && !service.disabled_reason.is_some_and(|reason| reason.starts_with(REASON_PREFIX));
@@ -303,7 +308,7 @@ impl Nova {
         Err(Error::Endless)
     }
 
-    async fn try_look(&self, work: &EvacuateWork) -> Result<Sight, Error> {
+    async fn try_poll(&self, work: &EvacuateWork) -> Result<EvacuationStatus, Error> {
         // Read migrations first: one that ends between the two requests then appears in progress, and is polled again.
         let migrations = self.evacuations_of(work).await?;
         if let Some(sight) = plain(work, &migrations) {
@@ -311,7 +316,7 @@ impl Nova {
         }
         let server = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
             Ok(OneServer { server }) => server,
-            Err(error) if error.is_not_found() => return Ok(Sight::Ended(Ending::Deleted)),
+            Err(error) if error.is_not_found() => return Ok(EvacuationStatus::Ended(Ending::Deleted)),
             Err(error) => return Err(error),
         };
         if server.host.is_none() || server.vm_state.is_none() {
@@ -343,13 +348,13 @@ fn called(
     order: &'static str,
     host: &HostId,
     answer: Result<Result<(), Error>, tokio::time::error::Elapsed>,
-) -> Called {
+) -> CallOutcome {
     let was_sent = !matches!(&answer, Ok(Err(error)) if !error.was_sent());
     match to_outcome(order, host, answer) {
-        Outcome::Observed(()) => Called::Taken,
-        Outcome::Refused(refusal) => Called::Refused(refusal),
-        Outcome::Unknown(_) if was_sent => Called::Unknown,
-        Outcome::Unknown(_) => Called::NotSent,
+        Outcome::Observed(()) => CallOutcome::Taken,
+        Outcome::Refused(refusal) => CallOutcome::Refused(refusal),
+        Outcome::Unknown(_) if was_sent => CallOutcome::Unknown,
+        Outcome::Unknown(_) => CallOutcome::NotSent,
     }
 }
 

@@ -10,12 +10,12 @@ pub struct Fact {
     /// When it happened.
     pub at: Millis,
     /// What happened.
-    pub what: Happening,
+    pub what: FactKind,
 }
 
 /// What happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Happening {
+pub enum FactKind {
     /// A host lost its power, and with it everything that ran there.
     PowerOff {
         /// The host.
@@ -127,18 +127,18 @@ impl fmt::Display for Fact {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ", self.at)?;
         match &self.what {
-            Happening::PowerOff { host, cause: Cause::Bmc } => write!(f, "{host} off, by its BMC"),
-            Happening::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} off, power cut"),
-            Happening::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} off, by its watchdog"),
-            Happening::PowerOn { host, boot } => write!(f, "{host} on, boot {boot}"),
-            Happening::OffOrdered { host } => write!(f, "off ordered at the BMC of {host}"),
-            Happening::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
-            Happening::Started { instance, host, token: Some(token) } => {
+            FactKind::PowerOff { host, cause: Cause::Bmc } => write!(f, "{host} off, by its BMC"),
+            FactKind::PowerOff { host, cause: Cause::Outside } => write!(f, "{host} off, power cut"),
+            FactKind::PowerOff { host, cause: Cause::Watchdog } => write!(f, "{host} off, by its watchdog"),
+            FactKind::PowerOn { host, boot } => write!(f, "{host} on, boot {boot}"),
+            FactKind::OffOrdered { host } => write!(f, "off ordered at the BMC of {host}"),
+            FactKind::Started { instance, host, token: None } => write!(f, "{instance} runs on {host}"),
+            FactKind::Started { instance, host, token: Some(token) } => {
                 write!(f, "{instance} runs on {host}, by order {token}")
             }
-            Happening::Changed { instance, host, change } => write!(f, "{instance} {change} on {host}"),
-            Happening::Ended { instance, host } => write!(f, "{instance} ended on {host}"),
-            Happening::Corrupted { instance, writers: [first, second] } => {
+            FactKind::Changed { instance, host, change } => write!(f, "{instance} {change} on {host}"),
+            FactKind::Ended { instance, host } => write!(f, "{instance} ended on {host}"),
+            FactKind::Corrupted { instance, writers: [first, second] } => {
                 write!(f, "{first} and {second} write the volume of {instance}")
             }
         }

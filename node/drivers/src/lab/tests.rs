@@ -5,7 +5,9 @@ use quorumfence_machine::{
 };
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{BmcMode, Cause, Fact, Happening, HypervisorMode, Laboratory, LaboratoryBmc, LaboratoryHypervisor, Pace};
+use super::{
+    BmcMode, Cause, Fact, FactKind, HypervisorMode, Laboratory, LaboratoryBmc, LaboratoryHypervisor, Latencies,
+};
 use crate::order::{FenceDevice, FenceSession, Hypervisor, StartOrder};
 
 const DEADLINE: Duration = Duration::from_secs(2);
@@ -17,7 +19,7 @@ fn host() -> HostId {
 }
 
 fn laboratory() -> Laboratory {
-    let laboratory = Laboratory::open(Pace::default());
+    let laboratory = Laboratory::open(Latencies::default());
     laboratory.add_host(host(), SystemUuid([1; 16]), BootId([1; 16]));
     laboratory
 }
@@ -28,15 +30,15 @@ async fn session(laboratory: &Laboratory) -> LaboratoryBmc {
 }
 
 fn powered_off(at: u64) -> Fact {
-    Fact { at: Millis(at), what: Happening::PowerOff { host: host(), cause: Cause::Bmc } }
+    Fact { at: Millis(at), what: FactKind::PowerOff { host: host(), cause: Cause::Bmc } }
 }
 
 fn ordered_off(at: u64) -> Fact {
-    Fact { at: Millis(at), what: Happening::OffOrdered { host: host() } }
+    Fact { at: Millis(at), what: FactKind::OffOrdered { host: host() } }
 }
 
 fn started(at: u64) -> Fact {
-    Fact { at: Millis(at), what: Happening::Started { instance: VM, host: host(), token: Some(TOKEN) } }
+    Fact { at: Millis(at), what: FactKind::Started { instance: VM, host: host(), token: Some(TOKEN) } }
 }
 
 fn start_order() -> StartOrder {
@@ -58,12 +60,12 @@ async fn an_off_order_takes_effect_even_when_nobody_waits_for_it() {
     sleep(Duration::from_millis(60)).await;
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::Off));
     assert_eq!(laboratory.runs_on(VM), Vec::<HostId>::new());
-    let what: Vec<Happening> = laboratory.facts().into_iter().map(|fact| fact.what).collect();
+    let what: Vec<FactKind> = laboratory.facts().into_iter().map(|fact| fact.what).collect();
     let expected = [
-        Happening::Started { instance: VM, host: host(), token: Some(TOKEN) },
-        Happening::OffOrdered { host: host() },
-        Happening::PowerOff { host: host(), cause: Cause::Bmc },
-        Happening::Ended { instance: VM, host: host() },
+        FactKind::Started { instance: VM, host: host(), token: Some(TOKEN) },
+        FactKind::OffOrdered { host: host() },
+        FactKind::PowerOff { host: host(), cause: Cause::Bmc },
+        FactKind::Ended { instance: VM, host: host() },
     ];
     assert_eq!(what, expected);
 }
@@ -170,7 +172,7 @@ async fn a_bmc_that_falters_answers_three_requests_of_four() {
 async fn a_host_that_powers_back_on_is_in_a_new_boot_each_time_and_whoever_waits_hears_of_it() {
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::PowersBackOn(Duration::from_secs(3)));
-    let mut news = laboratory.news();
+    let mut fact_count = laboratory.fact_count();
     let mut seen = 0;
     let mut boots = vec![BootId([1; 16])];
     let watching = async {
@@ -180,12 +182,12 @@ async fn a_host_that_powers_back_on_is_in_a_new_boot_each_time_and_whoever_waits
             loop {
                 let facts = laboratory.facts_from(seen);
                 seen += facts.len();
-                if let Some(Fact { at, what: Happening::PowerOn { boot, .. } }) = facts.last() {
+                if let Some(Fact { at, what: FactKind::PowerOn { boot, .. } }) = facts.last() {
                     assert_eq!(*at, laboratory.now(), "in time, because the laboratory runs");
                     boots.push(*boot);
                     break;
                 }
-                news.changed().await.unwrap();
+                fact_count.changed().await.unwrap();
             }
         }
     };
@@ -374,7 +376,7 @@ async fn a_hypervisor_that_loses_its_answers_has_done_what_it_was_told() {
     assert_eq!(hypervisor.start(start_order(), DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
     assert_eq!(laboratory.runs_on(VM), [host()]);
     assert_eq!(hypervisor.stop(VM, DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
-    let ended = Fact { at: Millis(2000), what: Happening::Ended { instance: VM, host: host() } };
+    let ended = Fact { at: Millis(2000), what: FactKind::Ended { instance: VM, host: host() } };
     assert_eq!(laboratory.facts(), [started(40), ended]);
 }
 
@@ -410,8 +412,8 @@ async fn a_watchdog_that_nobody_feeds_cycles_the_power() {
     let boot = laboratory.boot(&host()).unwrap();
     assert_ne!(boot, BootId([1; 16]));
     let expected = [
-        Fact { at: Millis(5000), what: Happening::PowerOff { host: host(), cause: Cause::Watchdog } },
-        Fact { at: Millis(6000), what: Happening::PowerOn { host: host(), boot } },
+        Fact { at: Millis(5000), what: FactKind::PowerOff { host: host(), cause: Cause::Watchdog } },
+        Fact { at: Millis(6000), what: FactKind::PowerOn { host: host(), boot } },
     ];
     assert_eq!(laboratory.facts(), expected);
 }
@@ -446,9 +448,9 @@ async fn a_volume_is_corrupted_by_two_writers_at_once_and_by_nothing_else() {
     laboratory.cut_power(&second);
     start(&third).await;
     start(&host()).await;
-    let mut what: Vec<Happening> = laboratory.facts().into_iter().map(|fact| fact.what).collect();
-    what.retain(|what| matches!(what, Happening::Corrupted { .. }));
-    assert_eq!(what, [Happening::Corrupted { instance: VM, writers: [third, host()] }]);
+    let mut what: Vec<FactKind> = laboratory.facts().into_iter().map(|fact| fact.what).collect();
+    what.retain(|what| matches!(what, FactKind::Corrupted { .. }));
+    assert_eq!(what, [FactKind::Corrupted { instance: VM, writers: [third, host()] }]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Power, SystemUuid, Token};
 use tokio::sync::watch;
 
-use super::fact::{Cause, Fact, Happening};
+use super::fact::{Cause, Fact, FactKind};
 use super::mode::{BmcMode, HypervisorMode};
 use super::storage::Storage;
 use crate::order::{Domain, StartPlan};
@@ -26,7 +26,7 @@ pub(super) struct World {
     orders: u64,
     facts: Vec<Fact>,
     /// The number of facts.
-    pub(super) news: watch::Sender<usize>,
+    pub(super) fact_count: watch::Sender<usize>,
     /// The time of the next scheduled event.
     pub(super) next_due: watch::Sender<Option<Millis>>,
 }
@@ -235,7 +235,7 @@ impl World {
 
     /// Takes an off order; the power goes that long after, or never when the BMC does not obey.
     pub(super) fn order_off(&mut self, host: &HostId, after: Option<Millis>) {
-        self.note(Happening::OffOrdered { host: host.clone() });
+        self.note(FactKind::OffOrdered { host: host.clone() });
         if let Some(machine) = self.hosts.get_mut(host)
             && let BmcMode::Restarts(time) = machine.bmc
         {
@@ -342,7 +342,7 @@ impl World {
         machine.deferred.clear();
         machine.listed_then.clear();
         let ended = std::mem::take(&mut machine.running);
-        self.note(Happening::PowerOff { host: host.clone(), cause });
+        self.note(FactKind::PowerOff { host: host.clone(), cause });
         for instance in ended.into_keys() {
             self.end(host, instance);
         }
@@ -362,9 +362,9 @@ impl World {
         machine.deferred.remove(&instance);
         if machine.running.insert(instance, domain).is_none() {
             machine.changes.send_modify(|changes| *changes += 1);
-            self.note(Happening::Started { instance, host: host.clone(), token });
+            self.note(FactKind::Started { instance, host: host.clone(), token });
             if let Some(other) = self.storage.open(instance, host) {
-                self.note(Happening::Corrupted { instance, writers: [other, host.clone()] });
+                self.note(FactKind::Corrupted { instance, writers: [other, host.clone()] });
             }
         }
     }
@@ -373,7 +373,7 @@ impl World {
     fn end(&mut self, host: &HostId, instance: InstanceId) {
         self.drop_incoming(instance);
         self.storage.close(instance, host);
-        self.note(Happening::Ended { instance, host: host.clone() });
+        self.note(FactKind::Ended { instance, host: host.clone() });
     }
 
     pub(super) fn stop(&mut self, host: &HostId, instance: InstanceId) {
@@ -476,8 +476,8 @@ impl World {
         self.facts.get(first..).map(<[Fact]>::to_vec).unwrap_or_default()
     }
 
-    fn note(&mut self, what: Happening) {
+    fn note(&mut self, what: FactKind) {
         self.facts.push(Fact { at: self.now, what });
-        self.news.send_replace(self.facts.len());
+        self.fact_count.send_replace(self.facts.len());
     }
 }

@@ -27,7 +27,7 @@ pub trait Evacuator: Send + Sync + 'static {
     fn take_down(
         &self,
         work: &SurveyWork,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> impl Future<Output = Outcome<()>> + Send;
 
@@ -35,7 +35,7 @@ pub trait Evacuator: Send + Sync + 'static {
     fn survey(&self, work: &SurveyWork, deadline: Duration) -> impl Future<Output = Outcome<Vec<NovaInstance>>> + Send;
 
     /// Reads where an instance is. Changes nothing.
-    fn look(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Sight>> + Send;
+    fn poll(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<EvacuationStatus>> + Send;
 
     /// Evacuates an instance to `to`, or to a host of the cloud's choice. NOT idempotent: the caller MUST have an
     /// intent in the log, which sets the send deadline, and have seen the instance untouched since.
@@ -43,15 +43,15 @@ pub trait Evacuator: Send + Sync + 'static {
         &self,
         work: &EvacuateWork,
         to: Option<&HostId>,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
         deadline: Duration,
-    ) -> impl Future<Output = Called> + Send;
+    ) -> impl Future<Output = CallOutcome> + Send;
 
     /// Reads the cloud's message about an instance's last fault. It is for display only.
     fn fault(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Option<String>>> + Send;
 
     /// Returns the time of a compute service's last heartbeat, as opaque text that changes with that time.
-    fn heard(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
+    fn last_heartbeat(&self, host: &HostId, deadline: Duration) -> impl Future<Output = Outcome<String>> + Send;
 }
 
 /// Reads the tags with which owners opt their instances in to evacuation.
@@ -75,10 +75,10 @@ pub trait ComputeServices: Send + Sync + 'static {
     /// The caller MUST have an intent in the log, which sets the send deadline. It MUST NOT force a host down, nor mark
     /// it up before the evacuated instances are removed there. It MUST return within the deadline, and `Unknown` if a
     /// change that it sent was not answered.
-    fn tend(
+    fn reconcile(
         &self,
         work: &ServiceWork,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> impl Future<Output = Outcome<ServiceState>> + Send;
 }
@@ -93,9 +93,9 @@ pub trait Restarter: Send + Sync + 'static {
     fn remedy(
         &self,
         work: &RestartWork,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
         deadline: Duration,
-    ) -> impl Future<Output = Called> + Send;
+    ) -> impl Future<Output = CallOutcome> + Send;
 }
 
 /// The status of a crashed instance. A mark identifies the last action on it.
@@ -113,7 +113,7 @@ pub enum Condition {
 
 /// The evacuation status of an instance.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Sight {
+pub enum EvacuationStatus {
     /// Nothing was done for it since the host was fenced.
     Untouched(Disks),
     /// It is being moved.
@@ -135,7 +135,7 @@ pub enum Disks {
 
 /// The outcome of a call that must not be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Called {
+pub enum CallOutcome {
     /// It was accepted.
     Taken,
     /// It was rejected, and had no effect.
@@ -148,13 +148,13 @@ pub enum Called {
 
 /// Limits when a request may be sent. It is checked after connecting, right before the first byte.
 #[derive(Clone)]
-pub struct Leave {
+pub struct SendDeadline {
     lasts: Arc<dyn Fn() -> bool + Send + Sync>,
     /// The fencing token that authorizes the request, if any.
     pub(crate) token: Option<Token>,
 }
 
-impl Leave {
+impl SendDeadline {
     /// Returns a deadline that expires when `lasts` returns false.
     pub fn new(lasts: impl Fn() -> bool + Send + Sync + 'static) -> Self {
         Self { lasts: Arc::new(lasts), token: None }
@@ -171,7 +171,7 @@ impl Leave {
     }
 }
 
-impl fmt::Debug for Leave {
+impl fmt::Debug for SendDeadline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Leave").field(&self.lasts()).finish()
     }

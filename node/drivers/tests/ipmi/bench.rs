@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorumfence_drivers::fencing::conformance::{Bench, Obedience, Order, StormyBench, Weather};
+use quorumfence_drivers::fencing::conformance::{Bench, ImpairedBench, Impairment, Obedience, Order};
 use quorumfence_drivers::fencing::ipmi::Bmc;
 use quorumfence_drivers::order::{DeviceAccess, FenceDevice, FenceSession};
 use quorumfence_drivers::secret::Secret;
@@ -208,9 +208,9 @@ impl Bench for ProxiedBench {
     }
 }
 
-impl StormyBench for ProxiedBench {
-    fn weather(&self, weather: Weather) {
-        self.proxy.weather(weather);
+impl ImpairedBench for ProxiedBench {
+    fn impairment(&self, impairment: Impairment) {
+        self.proxy.impairment(impairment);
     }
 
     fn logins(&self) -> usize {

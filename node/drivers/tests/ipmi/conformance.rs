@@ -18,15 +18,15 @@ async fn pyghmi_with_a_bmc_key() {
 
 #[tokio::test]
 async fn openipmi_in_bad_weather() {
-    conformance::all_in_bad_weather(&ProxiedBench::start(Maker::Openipmi).await).await;
+    conformance::all_with_impairments(&ProxiedBench::start(Maker::Openipmi).await).await;
 }
 
 #[tokio::test]
 async fn pyghmi_in_suite_3_in_bad_weather() {
-    conformance::all_in_bad_weather(&ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await).await;
+    conformance::all_with_impairments(&ProxiedBench::start(Maker::Pyghmi { suite: 3, kg: None }).await).await;
 }
 
 #[tokio::test]
 async fn pyghmi_in_suite_17_in_bad_weather() {
-    conformance::all_in_bad_weather(&ProxiedBench::start(Maker::Pyghmi { suite: 17, kg: None }).await).await;
+    conformance::all_with_impairments(&ProxiedBench::start(Maker::Pyghmi { suite: 17, kg: None }).await).await;
 }

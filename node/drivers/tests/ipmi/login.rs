@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorumfence_drivers::fencing::conformance::{Bench, StormyBench};
+use quorumfence_drivers::fencing::conformance::{Bench, ImpairedBench};
 use quorumfence_drivers::fencing::ipmi::Bmc;
 use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;

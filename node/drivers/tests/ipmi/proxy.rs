@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 
-use quorumfence_drivers::fencing::conformance::Weather;
+use quorumfence_drivers::fencing::conformance::Impairment;
 use tokio::net::UdpSocket;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
@@ -27,7 +27,7 @@ pub(crate) struct Proxy {
 }
 
 struct ProxyState {
-    weather: Weather,
+    impairment: Impairment,
     echo: bool,
     /// Datagrams towards the BMC, by payload type.
     requests: BTreeMap<u8, usize>,
@@ -51,7 +51,7 @@ impl Proxy {
         let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port"));
         let address = socket.local_addr().expect("a bound socket has an address");
         let proxy_state = Arc::new(Mutex::new(ProxyState {
-            weather: Weather::Clear,
+            impairment: Impairment::Clear,
             echo: false,
             requests: BTreeMap::new(),
             answers: 0,
@@ -65,9 +65,9 @@ impl Proxy {
         self.address
     }
 
-    pub(crate) fn weather(&self, weather: Weather) {
+    pub(crate) fn impairment(&self, impairment: Impairment) {
         let mut proxy_state = self.proxy_state.lock().expect("nobody panics with it");
-        proxy_state.weather = weather;
+        proxy_state.impairment = impairment;
         proxy_state.answers = 0;
     }
 
@@ -156,13 +156,13 @@ async fn deliver(socket: &UdpSocket, datagram: &[u8], client: SocketAddr) {
 
 fn delivery(proxy_state: &mut ProxyState) -> Delivery {
     proxy_state.answers += 1;
-    match proxy_state.weather {
-        Weather::Clear => Delivery::Sent { times: 1 },
-        Weather::Silent => Delivery::Lost,
-        Weather::Late(time) => Delivery::Delayed(time),
-        Weather::Doubled => Delivery::Sent { times: 2 },
-        Weather::Lossy if matches!(proxy_state.answers % 7, 3 | 4) => Delivery::Lost,
-        Weather::Shuffled if !proxy_state.answers.is_multiple_of(2) => Delivery::Kept,
-        Weather::Lossy | Weather::Shuffled => Delivery::Sent { times: 1 },
+    match proxy_state.impairment {
+        Impairment::Clear => Delivery::Sent { times: 1 },
+        Impairment::Silent => Delivery::Lost,
+        Impairment::Late(time) => Delivery::Delayed(time),
+        Impairment::Doubled => Delivery::Sent { times: 2 },
+        Impairment::Lossy if matches!(proxy_state.answers % 7, 3 | 4) => Delivery::Lost,
+        Impairment::Shuffled if !proxy_state.answers.is_multiple_of(2) => Delivery::Kept,
+        Impairment::Lossy | Impairment::Shuffled => Delivery::Sent { times: 1 },
     }
 }

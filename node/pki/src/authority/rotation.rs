@@ -50,7 +50,7 @@ impl Authority {
     /// Cross-signs the next CA. Returns the bridge certificate followed by this CA's.
     ///
     /// Verified with a trial certificate, which must be valid for a peer that trusts only one of the two CAs.
-    pub fn vouch_for(&self, next: &Self, now: SystemTime) -> Result<String, Error> {
+    pub fn cross_sign(&self, next: &Self, now: SystemTime) -> Result<String, Error> {
         if self.issuer.key().public_key_raw() == next.issuer.key().public_key_raw() {
             return Err(Error::SameKey);
         }

@@ -9,7 +9,7 @@ use quorumfence_machine::{BootId, ControllerId, InstanceId, LogIndex, Refused, T
 use super::super::authority::Authority;
 use super::super::directory::{
     AgentDescription, AgentDirectory, ControllerAddress, ControllerDescription, ControllerDirectory, ControllerFiles,
-    Entry, Error, draw_cluster_key,
+    Entry, Error, generate_cluster_key,
 };
 use super::super::file;
 use super::super::identity::Identity;
@@ -28,7 +28,7 @@ fn founder() -> Founder {
     let identity = member(&authority, &controller(1));
     let description =
         ControllerDescription { cluster: cluster(), cluster_name: "berlin".into(), controller: ControllerId(1) };
-    Founder { authority, identity, key: draw_cluster_key().expect("entropy"), description }
+    Founder { authority, identity, key: generate_cluster_key().expect("entropy"), description }
 }
 
 impl Founder {

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use quorumfence_machine::{CALL_AGAIN, ControllerId, Doubt, Holding, InstanceId, Outcome};
-use quorumfence_node_client::dial::{connect, is_foreign, open_line};
-use quorumfence_node_client::renewal::foreign_words;
+use quorumfence_machine::{ControllerId, Doubt, Holding, InstanceId, Outcome, RECONNECT_TIME};
+use quorumfence_node_client::dial::{connect, connect_agent, is_foreign};
+use quorumfence_node_client::renewal::unknown_ca_advice;
 use quorumfence_node_core::agent::BACK_OFF_MAX;
 use quorumfence_node_core::environment::{Link, LinkError};
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
@@ -34,7 +34,7 @@ const HANDSHAKE_ALLOWANCE: Duration = Duration::from_secs(1);
 
 // After an outage, the failure detector must wait until agents have had time to reconnect.
 const _: () = assert!(
-    CALL_AGAIN.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_TIMEOUT.as_millis() + HANDSHAKE_ALLOWANCE.as_millis(),
+    RECONNECT_TIME.0 as u128 >= BACK_OFF_MAX.0 as u128 + CONNECT_TIMEOUT.as_millis() + HANDSHAKE_ALLOWANCE.as_millis(),
     "an agent may need longer to reconnect than the failure detector waits"
 );
 
@@ -70,9 +70,9 @@ impl TlsLink {
 
     async fn call(&self, controller: &Peer) -> Result<TlsStream<TcpStream>, LinkError> {
         let identity = self.identity.get();
-        open_line(&identity, controller, CONNECT_TIMEOUT).await.map_err(|status| {
+        connect_agent(&identity, controller, CONNECT_TIMEOUT).await.map_err(|status| {
             if is_foreign(&status) {
-                tracing::error!(controller = %controller.id, "{}", foreign_words(identity.peer()));
+                tracing::error!(controller = %controller.id, "{}", unknown_ca_advice(identity.peer()));
             }
             match std::iter::successors(std::error::Error::source(&status), |&cause| cause.source()).last() {
                 Some(cause) => LinkError(format!("{} ({cause})", status.message())),
@@ -102,7 +102,7 @@ impl TlsLink {
 }
 
 impl Link for TlsLink {
-    async fn attend(
+    async fn run_session(
         &self,
         controller: &Peer,
         outbound: mpsc::Receiver<AgentMessage>,

@@ -18,11 +18,11 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::{HEARTBEAT_INTERVAL_MAX, HostId, InstanceId, Millis};
-use quorumfence_node_core::controller::{Attendance, Backlog};
+use quorumfence_node_core::controller::{AgentSession, Backlog};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_core::message::{AgentMessage, ControllerMessage};
 use quorumfence_node_pki::identity::Peer;
-use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::presented::PeerCredentials;
 use quorumfence_proto::pb::{agent_frame, controller_frame, holder_answer};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::{Clock, ReadError};
@@ -72,8 +72,12 @@ impl CloseReason {
 }
 
 /// Serves a connection until it closes. `unread` checks for bytes of `stream` still in the kernel's buffer.
-pub(crate) async fn serve<E: Environment, S>(node: Arc<Node<E>>, presented: Presented, stream: Box<S>, unread: Backlog)
-where
+pub(crate) async fn serve<E: Environment, S>(
+    node: Arc<Node<E>>,
+    presented: PeerCredentials,
+    stream: Box<S>,
+    unread: Backlog,
+) where
     S: AsyncRead + AsyncWrite + Unpin + Send,
 {
     let mut frames = Frames::new(stream);
@@ -84,7 +88,7 @@ where
             let Err(ended) = connection.run(&mut frames).await;
             connection.log_close(&ended);
             if let Some(session) = connection.session.take().filter(|_| ended.is_by_the_agent()) {
-                session.hang_up();
+                session.closed_by_agent();
             }
             ended
         }
@@ -102,16 +106,16 @@ where
 }
 
 /// Authenticates the peer as an agent and returns its host.
-async fn admit<E: Environment>(node: &Node<E>, presented: Presented) -> Result<HostId, CloseReason> {
-    let bearer = presented.bearer().map_err(|error| CloseReason::Refused(error.to_string()))?;
-    let bearer = bearer.ok_or_else(|| {
+async fn admit<E: Environment>(node: &Node<E>, presented: PeerCredentials) -> Result<HostId, CloseReason> {
+    let claims = presented.claims().map_err(|error| CloseReason::Refused(error.to_string()))?;
+    let claims = claims.ok_or_else(|| {
         CloseReason::Refused("the agent protocol needs an agent's certificate, and none was shown".into())
     })?;
-    node.register.admit(bearer).map_err(|revoked| CloseReason::Refused(revoked.to_string()))?;
-    let Peer::Agent(host) = &bearer.peer else {
+    node.revocations.admit(claims).map_err(|revoked| CloseReason::Refused(revoked.to_string()))?;
+    let Peer::Agent(host) = &claims.peer else {
         return Err(CloseReason::Refused(format!(
             "this protocol is for agents, and the certificate is {}'s",
-            bearer.peer
+            claims.peer
         )));
     };
     let replica = node.controller.replica();
@@ -129,7 +133,7 @@ struct AgentConnection<E: Environment> {
     node: Arc<Node<E>>,
     host: HostId,
     /// Opened by the first message. A query-only connection does not replace the host's session.
-    session: Option<Attendance<E>>,
+    session: Option<AgentSession<E>>,
     /// Moved into the session when that opens.
     backlog: Backlog,
     /// Whether it may hold an unprocessed message: true except while it waits for input.
@@ -146,7 +150,7 @@ impl<E: Environment> AgentConnection<E> {
         let is_busy = Arc::new(AtomicBool::new(true));
         let busy = Arc::clone(&is_busy);
         // Checked in the order in which a heartbeat passes through them.
-        let backlog = Backlog::new(move || unread.waits() || busy.load(Ordering::SeqCst));
+        let backlog = Backlog::new(move || unread.has_unread() || busy.load(Ordering::SeqCst));
         let (questions, rate_limiter, seal) = Default::default();
         Self { node, host, session: None, backlog, is_busy, questions, rate_limiter, seal, interval: Duration::ZERO }
     }
@@ -199,10 +203,11 @@ impl<E: Environment> AgentConnection<E> {
             self.interval = beat.next_within.min(HEARTBEAT_INTERVAL_MAX).into();
         }
         let Node { controller, cluster_key, .. } = &*self.node;
-        let session = self.session.get_or_insert_with(|| controller.attend(self.host.clone(), take(&mut self.backlog)));
+        let session =
+            self.session.get_or_insert_with(|| controller.open_session(self.host.clone(), take(&mut self.backlog)));
         let passed = self.seal.pass(cluster_key, controller.replica().version(), message);
         // Of these only the last can be a heartbeat, and nothing else is answered.
-        let answer = passed.into_iter().fold(None, |_, message| session.hear(message));
+        let answer = passed.into_iter().fold(None, |_, message| session.receive(message));
         Ok(answer.and_then(|answer| self.encode(answer)))
     }
 
@@ -262,9 +267,9 @@ async fn receive<S: AsyncRead + Unpin>(frames: &mut Frames<S>, is_busy: &AtomicB
     .await
 }
 
-async fn next_outbound<E: Environment>(session: Option<&mut Attendance<E>>) -> Option<ControllerMessage> {
+async fn next_outbound<E: Environment>(session: Option<&mut AgentSession<E>>) -> Option<ControllerMessage> {
     match session {
-        Some(session) => session.errand().await,
+        Some(session) => session.next_outbound().await,
         None => pending().await,
     }
 }

@@ -20,8 +20,8 @@ use futures_util::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_node_client::renewal::RENEW_HEADER;
 use quorumfence_node_core::environment::Environment;
-use quorumfence_node_pki::presented::Presented;
-use quorumfence_node_pki::revocation::Register;
+use quorumfence_node_pki::presented::PeerCredentials;
+use quorumfence_node_pki::revocation::RevocationCache;
 use quorumfence_proto::pb::cluster_server::ClusterServer;
 use quorumfence_proto::pb::join_server::JoinServer;
 use quorumfence_proto::pb::renewal_server::RenewalServer;
@@ -47,12 +47,12 @@ type Handler = Box<dyn Fn(http::Request<Body>) -> BoxFuture<'static, http::Respo
 /// All services of a controller, by name.
 ///
 /// Not tonic's `Routes`: that is a router for the web, and copies itself and each layer for every request.
-pub struct Faces {
+pub struct GrpcServices {
     handlers: Vec<(&'static str, Handler)>,
-    register: Arc<Register>,
+    revocations: Arc<RevocationCache>,
 }
 
-impl Faces {
+impl GrpcServices {
     /// Returns the services of this controller. `closed` says when it stops.
     pub fn of<E: Environment>(node: &Arc<Node<E>>, closed: watch::Receiver<bool>) -> Self {
         let raft = raft_service(node.controller.replica().clone(), closed);
@@ -75,7 +75,7 @@ impl Faces {
             handler(HealthServer::new(health::HealthService { node: Arc::clone(node) })),
             handler(InterceptedService::new(reflection, members_only)),
         ];
-        Self { handlers, register: Arc::clone(&node.register) }
+        Self { handlers, revocations: Arc::clone(&node.revocations) }
     }
 
     /// Hands a request to the service that its path names.
@@ -85,14 +85,14 @@ impl Faces {
             return Status::unimplemented("this controller has no such service").into_http();
         };
         let mut answer = handler(request).await;
-        if let Some(changed) = self.register.authority_changed() {
+        if let Some(changed) = self.revocations.authority_changed() {
             answer.headers_mut().insert(RENEW_HEADER, changed.0.into());
         }
         answer
     }
 }
 
-impl fmt::Debug for Faces {
+impl fmt::Debug for GrpcServices {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list().entries(self.handlers.iter().map(|(name, _)| name)).finish()
     }
@@ -118,7 +118,7 @@ fn respond_stream<T: 'static>(result: Result<BoxStream<'static, T>, Error>) -> R
 
 /// The Raft service reads the certificate itself, from where tonic's own TLS would have put it.
 fn with_certificates(mut request: Request<()>) -> Result<Request<()>, Status> {
-    let tls = request.extensions().get::<Presented>().map(|presented| presented.tls().clone());
+    let tls = request.extensions().get::<PeerCredentials>().map(|presented| presented.tls().clone());
     request.extensions_mut().insert(tls.ok_or_else(|| Status::unauthenticated("this port speaks TLS only"))?);
     Ok(request)
 }

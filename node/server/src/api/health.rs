@@ -29,13 +29,13 @@ pub struct Check {
     /// The expected condition.
     pub name: &'static str,
     /// Why it failed; `None` if it passed.
-    pub trouble: Option<String>,
+    pub failure: Option<String>,
 }
 
 /// A process with health checks and metrics.
 ///
 /// Both checks MUST return within a few seconds, whatever hangs.
-pub trait Watched: Send + Sync + 'static {
+pub trait Monitored: Send + Sync + 'static {
     /// Checks that this process makes progress, regardless of its peers. A supervisor may restart it otherwise.
     fn live(&self) -> impl Future<Output = Vec<Check>> + Send;
 
@@ -47,7 +47,7 @@ pub trait Watched: Send + Sync + 'static {
 }
 
 /// Returns the monitoring routes.
-pub fn routes<W: Watched>(process: Arc<W>) -> Router {
+pub fn routes<W: Monitored>(process: Arc<W>) -> Router {
     let state = HealthState { process, live: Cached::default(), ready: Cached::default(), metrics: Cached::default() };
     Router::new()
         .route("/livez", get(live::<W>))
@@ -88,15 +88,15 @@ impl<T: Clone> Cached<T> {
     }
 }
 
-async fn live<W: Watched>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
+async fn live<W: Monitored>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
     answer(&state.live.get_or_refresh(CACHE_TTL, state.process.live()).await, query.as_deref())
 }
 
-async fn ready<W: Watched>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
+async fn ready<W: Monitored>(State(state): State<Arc<HealthState<W>>>, RawQuery(query): RawQuery) -> Answer {
     answer(&state.ready.get_or_refresh(CACHE_TTL, state.process.ready()).await, query.as_deref())
 }
 
-async fn scrape<W: Watched>(State(state): State<Arc<HealthState<W>>>) -> Response {
+async fn scrape<W: Monitored>(State(state): State<Arc<HealthState<W>>>) -> Response {
     let text = state.metrics.get_or_refresh(CACHE_TTL, async { state.process.metrics() }).await;
     ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], text).into_response()
 }
@@ -106,7 +106,7 @@ type Answer = (StatusCode, String);
 /// Lists the checks where they are asked for, and always when one of them failed.
 fn answer(checks: &[Check], query: Option<&str>) -> Answer {
     let is_verbose = query.is_some_and(|query| query.split('&').any(|word| word.split('=').next() == Some("verbose")));
-    if checks.iter().any(|check| check.trouble.is_some()) {
+    if checks.iter().any(|check| check.failure.is_some()) {
         (StatusCode::SERVICE_UNAVAILABLE, listed(checks))
     } else {
         (StatusCode::OK, if is_verbose { listed(checks) } else { "ok\n".into() })
@@ -117,14 +117,14 @@ fn answer(checks: &[Check], query: Option<&str>) -> Answer {
 fn certificate(identity: &CurrentIdentity) -> Check {
     let identity = identity.get();
     let ended = identity.validity().ended(identity.peer(), SystemTime::now());
-    Check { name: "certificate valid", trouble: ended.map(|ended| ended.to_string()) }
+    Check { name: "certificate valid", failure: ended.map(|ended| ended.to_string()) }
 }
 
 fn listed(checks: &[Check]) -> String {
-    checks.iter().fold(String::new(), |mut text, Check { name, trouble }| {
-        let line = match trouble {
+    checks.iter().fold(String::new(), |mut text, Check { name, failure }| {
+        let line = match failure {
             None => writeln!(text, "[+]{name}"),
-            Some(trouble) => writeln!(text, "[-]{name}: {trouble}"),
+            Some(failure) => writeln!(text, "[-]{name}: {failure}"),
         };
         line.expect("writing to a String cannot fail");
         text
@@ -135,9 +135,9 @@ fn listed(checks: &[Check]) -> String {
 mod tests {
     use super::*;
 
-    fn check(trouble: Option<&str>, query: Option<&str>, expect: (StatusCode, &str)) {
-        let trouble = trouble.map(ToString::to_string);
-        let checks = [Check { name: "a", trouble: None }, Check { name: "b", trouble }];
+    fn check(failure: Option<&str>, query: Option<&str>, expect: (StatusCode, &str)) {
+        let failure = failure.map(ToString::to_string);
+        let checks = [Check { name: "a", failure: None }, Check { name: "b", failure }];
         assert_eq!(answer(&checks, query), (expect.0, expect.1.to_string()));
     }
 

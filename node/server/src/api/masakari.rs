@@ -64,9 +64,9 @@ const REQUEST_ID: HeaderName = HeaderName::from_static("x-openstack-request-id")
 const ACTOR_NAME: &str = "masakari";
 
 /// State shared by all handlers.
-pub struct Desk<E: Environment> {
+pub struct AppState<E: Environment> {
     node: Arc<Node<E>>,
-    authenticators: Doors,
+    authenticators: Authenticators,
     limiter: RateLimiter,
     /// The platform of segments that clients create.
     platform: Platform,
@@ -74,7 +74,7 @@ pub struct Desk<E: Environment> {
 
 /// The enabled authentication methods. With none, the API is open, which is allowed only on a loopback address.
 #[derive(Debug, Default)]
-pub struct Doors {
+pub struct Authenticators {
     /// Accepts these API tokens.
     pub tokens: Option<Tokens>,
     /// Accepts client certificates from the CA configured for this API.
@@ -83,9 +83,9 @@ pub struct Doors {
     pub keystone: Option<Keystone>,
 }
 
-impl<E: Environment> Desk<E> {
+impl<E: Environment> AppState<E> {
     /// Creates the state for one listener.
-    pub fn new(node: Arc<Node<E>>, authenticators: Doors, platform: Platform) -> Self {
+    pub fn new(node: Arc<Node<E>>, authenticators: Authenticators, platform: Platform) -> Self {
         Self { node, authenticators, limiter: RateLimiter::default(), platform }
     }
 
@@ -108,7 +108,7 @@ impl<E: Environment> Desk<E> {
 }
 
 /// Returns all routes. Each also exists under a project id, as in OpenStack catalogs; the id is ignored.
-pub fn routes<E: Environment>(app: Desk<E>) -> Router {
+pub fn routes<E: Environment>(app: AppState<E>) -> Router {
     let app = Arc::new(app);
     let (mut api, mut described) = (Router::new(), Vec::new());
     for (operation, answer) in operations::all::<E>() {
@@ -142,7 +142,7 @@ async fn missing() -> Fault {
 
 /// Middleware: authenticates, limits the rate, negotiates the microversion and sets the common response headers.
 async fn common_middleware<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     mut request: Request,
     next: Next,
 ) -> Response {
@@ -170,12 +170,12 @@ async fn common_middleware<E: Environment>(
 }
 
 async fn caller<E: Environment>(
-    app: &Desk<E>,
+    app: &AppState<E>,
     uri: &Uri,
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Caller, Fault> {
-    let Doors { tokens, takes_certificates, keystone } = &app.authenticators;
+    let Authenticators { tokens, takes_certificates, keystone } = &app.authenticators;
     if tokens.is_none() && !takes_certificates && keystone.is_none() {
         return anonymous(uri, headers);
     }
@@ -237,7 +237,7 @@ fn check_content_type(headers: &HeaderMap) -> Result<(), Fault> {
     Err(Fault::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "Unsupported Content-Type"))
 }
 
-impl<E: Environment> fmt::Debug for Desk<E> {
+impl<E: Environment> fmt::Debug for AppState<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("AppState").field("node", &self.node).field("authenticators", &self.authenticators).finish()
     }

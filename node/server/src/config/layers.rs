@@ -15,10 +15,10 @@ use super::{Error, FILE_BYTES_MAX, File, Location};
 const TYPO_DISTANCE_MAX: usize = 2;
 
 /// The location of each key that is set. The others have their defaults.
-pub type Places = BTreeMap<String, Location>;
+pub type KeyLocations = BTreeMap<String, Location>;
 
 /// Reads and merges a file and its drop-ins.
-pub fn read<T: File>(path: &Path) -> Result<(T, Places), Error> {
+pub fn read<T: File>(path: &Path) -> Result<(T, KeyLocations), Error> {
     let mut texts = vec![(path.to_path_buf(), text(path)?)];
     for path in drop_ins(&path.with_extension("d"))? {
         let text = text(&path)?;
@@ -52,8 +52,8 @@ fn drop_ins(directory: &Path) -> Result<Vec<PathBuf>, Error> {
 }
 
 /// Merges the texts of several files; later ones win.
-pub(super) fn parse<T: File>(texts: &[(PathBuf, String)]) -> Result<(T, Places), Error> {
-    let (mut values, mut locations) = (toml::Table::new(), Places::new());
+pub(super) fn parse<T: File>(texts: &[(PathBuf, String)]) -> Result<(T, KeyLocations), Error> {
+    let (mut values, mut locations) = (toml::Table::new(), KeyLocations::new());
     for (path, text) in texts {
         let location = |offset: usize| Location { path: path.clone(), line: line_of(text, offset) };
         let invalid = |error: toml::de::Error| Error::Value {

@@ -25,7 +25,7 @@ use tokio::task::JoinSet;
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{renewal, systemd};
 use crate::agent_protocol::client::TlsLink;
-use crate::api::health::{self, Watched};
+use crate::api::health::{self, Monitored};
 use crate::config;
 use crate::net::http;
 use crate::net::http::{BindError, Binding, Port, Site};
@@ -158,9 +158,9 @@ pub async fn start(config: &config::Agent) -> Result<Running, Error> {
         hypervisor,
         link: link.clone(),
         clock: SystemClock,
-        found: Box::new(move |controllers| remember(&remembered, controllers)),
+        save_controllers: Box::new(move |controllers| remember(&remembered, controllers)),
         refusals,
-        keep: Box::new(move |refusals| keep(&journal, refusals)),
+        save_refusals: Box::new(move |refusals| keep(&journal, refusals)),
         laboratory: config.laboratory,
     });
     let node = Arc::new(AgentNode { agent, identity });

@@ -19,10 +19,10 @@ use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
 use quorumfence_node_pki::signer::Signer;
 use quorumfence_node_pki::{directory, identity};
-use quorumfence_raft::offline::Place;
+use quorumfence_raft::offline::StorePaths;
 use quorumfence_raft::{
-    CredentialsError, Expect, Fatal, Folder, Grpc, InitializeError, OpenError, Options, ProposeError, Replica, Rocks,
-    Setup, SystemClock, TokioRuntime, TooOld, Witness,
+    ApplyObserver, CredentialsError, Expect, Fatal, Folder, Grpc, InitializeError, OpenError, Options, ProposeError,
+    Replica, Rocks, Setup, SystemClock, TokioRuntime, TooOld,
 };
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use self::ports::{HttpPorts, HttpServices};
 use super::systemd::{DaemonEvent, ServiceManager};
 use super::{agent, renewal, systemd};
-use crate::api::health::Watched;
+use crate::api::health::Monitored;
 use crate::api::masakari::tokens;
 use crate::config::{self, OpenStack};
 use crate::net::acceptor;
@@ -39,7 +39,7 @@ use crate::net::http::{BindError, listen};
 use crate::net::https::with_causes;
 use crate::production::{NetworkProbes, Production, SealedDevices, failpoints};
 use crate::service::Node;
-use crate::service::read_batcher::Rounds;
+use crate::service::read_batcher::ReadBatcher;
 use crate::telemetry::apply_observer::SocketObserver;
 
 /// Marker file: the database was created, so an empty one means data loss.
@@ -123,7 +123,7 @@ pub enum Error {
 }
 
 /// The production environment, with any factory of fencing drivers.
-pub trait Wired:
+pub trait DaemonEnvironment:
     Environment<Probes = NetworkProbes, Evacuator = Nova>
     + quorumfence_raft::Environment<
         Runtime = TokioRuntime,
@@ -135,7 +135,7 @@ pub trait Wired:
 {
 }
 
-impl<E> Wired for E where
+impl<E> DaemonEnvironment for E where
     E: Environment<Probes = NetworkProbes, Evacuator = Nova>
         + quorumfence_raft::Environment<
             Runtime = TokioRuntime,
@@ -149,7 +149,7 @@ impl<E> Wired for E where
 
 /// A controller that runs.
 #[derive(Debug)]
-pub struct Running<E: Wired = Production> {
+pub struct Running<E: DaemonEnvironment = Production> {
     node: Arc<Node<E>>,
     replica: Replica<E>,
     server: JoinSet<Result<(), tonic::transport::Error>>,
@@ -177,7 +177,7 @@ pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFu
 }
 
 /// Starts a controller with the driver factory that `devices` builds from the cluster key.
-pub async fn start_with<E: Wired>(
+pub async fn start_with<E: DaemonEnvironment>(
     config: &config::Controller,
     speaks: Version,
     devices: impl FnOnce(ClusterKey) -> E::Devices,
@@ -198,7 +198,7 @@ pub async fn start_with<E: Wired>(
     if config.laboratory {
         failpoints::enable(&config.data_dir);
     }
-    let apply_observer = observer.clone().map(|observer| observer as Arc<dyn Witness>);
+    let apply_observer = observer.clone().map(|observer| observer as Arc<dyn ApplyObserver>);
     let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
     let replica = open(config, speaks, &directory, transport.clone(), &description, apply_observer).await?;
     let devices = devices(cluster_key.clone());
@@ -218,12 +218,12 @@ pub async fn start_with<E: Wired>(
         clock: SystemClock,
         signer: Signer { found: Arc::new(authority), as_of: identity.get().as_of(), life: config.certificate_life() },
         identity,
-        register: Arc::default(),
+        revocations: Arc::default(),
         cluster_key,
         description,
         laboratory: config.laboratory,
-        settings_turn: tokio::sync::Mutex::default(),
-        rounds: Rounds::default(),
+        settings_lock: tokio::sync::Mutex::default(),
+        read_batcher: ReadBatcher::default(),
     });
     let (closing, closed) = watch::channel(false);
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
@@ -248,7 +248,7 @@ pub async fn start_with<E: Wired>(
 }
 
 /// Starts reporting to the test harness, if one is configured.
-fn start_observer<E: Wired>(node: &Node<E>, observer: Option<Arc<SocketObserver>>) -> JoinSet<()> {
+fn start_observer<E: DaemonEnvironment>(node: &Node<E>, observer: Option<Arc<SocketObserver>>) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     if let Some(observer) = observer {
         observer.runs(*node.controller.replica().applied().borrow());
@@ -258,7 +258,7 @@ fn start_observer<E: Wired>(node: &Node<E>, observer: Option<Arc<SocketObserver>
 }
 
 /// Spawns the tasks that renew this controller's certificate and refresh the revocation cache.
-fn spawn_certificate_tasks<E: Wired>(
+fn spawn_certificate_tasks<E: DaemonEnvironment>(
     node: &Arc<Node<E>>,
     directory: &ControllerDirectory,
     transport: Grpc,
@@ -267,7 +267,7 @@ fn spawn_certificate_tasks<E: Wired>(
     tasks.spawn(renewal::run_controller(Arc::clone(node), directory.clone(), transport));
     let mut events = node.controller.replica().events();
     let node = Arc::clone(node);
-    let read = move || node.controller.replica().read(|state| node.register.read(state));
+    let read = move || node.controller.replica().read(|state| node.revocations.read(state));
     // Before the first connection is accepted.
     read();
     tasks.spawn(async move {
@@ -304,13 +304,13 @@ fn this_boot() -> Option<BootId> {
 }
 
 /// Returns where a controller's database and snapshots are.
-pub fn place(directory: &ControllerDirectory) -> Place {
+pub fn place(directory: &ControllerDirectory) -> StorePaths {
     place_in(&directory.store())
 }
 
 /// Returns where the database and the snapshots of a store are.
-pub fn place_in(store: &Path) -> Place {
-    Place { database: store.join(DATABASE), snapshots: store.join(SNAPSHOTS) }
+pub fn place_in(store: &Path) -> StorePaths {
+    StorePaths { database: store.join(DATABASE), snapshots: store.join(SNAPSHOTS) }
 }
 
 /// Returns the identity recorded in a controller's database.
@@ -328,13 +328,13 @@ pub fn has_opened(data_dir: &Path) -> std::io::Result<()> {
     mark(&data_dir.join(OPENED))
 }
 
-async fn open<E: Wired>(
+async fn open<E: DaemonEnvironment>(
     config: &config::Controller,
     speaks: Version,
     directory: &ControllerDirectory,
     transport: Grpc,
     description: &ControllerDescription,
-    apply_observer: Option<Arc<dyn Witness>>,
+    apply_observer: Option<Arc<dyn ApplyObserver>>,
 ) -> Result<Replica<E>, Error> {
     let (store, place) = (directory.store(), place(directory));
     let unusable = |path: &Path| {
@@ -352,7 +352,7 @@ async fn open<E: Wired>(
         transport,
         clock: SystemClock,
         fatal: Fatal::abort(),
-        witness: apply_observer,
+        apply_observer,
     };
     let replica = Replica::open(setup)
         .await
@@ -368,7 +368,7 @@ fn mark(path: &Path) -> std::io::Result<()> {
     std::fs::File::open(parent)?.sync_all()
 }
 
-impl<E: Wired> Running<E> {
+impl<E: DaemonEnvironment> Running<E> {
     /// Returns the controller's loops and replica.
     pub fn controller(&self) -> &Controller<E> {
         &self.node.controller

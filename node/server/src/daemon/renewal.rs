@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use futures_util::FutureExt;
 use quorumfence_machine::{Actor, LogIndex};
 use quorumfence_node_client::dial::{connect, is_foreign};
-use quorumfence_node_client::renewal::{Trouble, ask, foreign_words};
+use quorumfence_node_client::renewal::{RenewalError, request_certificate, unknown_ca_advice};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::current::CurrentIdentity;
@@ -65,12 +65,12 @@ pub(crate) async fn run_controller<E: Environment>(node: Arc<Node<E>>, directory
             trust_at_once(&node.identity, &authority, &peers)?;
             let next = spawn_blocking(move || directory.renew(&authority, SystemTime::now(), as_of)).await??;
             peers.renew(&credentials(&next))?;
-            Ok::<_, Trouble>(next)
+            Ok::<_, RenewalError>(next)
         }
     };
     let me = Actor::Controller(node.description.controller);
-    let wanted = |said: &Arc<CertificateRecords>| {
-        said.get(&me).and_then(|row| row.renewed).max(node.register.authority_changed())
+    let wanted = |records: &Arc<CertificateRecords>| {
+        records.get(&me).and_then(|row| row.renewed).max(node.revocations.authority_changed())
     };
     let others = || {
         let all = node.controller.replica().read(|state| state.controllers().cloned().collect::<Vec<_>>());
@@ -78,14 +78,14 @@ pub(crate) async fn run_controller<E: Environment>(node: Arc<Node<E>>, directory
         others.map(|row| Peer { id: row.id, address: row.address }).collect()
     };
     tokio::join!(
-        renewal_loop(&node.identity, RenewalRequests { changes: node.register.said(), read: wanted }, next),
+        renewal_loop(&node.identity, RenewalRequests { changes: node.revocations.records(), read: wanted }, next),
         announce_certificate(&node.identity, others),
         follow_rotations(&node)
     );
 }
 
 /// Switches to the log's trust bundle before writing it: a full disk must not keep a retired CA trusted.
-fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc) -> Result<(), Trouble> {
+fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc) -> Result<(), RenewalError> {
     let present = current.get();
     if present.authority_pem() != authority.certificate_pem() {
         let same =
@@ -100,7 +100,7 @@ fn trust_at_once(current: &CurrentIdentity, authority: &Authority, peers: &Grpc)
 async fn follow_rotations<E: Environment>(node: &Node<E>) {
     loop {
         sleep(ROTATION_INTERVAL).await;
-        if let Err(error) = node.tell_who_renewed().boxed().await {
+        if let Err(error) = node.record_renewals().boxed().await {
             tracing::debug!(%error, "could not record which members have renewed; retrying");
         }
     }
@@ -124,7 +124,7 @@ pub(crate) async fn run_agent(node: Arc<AgentNode<Production>>, link: TlsLink, d
             let next = signed.await?;
             let kept = next.clone();
             spawn_blocking(move || directory.renew(&kept)).await??;
-            Ok::<_, Trouble>(next)
+            Ok::<_, RenewalError>(next)
         }
     };
     let wanted = |wanted: &Option<LogIndex>| *wanted;
@@ -135,12 +135,12 @@ pub(crate) async fn run_agent(node: Arc<AgentNode<Production>>, link: TlsLink, d
 }
 
 /// Requests a certificate from each controller in turn until one signs.
-async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity, Trouble> {
+async fn signed(node: &AgentNode<Production>, link: &TlsLink) -> Result<Identity, RenewalError> {
     let present = node.identity.get();
     let mut last = None;
     for controller in node.agent.status().controllers {
         let asked = match link.dial(&controller).await {
-            Ok(channel) => ask(&present, channel).await,
+            Ok(channel) => request_certificate(&present, channel).await,
             Err(status) => Err(status.into()),
         };
         match asked {
@@ -168,7 +168,7 @@ async fn announce_certificate(identity: &CurrentIdentity, controllers: impl Fn()
                 match connect(&controller.address, tls, ANNOUNCE_TIMEOUT).await {
                     Ok(_) => known.push(controller),
                     Err(error) if is_foreign(&error) && !foreign.contains(&controller) => {
-                        tracing::error!(controller = %controller.id, "{}", foreign_words(shown.peer()));
+                        tracing::error!(controller = %controller.id, "{}", unknown_ca_advice(shown.peer()));
                         foreign.push(controller);
                     }
                     Err(error) => {
@@ -207,7 +207,7 @@ impl<T, R: Fn(&T) -> Option<LogIndex>> RenewalRequests<T, R> {
 async fn renewal_loop<T, R, F>(current: &CurrentIdentity, mut wanted: RenewalRequests<T, R>, renew: impl Fn() -> F)
 where
     R: Fn(&T) -> Option<LogIndex>,
-    F: Future<Output = Result<Identity, Trouble>>,
+    F: Future<Output = Result<Identity, RenewalError>>,
 {
     let mut backoff = BACKOFF_MIN;
     loop {
@@ -254,7 +254,7 @@ fn log_failure(identity: &Identity, error: &(dyn std::error::Error + 'static)) {
 mod tests {
     use quorumfence_machine::{ClusterId, ControllerId};
     use quorumfence_node_pki::authority::NODE_LIFE;
-    use quorumfence_node_pki::directory::{ControllerDescription, ControllerFiles, Entry, draw_cluster_key};
+    use quorumfence_node_pki::directory::{ControllerDescription, ControllerFiles, Entry, generate_cluster_key};
     use quorumfence_node_pki::identity::Peer;
 
     use super::*;
@@ -270,7 +270,7 @@ mod tests {
             description: &ControllerDescription { cluster: ClusterId([7; 16]), cluster_name: "lab".into(), controller },
             authority: &authority,
             identity: &old,
-            cluster_key: &draw_cluster_key().expect("entropy"),
+            cluster_key: &generate_cluster_key().expect("entropy"),
             entry: Entry::Founds,
         };
         let directory = ControllerDirectory::create(&place.path().join("c"), &files).expect("nothing is there");

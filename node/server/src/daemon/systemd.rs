@@ -77,7 +77,7 @@ impl ServiceManager {
     pub(crate) async fn ping_watchdog(&self, live: impl Future<Output = Vec<Check>>) {
         let Some(watchdog) = &self.watchdog else { return };
         match timeout(watchdog.period(), live).await {
-            Ok(checks) if checks.iter().all(|check| check.trouble.is_none()) => notify(&[NotifyState::Watchdog]),
+            Ok(checks) if checks.iter().all(|check| check.failure.is_none()) => notify(&[NotifyState::Watchdog]),
             Ok(checks) => {
                 tracing::warn!(?checks, "a liveness check failed; the service manager may restart this node")
             }

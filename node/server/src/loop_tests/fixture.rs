@@ -276,18 +276,18 @@ pub(crate) struct DirectLink {
 }
 
 impl Link for DirectLink {
-    async fn attend(
+    async fn run_session(
         &self,
         _: &Peer,
         mut outbound: mpsc::Receiver<AgentMessage>,
         inbound: mpsc::Sender<ControllerMessage>,
     ) -> Result<(), LinkError> {
-        let mut attendance = self.controller.attend(self.host.clone(), Backlog::default());
+        let mut session = self.controller.open_session(self.host.clone(), Backlog::default());
         loop {
             let said = tokio::select! {
                 biased;
-                errand = attendance.errand() => errand.map(Some),
-                message = outbound.recv() => message.map(|message| attendance.hear(message)),
+                errand = session.next_outbound() => errand.map(Some),
+                message = outbound.recv() => message.map(|message| session.receive(message)),
             };
             match said {
                 Some(Some(message)) => inbound.send(message).await.map_err(|_| LinkError("the agent left".into()))?,
@@ -367,9 +367,9 @@ impl World {
             hypervisor: self.lab.machine(id),
             link: DirectLink { controller: self.controller.clone(), host: id.clone() },
             clock: SystemClock,
-            found: Box::new(|_| {}),
+            save_controllers: Box::new(|_| {}),
             refusals: Vec::new(),
-            keep: Box::new(move |refusals| disk.keep(refusals)),
+            save_refusals: Box::new(move |refusals| disk.keep(refusals)),
             laboratory: false,
         };
         self.agents.insert(id.clone(), Agent::start(setup));
@@ -390,7 +390,7 @@ impl World {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        let moments = || self.controller.moments_from(0);
+        let moments = || self.controller.timeline_from(0);
         assert!(
             tokio::time::timeout(Duration::from_secs(30), waiting).await.is_ok(),
             "never: {what}\n{:#?}",
@@ -417,7 +417,7 @@ async fn open(folder: &std::path::Path) -> Replica<TestEnvironment> {
         transport: NoPeers,
         clock: SystemClock,
         fatal: Fatal::abort(),
-        witness: None,
+        apply_observer: None,
     };
     Replica::open(setup).await.unwrap()
 }

@@ -14,7 +14,7 @@ async fn an_agent_whose_loop_panics_says_so_and_sends_no_heartbeat_any_more() {
     world.lab.truth()[&host("a")].change.notify_one();
     let why = timeout(LATE.into(), world.agents[&host("a")].wait_for_fatal()).await;
     assert_eq!(why.as_deref(), Ok("its loop 'inventory' panicked"));
-    world.wait("its line ends", |world| !world.controller.sight(&host("a")).attending).await;
+    world.wait("its line ends", |world| !world.controller.host_health(&host("a")).connected).await;
     world.end().await;
 }
 
@@ -22,7 +22,7 @@ async fn an_agent_whose_loop_panics_says_so_and_sends_no_heartbeat_any_more() {
 async fn a_controller_stops_in_order_after_a_panic_that_held_its_board() {
     let world = World::with(&["a"], &[]).await;
     let poison = || {
-        let _board = world.controller.shared.board();
+        let _board = world.controller.shared.local();
         panic!("the test wants it");
     };
     catch_unwind(AssertUnwindSafe(poison)).unwrap_err();

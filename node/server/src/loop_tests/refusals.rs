@@ -38,7 +38,7 @@ async fn a_disk_that_hangs_holds_up_no_heartbeat_and_the_refusal_waits_for_it() 
     let mut silence = Millis::ZERO;
     world
         .wait("the disk hangs for a while", |world| {
-            silence = silence.max(world.controller.sight(&target).heartbeat_age.unwrap());
+            silence = silence.max(world.controller.host_health(&target).heartbeat_age.unwrap());
             SystemClock.now() - begun > A_WHILE
         })
         .await;

@@ -22,7 +22,7 @@ use super::isolated_runtime::IsolatedRuntime;
 use super::tls::stream::RevocableStream;
 use super::tls::{Handshakes, WAITING_MAX};
 use crate::agent_protocol::server;
-use crate::api::grpc::Faces;
+use crate::api::grpc::GrpcServices;
 use crate::daemon::controller::Error;
 use crate::service::Node;
 
@@ -44,22 +44,22 @@ pub(crate) async fn serve<E: Environment>(
     listener: TcpListener,
     mut closed: watch::Receiver<bool>,
 ) -> Result<JoinSet<Result<(), tonic::transport::Error>>, Error> {
-    let limiter = ConnectionLimiter::new(Arc::clone(&node.register));
+    let limiter = ConnectionLimiter::new(Arc::clone(&node.revocations));
     let isolated = IsolatedRuntime::start("lines").await.map_err(Error::Thread)?;
     let incoming = {
         let _inside = isolated.runtime().enter();
         let listener = listener.into_std().and_then(TcpListener::from_std).map_err(Error::Thread)?;
-        Handshakes::with(limiter.incoming(listener), &node.identity, Arc::clone(&node.register))?
+        Handshakes::with(limiter.incoming(listener), &node.identity, Arc::clone(&node.revocations))?
     };
     let (for_grpc, calls) = mpsc::channel(WAITING_MAX);
     let mut tasks = JoinSet::new();
     tasks.spawn_on(dispatch(Arc::clone(node), limiter.clone(), incoming, for_grpc), isolated.runtime());
     let controller = node.controller.clone();
-    controller.note_listening();
+    controller.note_acceptor_ran();
     let tick = async move {
         loop {
             sleep(TICK_INTERVAL).await;
-            controller.note_listening();
+            controller.note_acceptor_ran();
         }
     };
     tasks.spawn_on(tick, isolated.runtime());
@@ -71,7 +71,7 @@ pub(crate) async fn serve<E: Environment>(
         }
         Some((Ok::<_, Infallible>(connection), (calls, tasks, isolated)))
     });
-    let shared = Arc::new((limiter, Faces::of(node, closed.clone())));
+    let shared = Arc::new((limiter, GrpcServices::of(node, closed.clone())));
     let answer = service_fn(move |request| {
         let shared = Arc::clone(&shared);
         async move {

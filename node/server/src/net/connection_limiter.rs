@@ -20,8 +20,8 @@ use std::time::Duration;
 use futures_util::task::AtomicWaker;
 use futures_util::{Stream, stream};
 use quorumfence_node_pki::identity::Peer;
-use quorumfence_node_pki::presented::Presented;
-use quorumfence_node_pki::revocation::Register;
+use quorumfence_node_pki::presented::PeerCredentials;
+use quorumfence_node_pki::revocation::RevocationCache;
 use rustix::io::Errno;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
@@ -35,7 +35,7 @@ use tonic::transport::server::{Connected, TcpConnectInfo};
 use super::rate_limit::per_peer::PeerRateLimiter;
 use super::slots::{SlotId, SlotPool};
 use super::socket::Socket;
-use crate::api::grpc::Faces;
+use crate::api::grpc::GrpcServices;
 
 /// Slots for unauthenticated connections. A handshake takes milliseconds, so a whole site that reconnects after an
 /// outage passes through them in turn.
@@ -54,7 +54,7 @@ const SLOT_POLL_INTERVAL: Duration = Duration::from_millis(2);
 const UNAUTHENTICATED_LIFETIME: Duration = Duration::from_secs(30);
 
 /// Concurrent requests per unauthenticated connection; joining needs one.
-pub const STRANGER_TURNS: usize = 4;
+pub const UNAUTHENTICATED_REQUESTS_MAX: usize = 4;
 
 /// The only service open to peers without a certificate.
 const JOINING: &str = "/fencing.v1.Join/";
@@ -106,7 +106,7 @@ struct LimiterState {
     slot_by_address: BTreeMap<SocketAddr, SlotId>,
     members: BTreeMap<Peer, Member>,
     rates: PeerRateLimiter,
-    revocations: Arc<Register>,
+    revocations: Arc<RevocationCache>,
     /// Evictions since the last warning.
     pushed_out: u64,
     warned_at: Option<Instant>,
@@ -128,7 +128,7 @@ struct Member {
 }
 
 impl ConnectionLimiter {
-    pub(crate) fn new(revocations: Arc<Register>) -> Self {
+    pub(crate) fn new(revocations: Arc<RevocationCache>) -> Self {
         Self(Arc::new(Mutex::new(LimiterState {
             unauthenticated: SlotPool::new(UNAUTHENTICATED_MAX),
             connections: BTreeMap::new(),
@@ -153,8 +153,8 @@ impl ConnectionLimiter {
     }
 
     /// Applies the limits to a request before its body is read, then dispatches it.
-    pub(crate) async fn admit(&self, services: &Faces, request: Request<Body>) -> Response<Body> {
-        let Some(presented) = request.extensions().get::<Presented>() else {
+    pub(crate) async fn admit(&self, services: &GrpcServices, request: Request<Body>) -> Response<Body> {
+        let Some(presented) = request.extensions().get::<PeerCredentials>() else {
             return Status::unauthenticated("this port speaks TLS only").into_http();
         };
         let (permit, wait) = match self.permit(presented, request.uri().path()) {
@@ -170,7 +170,7 @@ impl ConnectionLimiter {
     }
 
     /// Counts an agent connection against its member's quota. If that fails, the protocol server sends the reason.
-    pub(crate) fn register_agent_connection(&self, presented: &Presented) {
+    pub(crate) fn register_agent_connection(&self, presented: &PeerCredentials) {
         if let Err(status) = self.state().identify(presented) {
             tracing::debug!(reason = status.message(), "an agent connection failed to authenticate");
         }
@@ -190,7 +190,7 @@ impl ConnectionLimiter {
     }
 
     /// Returns a request's concurrency permit and rate limit delay, or why it is refused.
-    fn permit(&self, presented: &Presented, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
+    fn permit(&self, presented: &PeerCredentials, path: &str) -> Result<(OwnedSemaphorePermit, Duration), Status> {
         let mut state = self.state();
         // It keeps the unauthenticated limits, so that a copy of an old key cannot use up the member's quota.
         let renews_expired = path == RENEWAL && presented.expired().is_some();
@@ -220,7 +220,7 @@ fn closed() -> Status {
 }
 
 impl LimiterState {
-    fn slot(&self, presented: &Presented) -> Result<SlotId, Status> {
+    fn slot(&self, presented: &PeerCredentials) -> Result<SlotId, Status> {
         let from = presented.tls().get_ref().remote_addr().ok_or_else(closed)?;
         self.slot_by_address.get(&from).copied().ok_or_else(closed)
     }
@@ -228,12 +228,12 @@ impl LimiterState {
     /// Returns a connection's slot id, and assigns the connection to its member if the certificate is valid.
     ///
     /// A revoked certificate is refused, so it cannot use up the quota of the name's current holder.
-    fn identify(&mut self, presented: &Presented) -> Result<SlotId, Status> {
+    fn identify(&mut self, presented: &PeerCredentials) -> Result<SlotId, Status> {
         let slot = self.slot(presented)?;
-        if let Some(bearer) = presented.bearer().map_err(|error| Status::unauthenticated(error.to_string()))? {
-            self.revocations.admit(bearer).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
+        if let Some(claims) = presented.claims().map_err(|error| Status::unauthenticated(error.to_string()))? {
+            self.revocations.admit(claims).map_err(|revoked| Status::permission_denied(revoked.to_string()))?;
             if self.connections.get(&slot).ok_or_else(closed)?.member.is_none() {
-                self.promote(slot, bearer.peer.clone());
+                self.promote(slot, claims.peer.clone());
             }
         }
         Ok(slot)
@@ -241,7 +241,7 @@ impl LimiterState {
 
     fn acquire(&mut self, from: SocketAddr, close: Arc<CloseSignal>) -> SlotId {
         let (slot, evicted) = self.unauthenticated.acquire(from.ip());
-        let permits = Arc::new(Semaphore::new(STRANGER_TURNS));
+        let permits = Arc::new(Semaphore::new(UNAUTHENTICATED_REQUESTS_MAX));
         self.connections.insert(slot, Connection { from, since: Instant::now(), close, member: None, permits });
         self.slot_by_address.insert(from, slot);
         self.close_evicted(evicted);

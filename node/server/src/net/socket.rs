@@ -110,11 +110,11 @@ mod tests {
     async fn bytes_wait_from_their_arrival_until_the_owner_has_read_them() {
         let (mut socket, mut far) = connected().await;
         let (backlog, mut buffer) = (socket.backlog(), [0; 16]);
-        assert!(!backlog.waits());
+        assert!(!backlog.has_unread());
         far.write_all(b"beat").await.expect("it is open");
-        until(|| backlog.waits()).await;
+        until(|| backlog.has_unread()).await;
         assert_eq!(socket.read(&mut buffer).await.expect("it is open"), 4);
-        assert!(!backlog.waits());
+        assert!(!backlog.has_unread());
     }
 
     #[tokio::test]
@@ -140,6 +140,6 @@ mod tests {
         let (socket, mut far) = connected().await;
         let backlog = socket.backlog();
         drop(socket);
-        assert_eq!((far.read(&mut [0]).await.expect("it is closed in order"), backlog.waits()), (0, false));
+        assert_eq!((far.read(&mut [0]).await.expect("it is closed in order"), backlog.has_unread()), (0, false));
     }
 }

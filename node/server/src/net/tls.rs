@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::{Stream, StreamExt};
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::identity::{Error, HANDSHAKE_TIMEOUT, Identity};
-use quorumfence_node_pki::revocation::Register;
+use quorumfence_node_pki::revocation::RevocationCache;
 use rustls::ServerConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{mpsc, watch};
@@ -41,13 +41,17 @@ pub(crate) struct Handshakes<C> {
 
 impl<C: AsyncRead + AsyncWrite + Unpin + Send + 'static> Handshakes<C> {
     /// Runs the handshake of each incoming connection, and records its certificate in the revocation cache.
-    pub(crate) fn with<S>(incoming: S, identity: &CurrentIdentity, register: Arc<Register>) -> Result<Self, Error>
+    pub(crate) fn with<S>(
+        incoming: S,
+        identity: &CurrentIdentity,
+        revocations: Arc<RevocationCache>,
+    ) -> Result<Self, Error>
     where
         S: Stream<Item = io::Result<C>> + Send + 'static,
     {
         let (established, done) = mpsc::channel(WAITING_MAX);
         let mut task = JoinSet::new();
-        task.spawn(accept_loop(incoming, CurrentConfig::of(identity)?, ConnectionSink { register, established }));
+        task.spawn(accept_loop(incoming, CurrentConfig::of(identity)?, ConnectionSink { revocations, established }));
         Ok(Self { done, _task: task })
     }
 }
@@ -87,7 +91,7 @@ impl CurrentConfig {
 
 /// Receives the connections whose handshake succeeded.
 struct ConnectionSink<C> {
-    register: Arc<Register>,
+    revocations: Arc<RevocationCache>,
     established: mpsc::Sender<RevocableStream<C>>,
 }
 
@@ -107,9 +111,9 @@ where
             }
             connection = incoming.next() => match connection {
                 Some(Ok(connection)) => {
-                    let (register, established) = (Arc::clone(&sink.register), sink.established.clone());
+                    let (revocations, established) = (Arc::clone(&sink.revocations), sink.established.clone());
                     let (acceptor, own) = (config.acceptor(), config.identity.clone());
-                    handshakes.spawn(handshake(connection, acceptor, own, ConnectionSink { register, established }));
+                    handshakes.spawn(handshake(connection, acceptor, own, ConnectionSink { revocations, established }));
                 }
                 Some(Err(error)) => {
                     tracing::warn!(%error, "cannot accept a connection");
@@ -131,7 +135,7 @@ async fn handshake<C>(
 {
     match timeout(HANDSHAKE_TIMEOUT, acceptor.accept(connection)).await {
         Ok(Ok(stream)) => {
-            if sink.established.send(RevocableStream::new(stream, &sink.register, own)).await.is_err() {
+            if sink.established.send(RevocableStream::new(stream, &sink.revocations, own)).await.is_err() {
                 tracing::debug!("a connection came while the port was being closed");
             }
         }

@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 use quorumfence_drivers::input;
-use quorumfence_raft::Point;
+use quorumfence_raft::Failpoint;
 
 /// The folder, below a data directory.
 const FOLDER: &str = "stalls";
@@ -29,13 +29,13 @@ pub(crate) fn enable(data_dir: &Path) {
 }
 
 /// Pauses if the failpoint is set.
-pub(crate) async fn pass(point: Point) {
+pub(crate) async fn pass(point: Failpoint) {
     let Some(stall) = LABORATORY.get().and_then(|folder| take(folder, point)) else { return };
     tracing::warn!(%point, ?stall, "pausing at a failpoint");
     hold(stall).await;
 }
 
-fn take(folder: &Path, point: Point) -> Option<Duration> {
+fn take(folder: &Path, point: Failpoint) -> Option<Duration> {
     let file = folder.join(point.name());
     let text = input::file_text(&file, FILE_BYTES_MAX).ok()?;
     // If two tasks read the file, only the one that removes it pauses.
@@ -57,14 +57,14 @@ mod tests {
     fn a_file_holds_one_passer_for_its_time_and_a_stranger_holds_nobody() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path();
-        assert_eq!(take(folder, Point::FenceAfterPermit), None);
+        assert_eq!(take(folder, Failpoint::FenceAfterPermit), None);
         std::fs::write(folder.join("fence-after-permit"), "1500\n").unwrap();
-        assert_eq!(take(folder, Point::FenceBeforePermit), None);
-        assert_eq!(take(folder, Point::FenceAfterPermit), Some(Duration::from_millis(1500)));
-        assert_eq!(take(folder, Point::FenceAfterPermit), None);
+        assert_eq!(take(folder, Failpoint::FenceBeforePermit), None);
+        assert_eq!(take(folder, Failpoint::FenceAfterPermit), Some(Duration::from_millis(1500)));
+        assert_eq!(take(folder, Failpoint::FenceAfterPermit), None);
         std::fs::write(folder.join("fence-after-permit"), "9999999999").unwrap();
-        assert_eq!(take(folder, Point::FenceAfterPermit), Some(STALL_MAX));
+        assert_eq!(take(folder, Failpoint::FenceAfterPermit), Some(STALL_MAX));
         std::fs::write(folder.join("fence-after-permit"), "for ever").unwrap();
-        assert_eq!(take(folder, Point::FenceAfterPermit), None);
+        assert_eq!(take(folder, Failpoint::FenceAfterPermit), None);
     }
 }

@@ -28,16 +28,16 @@ impl<E: Environment> Node<E> {
     /// Records in the log which members have presented a certificate of the new CA to this controller.
     ///
     /// Having signed one proves nothing: the reply may have been lost, or the member's disk full.
-    pub(crate) async fn tell_who_renewed(&self) -> Result<(), Error> {
+    pub(crate) async fn record_renewals(&self) -> Result<(), Error> {
         let replica = self.controller.replica();
         let (begun, mut members) = replica.read(|state| (state.authority().map(|row| row.changed), state.unrenewed()));
         let Some(begun) = begun.filter(|_| !members.is_empty()) else { return Ok(()) };
-        let (shown, own) = (self.register.shown(), self.identity.get());
+        let (shown, own) = (self.revocations.shown(), self.identity.get());
         members.retain(|member| {
             let peer = member.clone().into();
-            let bearer =
-                if *own.peer() == peer { Some(own.bearer()) } else { shown.get(&peer).map(|last| &last.bearer) };
-            bearer.is_some_and(|bearer| bearer.as_of >= begun)
+            let claims =
+                if *own.peer() == peer { Some(own.claims()) } else { shown.get(&peer).map(|last| &last.claims) };
+            claims.is_some_and(|claims| claims.as_of >= begun)
         });
         for members in members.chunks(MEMBERS_PER_ENTRY) {
             let change = Change::Authority(AuthorityStep::Shown { begun, members: members.into() });
@@ -87,7 +87,7 @@ pub async fn retire<E: Environment>(
 ) -> Result<pb::MutationReply, Error> {
     let by = caller.authorize_change()?;
     node.leader_read_barrier(false).await?;
-    node.tell_who_renewed().await?;
+    node.record_renewals().await?;
     step(node, by, Some(&request), Change::Authority(AuthorityStep::Retire)).await
 }
 
@@ -108,8 +108,8 @@ pub(super) fn begin_rotation<E: Environment>(
     };
     let next = next.map_err(unusable)?;
     let after = node.controller.replica().read(|state| state.authority().map(|row| row.changed));
-    let bridge = node.authority()?.vouch_for(&next, now).map_err(unusable)?;
-    let seen = node.register.shown().into_keys().map(Actor::from);
+    let bridge = node.authority()?.cross_sign(&next, now).map_err(unusable)?;
+    let seen = node.revocations.shown().into_keys().map(Actor::from);
     let people = seen.filter(|member| matches!(member, Actor::Operator(_) | Actor::Reader(_))).collect();
     let next = next.seal(&node.cluster_key).map_err(unusable)?;
     Ok(Change::Authority(AuthorityStep::Begin { next, bridge, after, people }))
@@ -123,6 +123,6 @@ async fn step<E: Environment>(
     change: Change,
 ) -> Result<pb::MutationReply, Error> {
     let reply = propose(node, by, mutation, change).await?;
-    node.controller.replica().read(|state| node.register.read(state));
+    node.controller.replica().read(|state| node.revocations.read(state));
     Ok(reply)
 }

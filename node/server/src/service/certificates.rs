@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use quorumfence_machine::{Actor, Change};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::identity::Peer;
-use quorumfence_node_pki::revocation::Shown;
+use quorumfence_node_pki::revocation::PresentedCertificate;
 use quorumfence_proto::{convert, pb};
 
 use super::mutation::propose_with_reason;
@@ -22,7 +22,7 @@ pub async fn list<E: Environment>(
     caller.authorize_read()?;
     node.leader_read_barrier(request.local).await?;
     let mut members: BTreeMap<Actor, bool> = node.controller.replica().read(|state| {
-        node.register.read(state);
+        node.revocations.read(state);
         let people = state.certificates().filter(|row| matches!(row.of, Actor::Operator(_) | Actor::Reader(_)));
         // A name inherited from the cluster that this one was restored from is free, not revoked.
         let people = people.filter(|row| row.joined || row.refused.is_some());
@@ -31,10 +31,10 @@ pub async fn list<E: Environment>(
         let agents = state.hosts().map(|host| (Actor::Agent(host.id.clone()), host.agent_joined));
         people.chain(controllers).chain(agents).collect()
     });
-    let revocations = Arc::clone(&node.register.said().borrow());
-    let mut shown = node.register.shown();
+    let revocations = Arc::clone(&node.revocations.records().borrow());
+    let mut shown = node.revocations.shown();
     let own = node.identity.get();
-    shown.insert(own.peer().clone(), Shown { bearer: own.bearer().clone(), at: SystemTime::now() });
+    shown.insert(own.peer().clone(), PresentedCertificate { claims: own.claims().clone(), at: SystemTime::now() });
     // The founding operator, and any admitted locally on a controller's machine, are not in the state.
     for peer in shown.keys() {
         members.entry(peer.clone().into()).or_insert(true);
@@ -42,12 +42,12 @@ pub async fn list<E: Environment>(
     let report = |(of, joined): (Actor, bool)| {
         let last = shown.get(&Peer::from(of.clone()));
         let refused =
-            last.is_some_and(|last| revocations.get(&of).is_some_and(|row| row.refusal(last.bearer.as_of).is_some()));
+            last.is_some_and(|last| revocations.get(&of).is_some_and(|row| row.refusal(last.claims.as_of).is_some()));
         pb::CertificateReport {
             of: Some(of.into()),
             joined,
             refused,
-            ends_ms: last.map(|last| since_epoch(last.bearer.validity.ends)),
+            ends_ms: last.map(|last| since_epoch(last.claims.validity.ends)),
             shown_ms: last.map(|last| since_epoch(last.at)),
         }
     };

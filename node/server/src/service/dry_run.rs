@@ -1,7 +1,7 @@
 //! Dry runs: applies a change to a copy of the state and reports what the leader would decide next.
 
 use quorumfence_machine::{Actor, Change, Event, Rejected, RequestId, Version};
-use quorumfence_node_core::controller::{Controller, Foresight};
+use quorumfence_node_core::controller::{Controller, DryRunResult};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb::foresee_request::Wish;
 use quorumfence_proto::{convert, pb};
@@ -57,7 +57,7 @@ async fn dispatch<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>)
     if let Change::Host { step, .. } = &change {
         lifecycle::check_step(step)?;
     }
-    evaluate(node, enrolment::steps(node, &change), move |controller| controller.foresee(by, change)).await
+    evaluate(node, enrolment::steps(node, &change), move |controller| controller.dry_run(by, change)).await
 }
 
 /// Refuses a request id that was used before, and reports its outcome.
@@ -77,7 +77,7 @@ fn check_unused_id<E: Environment>(node: &Node<E>, request: RequestId) -> Result
 pub(super) async fn evaluate<E: Environment>(
     node: &Node<E>,
     steps: Vec<String>,
-    run: impl FnOnce(&Controller<E>) -> Result<Foresight, Rejected> + Send + 'static,
+    run: impl FnOnce(&Controller<E>) -> Result<DryRunResult, Rejected> + Send + 'static,
 ) -> Result<pb::ForeseeReply, Error> {
     let controller = node.controller.clone();
     let result = E::Runtime::spawn_blocking(move || run(&controller)).await;

@@ -57,7 +57,7 @@ pub async fn enrol<E: Environment>(
     let edit = checked(node, request).await?;
     // The checks take seconds, so the merge uses what the host has now; this controller merges one change at a time.
     let _guard = if current(node, &edit.host).is_some() {
-        let guard = node.settings_turn.lock().await;
+        let guard = node.settings_lock.lock().await;
         replica.linearizable().await?;
         Some(guard)
     } else {
@@ -144,7 +144,7 @@ pub async fn change_login<E: Environment>(
     let mutation = request.mutation.take();
     request_id(mutation.as_ref())?;
     let change = login_change(node, request).await?;
-    let _guard = node.settings_turn.lock().await;
+    let _guard = node.settings_lock.lock().await;
     propose(node, by, mutation.as_ref(), change).await
 }
 

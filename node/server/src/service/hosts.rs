@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Rejected, Report, State, silence_that_condemns,
+    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Rejected, Report, State, failure_timeout,
 };
-use quorumfence_node_core::controller::Glimpse;
+use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
@@ -33,7 +33,7 @@ pub async fn list<E: Environment>(
 }
 
 pub(super) fn reports<E: Environment>(node: &Node<E>) -> Vec<pb::HostReport> {
-    let (report, mut health_by_host, now) = (reasons(node), node.controller.sights(), Now::at(node));
+    let (report, mut health_by_host, now) = (reasons(node), node.controller.health_by_host(), Now::at(node));
     let (hosts, mut found) = node.controller.replica().read(|state| {
         let hosts: Vec<_> = state.hosts().map(|host| (host.clone(), FenceFacts::of(state, host))).collect();
         (hosts, problems::of_all(state, &health_by_host, now))
@@ -68,7 +68,7 @@ pub async fn show<E: Environment>(
 
 /// Returns a host with its reasons and what this controller sees of it.
 pub(super) fn report<E: Environment>(node: &Node<E>, host: Host) -> pb::HostReport {
-    let health = node.controller.sight(&host.id);
+    let health = node.controller.host_health(&host.id);
     let now = Now::at(node);
     let read = |state: &State| (problems::of_host(state, &host, &health, now), FenceFacts::of(state, &host));
     let (found, fence) = node.controller.replica().read(read);
@@ -112,7 +112,7 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let slow_rounds = (cluster.voters.len() as u64).saturating_sub(attempts);
     let slow_rounds = (settings.human_retry_pause + attempt.times(levels)).times(slow_rounds);
     let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses).times(levels) + slow_rounds;
-    let silence = silence_that_condemns(state, host);
+    let silence = failure_timeout(state, host);
     Some(pb::FenceBounds {
         suspect_ms: settings.suspect_after.0,
         silence_ms: silence.0,
@@ -122,7 +122,13 @@ fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     })
 }
 
-fn host_report(host: Host, health: &Glimpse, report: &Report, found: &[Problem], fence: FenceFacts) -> pb::HostReport {
+fn host_report(
+    host: Host,
+    health: &HostHealth,
+    report: &Report,
+    found: &[Problem],
+    fence: FenceFacts,
+) -> pb::HostReport {
     let reasons = report.hosts.get(&host.id).cloned().unwrap_or_default();
     pb::HostReport {
         hypervisor_down: health.hypervisor_down && host.up_boot().is_some(),
@@ -134,7 +140,7 @@ fn host_report(host: Host, health: &Glimpse, report: &Report, found: &[Problem],
         reasons: reasons.into_iter().map(Into::into).collect(),
         heartbeat_age_ms: health.heartbeat_age.map(|age| age.0),
         lease_left_ms: health.lease_left.map(|left| left.0),
-        attending: health.attending,
+        attending: health.connected,
         laboratory: health.laboratory,
         autostarts: health.autostarts,
         readiness: health.readiness.as_ref().map(|readiness| pb::Readiness {

@@ -213,8 +213,8 @@ pub async fn drain_plan<E: Environment>(
     let host: HostId = convert::name(request.host, "host")?;
     let targets = request.targets.into_iter().map(|name| convert::name(name, "targets"));
     let targets = targets.collect::<Result<BTreeSet<HostId>, _>>()?;
-    let health_by_host = node.controller.sights();
-    let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.attending) {
+    let health_by_host = node.controller.health_by_host();
+    let trouble = |id: &HostId| match health_by_host.get(id).filter(|health| health.connected) {
         None => Some("has an agent that is not connected"),
         Some(health) => health.hypervisor_down.then_some("has a hypervisor that does not answer"),
     };

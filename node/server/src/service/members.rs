@@ -327,7 +327,7 @@ pub(super) async fn dry_run<E: Environment>(
             }
             let leaves = is_among(&members.learners, id).then(|| removal_step(id));
             let leaves = leaves.into_iter().collect();
-            evaluate(node, leaves, move |controller| controller.foresee_members(by, None, Some(id))).await
+            evaluate(node, leaves, move |controller| controller.dry_run_members(by, None, Some(id))).await
         }
         Wish::Promote(id) => dry_run_votes(node, by, VoteChange::Give(ControllerId(id))).await,
         Wish::Demote(id) => dry_run_votes(node, by, VoteChange::Take(ControllerId(id))).await,
@@ -384,7 +384,7 @@ async fn dry_run_votes<E: Environment>(
             Some(old)
         }
     };
-    evaluate(node, steps, move |controller| controller.foresee_members(by, voters.as_ref(), gone)).await
+    evaluate(node, steps, move |controller| controller.dry_run_members(by, voters.as_ref(), gone)).await
 }
 
 /// What `member replace` does once the newcomer has caught up: by then others may vote and lead.

@@ -12,12 +12,12 @@ use quorumfence_node_core::controller::Controller;
 use quorumfence_node_core::environment::{AgentEnvironment, Environment};
 use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::directory::ControllerDescription;
-use quorumfence_node_pki::revocation::Register;
+use quorumfence_node_pki::revocation::RevocationCache;
 use quorumfence_node_pki::signer::Signer;
 use quorumfence_raft::ReadError;
 
 use super::Error;
-use super::read_batcher::Rounds;
+use super::read_batcher::ReadBatcher;
 
 /// A running controller, with everything that operations need.
 pub struct Node<E: Environment> {
@@ -34,7 +34,7 @@ pub struct Node<E: Environment> {
     /// This controller's certificate and key.
     pub identity: CurrentIdentity,
     /// Revocations, and the certificate that each peer last presented.
-    pub register: Arc<Register>,
+    pub revocations: Arc<RevocationCache>,
     /// Seals the passwords that operators give.
     pub cluster_key: ClusterKey,
     /// The ids of this controller and its cluster.
@@ -42,9 +42,9 @@ pub struct Node<E: Environment> {
     /// Whether laboratory agents are admitted.
     pub laboratory: bool,
     /// Serializes read-modify-write changes of settings and enrolments.
-    pub settings_turn: tokio::sync::Mutex<()>,
+    pub settings_lock: tokio::sync::Mutex<()>,
     /// Batches clients' linearizable reads.
-    pub rounds: Rounds,
+    pub read_batcher: ReadBatcher,
 }
 
 impl<E: Environment> Node<E> {
@@ -54,7 +54,7 @@ impl<E: Environment> Node<E> {
             let replica = self.controller.replica().clone();
             async move { replica.linearizable().await }.boxed()
         };
-        self.rounds.join(read_index).await
+        self.read_batcher.join(read_index).await
     }
 
     /// Makes the next read linearizable, unless the caller accepts this controller's `local` state.

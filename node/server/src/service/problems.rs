@@ -10,7 +10,7 @@ use quorumfence_machine::{
     ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Outcome, Stage, State, Verdict,
     WallMillis,
 };
-use quorumfence_node_core::controller::Glimpse;
+use quorumfence_node_core::controller::HostHealth;
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use quorumfence_raft::Clock;
@@ -110,10 +110,10 @@ impl Now {
     }
 }
 
-pub(crate) fn of_all(state: &State, health_by_host: &BTreeMap<HostId, Glimpse>, now: Now) -> Problems {
+pub(crate) fn of_all(state: &State, health_by_host: &BTreeMap<HostId, HostHealth>, now: Now) -> Problems {
     let conditions = state.host_conditions(now.cluster).into_iter();
     let conditions: BTreeMap<&HostId, HostCondition> = conditions.map(|(host, found)| (&host.id, found)).collect();
-    let unseen = Glimpse::default();
+    let unseen = HostHealth::default();
     let found = state.hosts().filter_map(|host| {
         let health = health_by_host.get(&host.id).unwrap_or(&unseen);
         let problems = find(state, host, conditions.get(&host.id).copied(), health, now);
@@ -122,7 +122,7 @@ pub(crate) fn of_all(state: &State, health_by_host: &BTreeMap<HostId, Glimpse>, 
     found.collect()
 }
 
-pub(crate) fn of_host(state: &State, host: &Host, health: &Glimpse, now: Now) -> Vec<Problem> {
+pub(crate) fn of_host(state: &State, host: &Host, health: &HostHealth, now: Now) -> Vec<Problem> {
     find(state, host, state.host_condition(host, now.cluster), health, now)
 }
 
@@ -145,7 +145,7 @@ pub(crate) fn grouped(problems: &Problems) -> Vec<pb::HostProblemGroup> {
     groups.collect()
 }
 
-fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &Glimpse, now: Now) -> Vec<Problem> {
+fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &HostHealth, now: Now) -> Vec<Problem> {
     let Some(enrolment) = &host.enrolment else { return Vec::new() };
     let logged = condition.map(|condition| Problem {
         kind: ProblemKind::Condition(condition.kind),
@@ -184,7 +184,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &G
 }
 
 /// Returns the last results of the probes that the host still has.
-pub(crate) fn probes<'a>(host: &'a Host, health: &'a Glimpse) -> impl Iterator<Item = &'a (String, Outcome<bool>)> {
+pub(crate) fn probes<'a>(host: &'a Host, health: &'a HostHealth) -> impl Iterator<Item = &'a (String, Outcome<bool>)> {
     let enrolled = || host.enrolment.iter().flat_map(|enrolment| enrolment.pings().chain(enrolment.health_checks()));
     health.probes.iter().filter(move |(address, _)| enrolled().any(|known| known == address))
 }

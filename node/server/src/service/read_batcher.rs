@@ -20,13 +20,13 @@ type Round = WeakShared<BoxFuture<'static, Confirmed>>;
 
 /// Batches the read-index requests of one controller.
 #[derive(Debug, Default)]
-pub struct Rounds {
+pub struct ReadBatcher {
     /// The round that has not started yet. It lives as long as a read waits for it.
     next: Arc<Mutex<Option<Round>>>,
     running: Arc<tokio::sync::Mutex<()>>,
 }
 
-impl Rounds {
+impl ReadBatcher {
     /// Returns the result of a round that starts after this call: that of `read_index`, or another caller's.
     ///
     /// The future from `read_index` MUST send nothing before it is polled.
@@ -68,7 +68,7 @@ mod tests {
     /// Readers arrive and give up at the given milliseconds; a round lasts `takes`. Returns for each reader the round
     /// that answered it, and when.
     async fn answers(takes: u64, readers: &[(u64, u64)]) -> Vec<Option<(u64, u128)>> {
-        let (rounds, asked, began) = (Rounds::default(), Arc::new(AtomicU64::new(0)), Instant::now());
+        let (read_batcher, asked, began) = (ReadBatcher::default(), Arc::new(AtomicU64::new(0)), Instant::now());
         let read_index = || {
             let asked = Arc::clone(&asked);
             let answer = async move {
@@ -80,7 +80,7 @@ mod tests {
         };
         let read = async |(comes, goes): (u64, u64)| {
             sleep(Duration::from_millis(comes)).await;
-            let answer = timeout(Duration::from_millis(goes - comes), rounds.join(read_index)).await.ok()?;
+            let answer = timeout(Duration::from_millis(goes - comes), read_batcher.join(read_index)).await.ok()?;
             Some((answer.expect("the quorum answers").0, began.elapsed().as_millis()))
         };
         join_all(readers.iter().copied().map(read)).await

@@ -26,7 +26,7 @@ pub async fn set<E: Environment>(
     if leadership.lead_term.is_none() {
         return Err(Error::NotLeader(leadership.leader));
     }
-    let _guard = node.settings_turn.lock().await;
+    let _guard = node.settings_lock.lock().await;
     replica.linearizable().await?;
     let name = request_id(request.mutation.as_ref())?;
     let (in_force, is_repeated) = replica.read(|state| (state.settings(), state.answered(&name).is_some()));

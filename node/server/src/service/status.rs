@@ -31,7 +31,7 @@ fn summary<E: Environment>(node: &Node<E>) -> pb::StatusReply {
     // The index that linearizable reads wait for. Raft's status lags it, and the state omits a leader's blank entry.
     let applied = *replica.applied().borrow();
     let hypervisors_down = node.controller.hypervisors_down().into_iter().map(Into::into).collect();
-    let (health_by_host, clocks) = (node.controller.sights(), Now::at(node));
+    let (health_by_host, clocks) = (node.controller.health_by_host(), Now::at(node));
     let found = replica.read(|state| problems::of_all(state, &health_by_host, clocks));
     let host_problems = problems::grouped(&found);
     replica.read(|state| pb::StatusReply {

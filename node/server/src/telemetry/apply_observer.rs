@@ -11,9 +11,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorumfence_machine::{ControllerId, Event, HostId, LogIndex, Millis, State};
-use quorumfence_node_core::controller::{Controller, Kind, Moment};
+use quorumfence_node_core::controller::{Controller, TimelineEvent, TimelineKind};
 use quorumfence_node_core::environment::Environment;
-use quorumfence_raft::{Passage, Witness};
+use quorumfence_raft::{AppliedEntry, ApplyObserver};
 use serde::{Deserialize, Serialize};
 
 /// The state is fingerprinted after every so many entries.
@@ -27,18 +27,18 @@ const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One record, sent as a line of JSON.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Line {
+pub struct ObserverRecord {
     /// When, in nanoseconds since this machine booted: one clock for all processes of a machine.
     pub at_ns: u64,
     /// The reporting controller.
     pub controller: ControllerId,
     /// What happened.
-    pub said: Said,
+    pub said: ObserverEvent,
 }
 
 /// What a record reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Said {
+pub enum ObserverEvent {
     /// The controller runs, with this much applied.
     Runs { applied: LogIndex },
     /// It applied an entry.
@@ -84,19 +84,19 @@ impl SocketObserver {
     pub(crate) fn runs(&self, applied: LogIndex) {
         let mut writer = self.writer();
         if !writer.has_reported {
-            self.report(&mut writer, now(), Said::Runs { applied });
+            self.report(&mut writer, now(), ObserverEvent::Runs { applied });
         }
     }
 
     /// Reports power-off orders until dropped.
     pub(crate) async fn follow_orders<E: Environment>(self: Arc<Self>, controller: Controller<E>) {
-        let mut newest = controller.moments();
+        let mut newest = controller.watch_timeline();
         let mut next = 1;
         loop {
-            for Moment { sequence, at, host, kind, .. } in controller.moments_from(next) {
+            for TimelineEvent { sequence, at, host, kind, .. } in controller.timeline_from(next) {
                 next = sequence + 1;
                 if is_off_order(&kind) {
-                    self.report(&mut self.writer(), nanos(at), Said::OffSent { host });
+                    self.report(&mut self.writer(), nanos(at), ObserverEvent::OffSent { host });
                 }
             }
             if newest.wait_for(|newest| *newest >= next).await.is_err() {
@@ -105,9 +105,9 @@ impl SocketObserver {
         }
     }
 
-    fn report(&self, writer: &mut Writer, at_ns: u64, said: Said) {
+    fn report(&self, writer: &mut Writer, at_ns: u64, said: ObserverEvent) {
         writer.has_reported = true;
-        let record = Line { at_ns, controller: self.controller, said };
+        let record = ObserverRecord { at_ns, controller: self.controller, said };
         if let Err(error) = write_record(&writer.stream, &record) {
             tracing::error!(
                 socket = %self.socket.display(),
@@ -124,14 +124,14 @@ impl SocketObserver {
     }
 }
 
-impl Witness for SocketObserver {
-    fn applied(&self, passage: &Passage<'_>) {
-        let Passage { at, term, entry, events, state } = passage;
+impl ApplyObserver for SocketObserver {
+    fn applied(&self, passage: &AppliedEntry<'_>) {
+        let AppliedEntry { at, term, entry, events, state } = passage;
         let mut writer = self.writer();
         if !writer.has_reported {
-            self.report(&mut writer, now(), Said::Runs { applied: LogIndex(at.0.saturating_sub(1)) });
+            self.report(&mut writer, now(), ObserverEvent::Runs { applied: LogIndex(at.0.saturating_sub(1)) });
         }
-        let said = Said::Applied {
+        let said = ObserverEvent::Applied {
             index: *at,
             content: hash(&format!("{term} {entry:?}")),
             events: events.to_vec(),
@@ -142,7 +142,7 @@ impl Witness for SocketObserver {
     }
 
     fn installed(&self, at: LogIndex, _state: &State) {
-        self.report(&mut self.writer(), now(), Said::Installed { index: at });
+        self.report(&mut self.writer(), now(), ObserverEvent::Installed { index: at });
     }
 }
 
@@ -153,25 +153,25 @@ impl fmt::Debug for SocketObserver {
 }
 
 /// Returns at once while the kernel has room.
-fn write_record(mut stream: &UnixStream, record: &Line) -> io::Result<()> {
+fn write_record(mut stream: &UnixStream, record: &ObserverRecord) -> io::Result<()> {
     let mut text = serde_json::to_vec(record)?;
     text.push(b'\n');
     stream.write_all(&text)
 }
 
-fn is_off_order(kind: &Kind) -> bool {
+fn is_off_order(kind: &TimelineKind) -> bool {
     match kind {
-        Kind::OffSent { .. } => true,
-        Kind::LastHeartbeat
-        | Kind::BmcAsked
-        | Kind::BmcRead(_)
-        | Kind::Voted(_)
-        | Kind::Committed { .. }
-        | Kind::OffAccepted { .. }
-        | Kind::OffRead { .. }
-        | Kind::OffConfirmed { .. }
-        | Kind::StartOrdered { .. }
-        | Kind::StartAnswered { .. } => false,
+        TimelineKind::OffSent { .. } => true,
+        TimelineKind::LastHeartbeat
+        | TimelineKind::BmcAsked
+        | TimelineKind::BmcRead(_)
+        | TimelineKind::Voted(_)
+        | TimelineKind::Committed { .. }
+        | TimelineKind::OffAccepted { .. }
+        | TimelineKind::OffRead { .. }
+        | TimelineKind::OffConfirmed { .. }
+        | TimelineKind::StartOrdered { .. }
+        | TimelineKind::StartAnswered { .. } => false,
     }
 }
 
@@ -208,21 +208,21 @@ mod tests {
         let listener = UnixListener::bind(&socket).expect("a socket");
         let observer = SocketObserver::open(ControllerId(2), &socket).expect("somebody listens");
         let mut lines = BufReader::new(listener.accept().expect("a connection").0).lines();
-        let mut receive = || -> Line {
+        let mut receive = || -> ObserverRecord {
             let record = lines.next().expect("a line").expect("it can be read");
             serde_json::from_str(&record).expect("it is a line")
         };
         let state = State::default();
-        let entry = quorumfence_raft::Said::Blank;
+        let entry = quorumfence_raft::EntryContent::Blank;
         let term = quorumfence_raft::Term(3);
-        observer.applied(&Passage { at: LogIndex(8), term, entry, events: &[], state: &state });
+        observer.applied(&AppliedEntry { at: LogIndex(8), term, entry, events: &[], state: &state });
         observer.runs(LogIndex(1));
-        observer.applied(&Passage { at: LogIndex(9), term, entry, events: &[], state: &state });
+        observer.applied(&AppliedEntry { at: LogIndex(9), term, entry, events: &[], state: &state });
         let first = receive();
-        assert_eq!((first.controller, first.said), (ControllerId(2), Said::Runs { applied: LogIndex(7) }));
+        assert_eq!((first.controller, first.said), (ControllerId(2), ObserverEvent::Runs { applied: LogIndex(7) }));
         let content = hash("3 Blank");
         for index in [8, 9] {
-            let said = Said::Applied { index: LogIndex(index), content, events: Vec::new(), digest: None };
+            let said = ObserverEvent::Applied { index: LogIndex(index), content, events: Vec::new(), digest: None };
             assert_eq!(receive().said, said);
         }
     }

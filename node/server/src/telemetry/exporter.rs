@@ -73,10 +73,10 @@ impl Collector {
     pub(crate) async fn follow<E: Environment>(self, controller: Controller<E>, cluster: ClusterId, first: u64) {
         let mut tracer = Tracer::new(cluster, controller.replica().id());
         let leadership = controller.replica().leadership();
-        let mut newest = controller.moments();
+        let mut newest = controller.watch_timeline();
         let (mut next, mut spans, mut is_down) = (first, Vec::new(), false);
         loop {
-            for moment in controller.moments_from(next) {
+            for moment in controller.timeline_from(next) {
                 next = moment.sequence + 1;
                 let leads = leadership.borrow().lead_term.is_some();
                 spans.extend(tracer.take(&moment, leads));

@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 use quorumfence_machine::{
     ClusterId, ControllerId, Event, HostId, InstanceId, InstanceState, Outcome, Token, WallMillis,
 };
-use quorumfence_node_core::controller::{Kind, Moment};
+use quorumfence_node_core::controller::{TimelineEvent, TimelineKind};
 use sha2::{Digest, Sha256};
 
 use self::otlp::{KeyValue, Span, SpanEvent, SpanKind, Status};
@@ -65,27 +65,30 @@ impl Tracer {
     }
 
     /// Handles the next timeline event, and returns the spans that it completes.
-    pub(crate) fn take(&mut self, moment: &Moment, leads: bool) -> Vec<Span> {
+    pub(crate) fn take(&mut self, moment: &TimelineEvent, leads: bool) -> Vec<Span> {
         match &moment.kind {
-            Kind::Committed { event, .. } => self.committed(moment, event, leads),
-            Kind::OffSent { device, .. } => self.device_step(moment, device, "off ordered"),
-            Kind::OffAccepted { device } => self.device_step(moment, device, "order accepted"),
-            Kind::OffRead { device } => self.device_step(moment, device, "off read"),
-            Kind::OffConfirmed { device } => self.device_step(moment, device, "off read in a second session"),
-            Kind::StartOrdered { instance, .. } => {
+            TimelineKind::Committed { event, .. } => self.committed(moment, event, leads),
+            TimelineKind::OffSent { device, .. } => self.device_step(moment, device, "off ordered"),
+            TimelineKind::OffAccepted { device } => self.device_step(moment, device, "order accepted"),
+            TimelineKind::OffRead { device } => self.device_step(moment, device, "off read"),
+            TimelineKind::OffConfirmed { device } => self.device_step(moment, device, "off read in a second session"),
+            TimelineKind::StartOrdered { instance, .. } => {
                 if let (Some(fence), Some(token)) = (self.fences.get_mut(&moment.host), moment.token) {
                     fence.starts.insert((*instance, token), moment.wall);
                 }
                 Vec::new()
             }
-            Kind::StartAnswered { instance, to, outcome } => {
+            TimelineKind::StartAnswered { instance, to, outcome } => {
                 self.started(moment, *instance, to, outcome).into_iter().collect()
             }
-            Kind::LastHeartbeat | Kind::BmcAsked | Kind::BmcRead(_) | Kind::Voted(_) => Vec::new(),
+            TimelineKind::LastHeartbeat
+            | TimelineKind::BmcAsked
+            | TimelineKind::BmcRead(_)
+            | TimelineKind::Voted(_) => Vec::new(),
         }
     }
 
-    fn committed(&mut self, moment: &Moment, event: &Event, leads: bool) -> Vec<Span> {
+    fn committed(&mut self, moment: &TimelineEvent, event: &Event, leads: bool) -> Vec<Span> {
         if let Event::RecoveryPlanned { from, .. } = event {
             // Its token is the assignment's.
             self.fences.get_mut(from).into_iter().for_each(|fence| fence.add_event(moment, event));
@@ -130,7 +133,7 @@ impl Tracer {
     }
 
     /// Notes what was done at a device of the host that is being switched off.
-    fn device_step(&mut self, moment: &Moment, device: &str, what: &str) -> Vec<Span> {
+    fn device_step(&mut self, moment: &TimelineEvent, device: &str, what: &str) -> Vec<Span> {
         if let Some(attempt) = self.fences.get_mut(&moment.host).and_then(|fence| fence.attempt.as_mut()) {
             let event = SpanEvent { time_unix_nano: nanos(moment.wall), name: what.into() };
             attempt.devices.entry(device.into()).or_default().push(event);
@@ -138,7 +141,13 @@ impl Tracer {
         Vec::new()
     }
 
-    fn started(&mut self, moment: &Moment, id: InstanceId, to: &HostId, seen: &Outcome<InstanceState>) -> Option<Span> {
+    fn started(
+        &mut self,
+        moment: &TimelineEvent,
+        id: InstanceId,
+        to: &HostId,
+        seen: &Outcome<InstanceState>,
+    ) -> Option<Span> {
         let key = (id, moment.token?);
         let fence = self.fences.values_mut().find(|fence| fence.starts.contains_key(&key))?;
         let since = fence.starts.remove(&key)?;
@@ -168,14 +177,14 @@ impl Fence {
         Self { token, me, trace, events: Vec::new(), proven: None, attempt: None, starts: BTreeMap::new() }
     }
 
-    fn add_event(&mut self, moment: &Moment, event: &Event) {
+    fn add_event(&mut self, moment: &TimelineEvent, event: &Event) {
         if self.events.len() < SPAN_EVENTS_MAX {
             self.events.push(SpanEvent { time_unix_nano: nanos(moment.wall), name: event.to_string() });
         }
     }
 
     /// Returns a child of the root span that ends at this event.
-    fn child_span(&self, moment: &Moment, what: &str, since: WallMillis) -> Span {
+    fn child_span(&self, moment: &TimelineEvent, what: &str, since: WallMillis) -> Span {
         // Sequence numbers restart with the process, so the time is included.
         let which = [self.me.0, moment.sequence, moment.at.0].map(u64::to_be_bytes).concat();
         Span {
@@ -196,7 +205,7 @@ impl Fence {
     }
 
     /// Ends this controller's own attempt, if there is one.
-    fn end_attempt(&mut self, moment: &Moment, failed: Option<&str>) -> Vec<Span> {
+    fn end_attempt(&mut self, moment: &TimelineEvent, failed: Option<&str>) -> Vec<Span> {
         let Some(Attempt { since, level, number, devices }) = self.attempt.take() else { return Vec::new() };
         let attributes = vec![
             KeyValue::number("quorumfence.attempt", number.into()),
@@ -224,7 +233,7 @@ impl Fence {
     }
 
     /// Ends the span of a phase, with the committed events that belong to it.
-    fn end_phase(&mut self, moment: &Moment, phase: Phase) -> Option<Span> {
+    fn end_phase(&mut self, moment: &TimelineEvent, phase: Phase) -> Option<Span> {
         let events = std::mem::take(&mut self.events);
         let first = events.first()?.time_unix_nano;
         let attributes = vec![

@@ -5,8 +5,8 @@ mod verify;
 mod view;
 
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::understood;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::client::from_proto;
+use quorumfence_node_client::view::required_field;
 use quorumfence_proto::pb;
 use quorumfence_raft::{Audited, Link};
 use tonic::Streaming;
@@ -41,6 +41,6 @@ impl Verb {
 /// Returns the next event of a controller's stream.
 async fn next(rows: &mut Streaming<pb::AuditedEvent>) -> Result<Option<Audited>, Failure> {
     let Some(pb::AuditedEvent { record, previous }) = rows.message().await? else { return Ok(None) };
-    let previous = carried(previous.try_into().ok().map(Link))?;
-    Ok(Some(Audited { previous, record: understood(carried(record)?)? }))
+    let previous = required_field(previous.try_into().ok().map(Link))?;
+    Ok(Some(Audited { previous, record: from_proto(required_field(record)?)? }))
 }

@@ -33,7 +33,7 @@ impl Verb {
         match self {
             Self::Commit(args) => commit::run(args, globals).await,
             Self::Hosts(args) => hosts::run(args, globals).await,
-            Self::Agents => worker::obey().await,
+            Self::Agents => worker::run().await,
         }
     }
 }

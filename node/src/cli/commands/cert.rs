@@ -54,6 +54,6 @@ async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateR
 }
 
 fn holder(report: &pb::CertificateReport) -> Result<Peer, Failure> {
-    let of = quorumfence_node_client::view::carried(report.of.clone())?;
-    quorumfence_node_client::client::understood::<_, quorumfence_machine::Actor>(of).map(Peer::from)
+    let of = quorumfence_node_client::view::required_field(report.of.clone())?;
+    quorumfence_node_client::client::from_proto::<_, quorumfence_machine::Actor>(of).map(Peer::from)
 }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::input;
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_node_server::config::layers::Places;
+use quorumfence_node_server::config::layers::KeyLocations;
 use quorumfence_node_server::config::{Agent, Controller, Error, FILE_BYTES_MAX, OpenStack, layers};
 use serde::Serialize;
 
@@ -43,7 +43,7 @@ impl Verb {
 struct LoadedConfig {
     node: &'static str,
     values: toml::Table,
-    places: Places,
+    places: KeyLocations,
     openstack: Option<OpenStack>,
     masakari_tokens: Option<PathBuf>,
 }

@@ -19,9 +19,9 @@ mod show;
 use std::time::Duration;
 
 use quorumfence_machine::{Host, HostId, Millis};
-use quorumfence_node_client::client::{Client, understood};
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
@@ -92,14 +92,14 @@ async fn shown(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, 
 
 /// Returns the host's record from such an answer.
 fn record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
-    understood(carried(shown.host.as_ref().and_then(|report| report.host.clone()))?)
+    from_proto(required_field(shown.host.as_ref().and_then(|report| report.host.clone()))?)
 }
 
 /// Waits until a host is in a state, at most as long as a call may take.
 async fn wait_until(client: &mut Client, host: &HostId, wanted: &str) -> Result<(), Failure> {
     let until = Instant::now() + client.limit();
     loop {
-        let seen = HostView::of(carried(shown(client, host).await?.host)?)?;
+        let seen = HostView::of(required_field(shown(client, host).await?.host)?)?;
         if seen.state == wanted {
             return Ok(());
         }

@@ -3,7 +3,7 @@
 use quorumfence_machine::{
     Change, Inheritable, LocationId, LocationPolicy, PolicyChange, PolicyEvent, PolicyField, Segment,
 };
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::view::location::LocationView;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
@@ -160,7 +160,7 @@ fn patched(location: LocationPolicy, patch: Inheritable) -> LocationPolicy {
 async fn listed(client: &mut Client, local: bool) -> Result<Vec<LocationPolicy>, Failure> {
     let request = pb::ReadRequest { local };
     let reply = client.read(request, |mut client, request| async move { client.location_list(request).await }).await?;
-    reply.locations.into_iter().map(understood).collect()
+    reply.locations.into_iter().map(from_proto).collect()
 }
 
 /// Returns a location, or that it is not found.

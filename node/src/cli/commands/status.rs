@@ -3,7 +3,7 @@
 use std::cell::Cell;
 
 use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::columns::listing;
 use quorumfence_node_client::output::{Format, Printed, facts};
 use quorumfence_node_client::view::dash;
@@ -133,7 +133,7 @@ pub(super) async fn cluster(client: &mut Client) -> Result<Cluster, Failure> {
 
 fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
     let none = "the cluster does not exist yet: its first controller has not finished its first start; try again";
-    understood(cluster.ok_or_else(|| Failure::new(Exit::Failed, none))?)
+    from_proto(cluster.ok_or_else(|| Failure::new(Exit::Failed, none))?)
 }
 
 /// As [`read_any`], with what the leader knows of the other controllers. Remembers where they are.
@@ -186,7 +186,7 @@ fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
         guest_problems: reply
             .guest_problems
             .into_iter()
-            .map(|row| understood::<_, GuestProblem>(row).map(Into::into))
+            .map(|row| from_proto::<_, GuestProblem>(row).map(Into::into))
             .collect::<Result<_, _>>()?,
         hypervisors_down: reply.hypervisors_down,
         host_problems: reply.host_problems.into_iter().map(Into::into).collect(),

@@ -11,7 +11,7 @@ use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
 use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::Identity;
-use quorumfence_raft::offline::{Error, Place, Survey};
+use quorumfence_raft::offline::{Error, StorePaths, StoreReport};
 
 use self::view::StoreView;
 use super::super::Globals;
@@ -48,7 +48,7 @@ pub(super) struct StoreArgs {
 
 /// A controller's store and identity.
 pub(super) struct Files {
-    pub(super) place: Place,
+    pub(super) place: StorePaths,
     pub(super) identity: Identity,
     description: ControllerDescription,
     has_run: bool,
@@ -69,7 +69,7 @@ impl StoreArgs {
 }
 
 impl Files {
-    fn view(&self, survey: &Survey) -> StoreView {
+    fn view(&self, survey: &StoreReport) -> StoreView {
         StoreView::new(&self.description, survey)
     }
 
@@ -99,7 +99,7 @@ impl Files {
                 format!("{place} is damaged, so it was left as it is; 'quorumfence store verify' says what to do"),
             ),
             Error::Unfinished { .. }
-            | Error::Strange { .. }
+            | Error::WrongIdentity { .. }
             | Error::OtherUser { .. }
             | Error::Database { .. }
             | Error::Read { .. } => Failure::of(Exit::Failed, error),

@@ -164,7 +164,7 @@ fn a_refusal_outlives_the_agent_that_gave_it() {
     assert_eq!(first.refusals(), [Refused { instance: VM, token: token(7), refusal: Some(Refusal::Hypervisor) }]);
 
     let mut second = agent();
-    second.recall(first.refusals());
+    second.restore(first.refusals());
     assert_eq!(ordered(&mut second, &order), refused, "a late copy starts nothing");
     assert_eq!(ordered(&mut second, &start(6)), answers(&start(6), Outcome::Refused(Refusal::OldToken)));
     assert_eq!(ordered(&mut second, &start(8)), [Output::AskHolder { instance: VM }], "a newer order is another one");
@@ -272,7 +272,7 @@ fn what_the_log_says_without_an_open_order_moves_nothing() {
 
 fn listed(agent: &mut Agent, as_of: u64, running: &[InstanceId]) -> Vec<Output> {
     let (running, moving) = (running.iter().copied().collect(), BTreeSet::new());
-    agent.handle(Input::Listed(Listed { as_of: LogIndex(as_of), running, moving }), NOW)
+    agent.handle(Input::Inventory(Inventory { as_of: LogIndex(as_of), running, moving }), NOW)
 }
 
 #[test]
@@ -280,13 +280,13 @@ fn an_order_is_begun_only_while_the_logs_word_is_fresh() {
     let mut agent = agent();
     let late = NOW + QUORUM_READ_TTL + Millis(1);
     ordered(&mut agent, &start(7));
-    assert_eq!(agent.give(&VM, token(7), NOW), None, "the log has not been asked");
+    assert_eq!(agent.dispatch(&VM, token(7), NOW), None, "the log has not been asked");
     holder(&mut agent, "host1", 7, Some(ME));
     let begins = [(7, NOW), (7, NOW + QUORUM_READ_TTL), (7, late), (6, NOW), (8, NOW)];
     let left = [Some(QUORUM_READ_TTL), Some(Millis::ZERO), None, None, None];
-    assert_eq!(begins.map(|(at, now)| agent.give(&VM, token(at), now)), left);
+    assert_eq!(begins.map(|(at, now)| agent.dispatch(&VM, token(at), now)), left);
     hypervisor_result(&mut agent, 7, RUNS);
-    assert_eq!(agent.give(&VM, token(7), NOW), None, "it is done");
+    assert_eq!(agent.dispatch(&VM, token(7), NOW), None, "it is done");
 }
 
 #[test]
@@ -299,7 +299,7 @@ fn a_start_that_is_seen_to_be_done_does_not_begin_any_more() {
         prepare(&mut agent);
         assert_eq!(listed(&mut agent, 7, &[InstanceId([6; 16])]), [], "it does not run");
         assert_eq!(listed(&mut agent, 7, &[VM]), answers(&order, RUNS));
-        assert_eq!(agent.give(&VM, token(7), NOW), None);
+        assert_eq!(agent.dispatch(&VM, token(7), NOW), None);
         assert_eq!(holder(&mut agent, "host1", 7, Some(ME)), []);
         assert_eq!(hypervisor_result(&mut agent, 7, Outcome::Refused(Refusal::Hypervisor)), [], "it was answered");
     }
@@ -338,7 +338,7 @@ fn what_has_run_here_under_a_token_is_not_started_again_under_it() {
         assert_eq!(ordered(&mut agent, &start(7)), answers(&start(7), RUNS));
         assert_eq!(agent.refusals(), [Refused { instance: VM, token: token(7), refusal: None }]);
         let mut next = self::agent();
-        next.recall(agent.refusals());
+        next.restore(agent.refusals());
         assert_eq!(ordered(&mut next, &start(7)), answers(&start(7), RUNS), "its next process knows it too");
         assert_eq!(ordered(&mut agent, &start(9)), [Output::AskHolder { instance: VM }], "it was ordered anew");
     }
@@ -354,7 +354,7 @@ fn a_copy_that_runs_is_stopped_all_the_same() {
     let stray = Stray { host: "host1".parse().expect("a name"), boot: ME };
     let outputs = holding(&mut agent, Holding { holder: None, strays: vec![stray], guest: Default::default() });
     assert_eq!(outputs, [Output::Carry { order }]);
-    assert_eq!(agent.give(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
+    assert_eq!(agent.dispatch(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
 }
 
 #[test]
@@ -382,9 +382,9 @@ fn a_start_that_the_hypervisor_has_is_refused_however_late_and_however_it_is_lis
     let order = start(7);
     ordered(&mut agent, &order);
     holder(&mut agent, "host1", 7, Some(ME));
-    assert_eq!(agent.give(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
-    let starting = Listed { as_of: LogIndex(7), running: BTreeSet::new(), moving: [VM].into() };
-    assert_eq!(agent.handle(Input::Listed(starting), NOW), [], "libvirt lists what it starts as paused");
+    assert_eq!(agent.dispatch(&VM, token(7), NOW), Some(QUORUM_READ_TTL));
+    let starting = Inventory { as_of: LogIndex(7), running: BTreeSet::new(), moving: [VM].into() };
+    assert_eq!(agent.handle(Input::Inventory(starting), NOW), [], "libvirt lists what it starts as paused");
     assert_eq!(ordered(&mut agent, &order), [], "the leader asks again");
     assert_eq!(listed(&mut agent, 7, &[]), [], "it has not left: it never ran");
     let refused = Outcome::Refused(Refusal::Hypervisor);
@@ -395,14 +395,14 @@ fn a_start_that_the_hypervisor_has_is_refused_however_late_and_however_it_is_lis
 fn what_is_here_or_on_its_way_is_not_started_before_the_log_was_asked_again() {
     let order = start(7);
     let again = answers(&order, Outcome::Unknown(Doubt::Busy));
-    let moving = || Listed { as_of: LogIndex(3), running: BTreeSet::new(), moving: [VM].into() };
-    let here = || Listed { as_of: LogIndex(6), running: [VM].into(), moving: BTreeSet::new() };
+    let moving = || Inventory { as_of: LogIndex(3), running: BTreeSet::new(), moving: [VM].into() };
+    let here = || Inventory { as_of: LogIndex(6), running: [VM].into(), moving: BTreeSet::new() };
     let mut agent = agent();
     for seen in [here, moving] {
         assert_eq!(ordered(&mut agent, &order), [Output::AskHolder { instance: VM }]);
         holder(&mut agent, "host1", 7, Some(ME));
-        assert_eq!(agent.handle(Input::Listed(seen()), NOW), again, "it came without the order, or is on its way");
-        assert_eq!(agent.give(&VM, token(7), NOW), None);
+        assert_eq!(agent.handle(Input::Inventory(seen()), NOW), again, "it came without the order, or is on its way");
+        assert_eq!(agent.dispatch(&VM, token(7), NOW), None);
         assert_eq!(ordered(&mut agent, &order), again, "it still is");
         assert_eq!(listed(&mut agent, 6, &[]), []);
     }
@@ -410,5 +410,5 @@ fn what_is_here_or_on_its_way_is_not_started_before_the_log_was_asked_again() {
 
     let stop = Order { action: Action::Stop, ..start(8) };
     assert_eq!(ordered(&mut agent, &stop), [Output::AskHolder { instance: VM }]);
-    assert_eq!(agent.handle(Input::Listed(moving()), NOW), []);
+    assert_eq!(agent.handle(Input::Inventory(moving()), NOW), []);
 }

@@ -81,7 +81,7 @@ pub struct OffSeen {
 
 impl Verdict {
     /// Returns whether this verdict counts towards a host being lost.
-    pub const fn condemns(self) -> bool {
+    pub const fn is_dead(self) -> bool {
         match self {
             Self::Unreachable | Self::PoweredOff => true,
             Self::Alive { .. } | Self::CannotTell(_) => false,

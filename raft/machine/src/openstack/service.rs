@@ -77,7 +77,7 @@ pub enum ServiceStep {
 
 /// The desired state of a compute service.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Duty {
+pub enum DesiredService {
     /// Enabled.
     Works,
     /// Enabled, even if an operator disabled it as a spare. It first joins the aggregates of the named host.

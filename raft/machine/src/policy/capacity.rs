@@ -22,12 +22,12 @@ pub struct Capacity {
     /// So many hosts may be lost at once, [`LOSSES_MAX`] at most, and every such instance finds a place.
     pub losses: usize,
     /// The first simulated loss that exceeds the capacity, if any.
-    pub too_much: Option<TooMuch>,
+    pub shortfall: Option<Shortfall>,
 }
 
 /// A loss of hosts that exceeds the capacity.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TooMuch {
+pub struct Shortfall {
     /// The hosts, largest first.
     pub lost: Vec<HostId>,
     /// Instances that would be parked.
@@ -69,12 +69,12 @@ pub fn capacity(segment: &Segment, hosts: &[Host], instances: &[Instance]) -> Ca
 
     let alone = heaviest.iter().take(ALONE_MAX).map(std::slice::from_ref);
     let together = (2..=heaviest.len().min(LOSSES_MAX)).map(|count| &heaviest[..count]);
-    let too_much = alone.chain(together).find_map(|lost| match parked(&targets, &guests, lost) {
+    let shortfall = alone.chain(together).find_map(|lost| match parked(&targets, &guests, lost) {
         0 => None,
-        parked => Some(TooMuch { lost: lost.iter().copied().cloned().collect(), parked }),
+        parked => Some(Shortfall { lost: lost.iter().copied().cloned().collect(), parked }),
     });
-    let losses = too_much.as_ref().map_or(heaviest.len().min(LOSSES_MAX), |loss| loss.lost.len() - 1);
-    Capacity { hosts: heaviest.len(), protected, losses, too_much }
+    let losses = shortfall.as_ref().map_or(heaviest.len().min(LOSSES_MAX), |loss| loss.lost.len() - 1);
+    Capacity { hosts: heaviest.len(), protected, losses, shortfall }
 }
 
 /// Returns how many instances find no place when these hosts are lost.

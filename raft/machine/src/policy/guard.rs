@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::access::{self, Access};
-use super::{CALL_AGAIN, silence_that_condemns};
+use super::{RECONNECT_TIME, failure_timeout};
 use crate::state::is_readmitted_in_place;
 use crate::{ClusterTime, Hold, Host, HostState, LogIndex, ProofClass, Reason, SegmentId, Stage, State};
 
@@ -119,7 +119,7 @@ fn limits(state: &State, segment: &SegmentId, clock: ClusterTime) -> SegmentLimi
     });
     healthy.sort_unstable_by_key(|host| host.life.returned_at);
     let is_recent =
-        |host: &&&Host| clock.since(host.life.returned) < silence_that_condemns(state, host).max(CALL_AGAIN.times(2));
+        |host: &&&Host| clock.since(host.life.returned) < failure_timeout(state, host).max(RECONNECT_TIME.times(2));
     let last_needed = needed.checked_sub(1).and_then(|last| healthy.get(last));
     SegmentLimits {
         rate: in_flight(state).or_else(|| storm(state)),

@@ -12,10 +12,10 @@ use crate::{
 
 /// The longest that an agent needs to reconnect once its controllers are reachable: one backoff, one failed attempt and
 /// one that succeeds.
-pub const CALL_AGAIN: Millis = Millis(5000);
+pub const RECONNECT_TIME: Millis = Millis(5000);
 
 /// An outage does not excuse a host that was already silent for longer: its agent had three chances to reconnect.
-const EXCUSED_MAX: Millis = CALL_AGAIN.times(3);
+const EXCUSED_MAX: Millis = RECONNECT_TIME.times(3);
 
 /// A dead vote on a host that is not lost is cast again after this long, on the cluster's clock.
 pub const VOTE_REFRESH: Millis = Millis(10_000);
@@ -59,7 +59,7 @@ fn judge_some(state: &State, view: &View, now: Millis, wanted: impl Fn(&Host, He
     } else if let Some(outage) = view.outage {
         // Hosts do not all reconnect at once. The silence of the remaining ones is still due to the outage.
         votes.retain(|vote| {
-            let grace = || silence_max(state, view, &vote.host, &settings).max(CALL_AGAIN);
+            let grace = || silence_max(state, view, &vote.host, &settings).max(RECONNECT_TIME);
             let is_excused = || outage.since - last_heard(view, &vote.host) <= EXCUSED_MAX;
             vote.verdict != Verdict::Unreachable || now - outage.seen > grace() || !is_excused()
         });
@@ -141,7 +141,7 @@ pub(super) fn silence_max(state: &State, view: &View, host: &HostId, settings: &
 }
 
 /// Returns the silence after which a host is voted dead, once its agent knows the current heartbeat interval.
-pub fn silence_that_condemns(state: &State, host: &Host) -> Millis {
+pub fn failure_timeout(state: &State, host: &Host) -> Millis {
     silence_wanted(state, Some(host), &state.settings())
 }
 
@@ -219,7 +219,7 @@ fn after(state: &State, host: &Host, cast: Verdict, vote: &Vote) -> Option<Verdi
         (Verdict::PoweredOff, Verdict::CannotTell(Uncertainty::NeverSeen)) if power == Some(Power::On) => Some(booting),
         (_, Verdict::CannotTell(Uncertainty::NeverSeen)) if cast == booting => None,
         (Verdict::Unreachable, Verdict::CannotTell(Uncertainty::Waiting))
-            if silent_for > Some(silence_that_condemns(state, host)) =>
+            if silent_for > Some(failure_timeout(state, host)) =>
         {
             None
         }
@@ -240,7 +240,7 @@ fn needs_vote(state: &State, controller: ControllerId, host: &Host, verdict: Ver
     match verdict {
         Verdict::Alive { boot } if refutes_a_proof(boot) => true,
         Verdict::Alive { .. } if host.life.order.is_some_and(|order| cast.at < order.at) => true,
-        Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.condemns() && cast.verdict != verdict,
+        Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.is_dead() && cast.verdict != verdict,
         Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
         Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),
         _ if cast.verdict == verdict && is_minority_dead_vote(host, verdict) => is_old(),

@@ -23,7 +23,7 @@ pub(super) fn decide(state: &State, decision: &mut Decision) {
             decision.report.note(&row.host, Reason::InstancesMove { instances: moving });
         }
         let is_unclear = state.host(&row.host).is_some_and(|host| unclear_since(state, host).is_some());
-        if is_unclear && state.lives_again(&row.host) {
+        if is_unclear && state.is_back(&row.host) {
             decision.report.note(&row.host, Reason::NobodyCanTell { host: row.host.clone() });
         }
         for (why, instances) in state.staying(row) {

@@ -47,7 +47,7 @@ impl SurvivingVoters {
 ///
 /// A leader there first transfers leadership: the fence would kill its own executor, and the cluster would wait for an
 /// election and for the old permit to expire.
-pub fn lost_under(state: &State, boot: BootId) -> Option<&HostId> {
+pub fn lost_host_of(state: &State, boot: BootId) -> Option<&HostId> {
     state.lost_or_fencing_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
 }
 

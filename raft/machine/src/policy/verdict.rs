@@ -3,15 +3,15 @@
 use super::liveness::{silence_max, silence_min};
 use super::quorum::boot_of;
 use crate::{
-    Added, Evidence, Heartbeat, Host, Millis, Power, Settings, Sight, State, StopKind, Uncertainty, Verdict, Version,
-    View, Vote,
+    Added, Evidence, Heartbeat, Host, HostObservation, Millis, Power, Settings, State, StopKind, Uncertainty, Verdict,
+    Version, View, Vote,
 };
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
 const ANSWER_FRESH: Millis = Millis(10_000);
 
 /// Returns the heartbeat by which a host counts as alive.
-pub(super) fn fresh(observed: &Sight, settings: &Settings, now: Millis) -> Option<Heartbeat> {
+pub(super) fn fresh(observed: &HostObservation, settings: &Settings, now: Millis) -> Option<Heartbeat> {
     let beat = observed.heartbeat.filter(|beat| beat.stop.is_none());
     beat.filter(|beat| now - beat.at <= settings.suspect_after + beat.slack(settings.heartbeat_interval))
 }
@@ -20,7 +20,7 @@ pub(super) fn fresh(observed: &Sight, settings: &Settings, now: Millis) -> Optio
 pub(super) fn judge_host(
     state: &State,
     host: &Host,
-    observed: &Sight,
+    observed: &HostObservation,
     settings: &Settings,
     view: &View,
     now: Millis,
@@ -47,7 +47,7 @@ pub(super) fn judge_host(
 struct VerdictInput<'a> {
     state: &'a State,
     host: &'a Host,
-    observed: &'a Sight,
+    observed: &'a HostObservation,
     settings: &'a Settings,
     view: &'a View,
     now: Millis,

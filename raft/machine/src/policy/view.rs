@@ -21,7 +21,7 @@ pub struct View {
     /// The controllers that answer it while it leads, and itself.
     pub answering: BTreeSet<ControllerId>,
     /// What was seen of each host.
-    pub hosts: BTreeMap<HostId, Sight>,
+    pub hosts: BTreeMap<HostId, HostObservation>,
     /// The hosts whose last heartbeat said that their hypervisor does not answer.
     pub hypervisors_down: BTreeSet<HostId>,
 }
@@ -37,7 +37,7 @@ pub struct Outage {
 
 /// What one controller saw of one host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Sight {
+pub struct HostObservation {
     /// The last heartbeat.
     pub heartbeat: Option<Heartbeat>,
     /// When it last answered a ping.
@@ -141,9 +141,15 @@ impl View {
 
     /// Returns every host with its observation. Both maps are sorted by name, so this merges them without lookups; a
     /// caller that filters on the observation skips ten thousand healthy hosts without reading their rows.
-    pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a Sight)> {
-        const UNSEEN: Sight =
-            Sight { heartbeat: None, ping: None, health: None, power: None, powered_on: None, probe_failed: None };
+    pub fn of_hosts<'a>(&'a self, state: &'a State) -> impl Iterator<Item = (&'a Host, &'a HostObservation)> {
+        const UNSEEN: HostObservation = HostObservation {
+            heartbeat: None,
+            ping: None,
+            health: None,
+            power: None,
+            powered_on: None,
+            probe_failed: None,
+        };
         let mut observations = self.hosts.iter().peekable();
         state.named_hosts().map(move |(name, host)| {
             while observations.next_if(|(id, _)| *id < name).is_some() {}
@@ -152,7 +158,7 @@ impl View {
     }
 
     /// Returns the time of a host's last heartbeat, or `since` if that is later.
-    pub fn last_heard(&self, observed: &Sight) -> Millis {
+    pub fn last_heard(&self, observed: &HostObservation) -> Millis {
         observed.heartbeat.map_or(self.since, |beat| beat.at.max(self.since))
     }
 

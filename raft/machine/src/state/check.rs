@@ -8,7 +8,7 @@ use crate::{ControllerId, HostId, InstanceId, Token};
 
 /// A violated invariant of the state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Flaw {
+pub enum InvariantViolation {
     /// A host's state names a fence that does not exist or is another host's.
     FenceMissing { host: HostId, token: Token },
     /// A host is fenced without a proof, or still fencing with one (promise S2).
@@ -35,7 +35,7 @@ pub enum Flaw {
     ControllerUnallocated { controller: ControllerId },
 }
 
-impl fmt::Display for Flaw {
+impl fmt::Display for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::FenceMissing { host, token } => write!(f, "host {host} rests on fence {token}, which is not its own"),
@@ -72,7 +72,7 @@ impl fmt::Display for Flaw {
     }
 }
 
-pub(super) fn check(state: &State) -> Vec<Flaw> {
+pub(super) fn check(state: &State) -> Vec<InvariantViolation> {
     let mut violations = Vec::new();
     check_hosts(state, &mut violations);
     check_fences(state, &mut violations);
@@ -80,12 +80,12 @@ pub(super) fn check(state: &State) -> Vec<Flaw> {
     check_devices(state, &mut violations);
     if let Some(cluster) = state.cluster() {
         let beyond = state.controllers.values().filter(|row| row.id > cluster.last_controller);
-        violations.extend(beyond.map(|row| Flaw::ControllerUnallocated { controller: row.id }));
+        violations.extend(beyond.map(|row| InvariantViolation::ControllerUnallocated { controller: row.id }));
     }
     violations
 }
 
-fn check_hosts(state: &State, violations: &mut Vec<Flaw>) {
+fn check_hosts(state: &State, violations: &mut Vec<InvariantViolation>) {
     for host in state.hosts.values() {
         let (token, must_be_proven) = match host.state {
             HostState::Fencing { token } => (Some(token), false),
@@ -94,9 +94,9 @@ fn check_hosts(state: &State, violations: &mut Vec<Flaw>) {
         };
         if let Some(token) = token {
             match state.fences.get(&token).filter(|fence| fence.host == host.id) {
-                None => violations.push(Flaw::FenceMissing { host: host.id.clone(), token }),
+                None => violations.push(InvariantViolation::FenceMissing { host: host.id.clone(), token }),
                 Some(fence) if matches!(fence.stage, Stage::Proven { .. }) != must_be_proven => {
-                    violations.push(Flaw::ProofMissing { host: host.id.clone(), token });
+                    violations.push(InvariantViolation::ProofMissing { host: host.id.clone(), token });
                 }
                 Some(_) => {}
             }
@@ -104,57 +104,57 @@ fn check_hosts(state: &State, violations: &mut Vec<Flaw>) {
         let is_non_voter =
             |controller: &&ControllerId| state.cluster().is_none_or(|cluster| !cluster.voters.contains(controller));
         for controller in host.votes.keys().filter(is_non_voter) {
-            violations.push(Flaw::NonVoterVote { host: host.id.clone(), controller: *controller });
+            violations.push(InvariantViolation::NonVoterVote { host: host.id.clone(), controller: *controller });
         }
     }
 }
 
-fn check_fences(state: &State, violations: &mut Vec<Flaw>) {
+fn check_fences(state: &State, violations: &mut Vec<InvariantViolation>) {
     let is_voter = |controller| state.cluster().is_some_and(|cluster| cluster.voters.contains(&controller));
     for fence in state.fences.values() {
         let is_open = !matches!(fence.stage, Stage::Proven { .. });
         if let Some(controller) = fence.executor.filter(|controller| !is_open || !is_voter(*controller)) {
-            violations.push(Flaw::InvalidExecutor { token: fence.token, controller });
+            violations.push(InvariantViolation::InvalidExecutor { token: fence.token, controller });
         }
     }
     for row in state.evacuations.values() {
         let fence = state.fences.get(&row.fence).filter(|fence| fence.host == row.host);
         if fence.is_none_or(|fence| !matches!(fence.stage, Stage::Proven { .. })) {
-            violations.push(Flaw::EvacuationWithoutProof { host: row.host.clone(), fence: row.fence });
+            violations.push(InvariantViolation::EvacuationWithoutProof { host: row.host.clone(), fence: row.fence });
         }
     }
 }
 
-fn check_instances(state: &State, violations: &mut Vec<Flaw>) {
+fn check_instances(state: &State, violations: &mut Vec<InvariantViolation>) {
     for row in state.instances.values() {
         let Some(owner) = state.hosts.get(&row.owner) else {
-            violations.push(Flaw::OwnerUnknown { instance: row.id, host: row.owner.clone() });
+            violations.push(InvariantViolation::OwnerUnknown { instance: row.id, host: row.owner.clone() });
             continue;
         };
         let Some(recovery) = &row.recovery else {
             let fenced = matches!(owner.state, HostState::Fenced { .. });
             if fenced && row.ha_enabled && row.state.dies_with_its_owner() {
-                violations.push(Flaw::RecoveryMissing { instance: row.id, host: row.owner.clone() });
+                violations.push(InvariantViolation::RecoveryMissing { instance: row.id, host: row.owner.clone() });
             }
             continue;
         };
         let proven = state.fences.get(&recovery.fence).is_some_and(|fence| matches!(fence.stage, Stage::Proven { .. }));
         if !proven {
-            violations.push(Flaw::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
+            violations.push(InvariantViolation::RecoveryWithoutProof { instance: row.id, fence: recovery.fence });
         }
         let RecoveryStage::Assigned(assignment) = &recovery.stage else { continue };
         if assignment.token <= recovery.fence {
             let (fence, assignment) = (recovery.fence, assignment.token);
-            violations.push(Flaw::TokenOrder { instance: row.id, fence, assignment });
+            violations.push(InvariantViolation::TokenOrder { instance: row.id, fence, assignment });
         }
         let target = state.hosts.get(&assignment.host);
         if target.is_none_or(|host| matches!(host.state, HostState::Fenced { .. })) {
-            violations.push(Flaw::AssignedToFenced { instance: row.id, host: assignment.host.clone() });
+            violations.push(InvariantViolation::AssignedToFenced { instance: row.id, host: assignment.host.clone() });
         }
     }
 }
 
-fn check_devices(state: &State, violations: &mut Vec<Flaw>) {
+fn check_devices(state: &State, violations: &mut Vec<InvariantViolation>) {
     let mut seen: BTreeMap<&str, &HostId> = BTreeMap::new();
     for host in state.hosts.values() {
         let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
@@ -162,7 +162,7 @@ fn check_devices(state: &State, violations: &mut Vec<Flaw>) {
             if let Some(other) = seen.insert(&device.address, &host.id)
                 && *other != host.id
             {
-                violations.push(Flaw::DeviceShared {
+                violations.push(InvariantViolation::DeviceShared {
                     address: device.address.clone(),
                     hosts: (other.clone(), host.id.clone()),
                 });

@@ -166,8 +166,8 @@ fn only_verdicts_of_death_condemn() {
         (Verdict::PoweredOff, true),
         (Verdict::CannotTell(Uncertainty::CutOff), false),
     ];
-    for (verdict, condemns) in table {
-        assert_eq!(verdict.condemns(), condemns, "{verdict}");
+    for (verdict, is_dead) in table {
+        assert_eq!(verdict.is_dead(), is_dead, "{verdict}");
     }
 }
 

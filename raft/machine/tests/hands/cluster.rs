@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use quorumfence_machine::{
     Actor, Applied, BootId, Change, ClusterId, ClusterTime, Command, ControllerId, Device, Driver, Enrolment, Evidence,
-    Flaw, HostId, JoinTokenId, Joiner, Level, LogIndex, Millis, Rejected, Reply, Role, Segment, Settings, State,
-    Verdict, Version, Vote, WallMillis,
+    HostId, InvariantViolation, JoinTokenId, Joiner, Level, LogIndex, Millis, Rejected, Reply, Role, Segment, Settings,
+    State, Verdict, Version, Vote, WallMillis,
 };
 
 use crate::machine::INSTANCE;
@@ -19,7 +19,7 @@ pub(crate) struct Cluster {
     pub(crate) applied: LogIndex,
     pub(crate) now: Millis,
     /// What `State::check` found.
-    pub(crate) flaws: Vec<Flaw>,
+    pub(crate) flaws: Vec<InvariantViolation>,
     /// What happened, line by line; `None` while nobody reads it.
     pub(crate) story: Option<Vec<String>>,
 }

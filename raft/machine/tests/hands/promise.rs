@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use quorumfence_machine::{BootId, Flaw, HostId, Stage, State};
+use quorumfence_machine::{BootId, HostId, InvariantViolation, Stage, State};
 
 /// A promise that did not hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +16,7 @@ pub(crate) enum Violation {
     /// L3: nothing happens any more, and the log grows.
     NeverQuiet,
     /// The state contradicts itself.
-    Flawed(Vec<Flaw>),
+    Flawed(Vec<InvariantViolation>),
 }
 
 impl fmt::Display for Violation {

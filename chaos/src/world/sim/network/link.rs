@@ -46,7 +46,7 @@ pub struct SimLink {
 }
 
 impl Link for SimLink {
-    async fn attend(
+    async fn run_session(
         &self,
         controller: &Peer,
         outbound: mpsc::Receiver<AgentMessage>,
@@ -109,11 +109,12 @@ impl SimLink {
     ) {
         let has_unread = Arc::new(AtomicBool::new(false));
         let unread = Arc::clone(&has_unread);
-        let mut attendance = controller.attend(self.host.clone(), Backlog::new(move || unread.load(Ordering::SeqCst)));
+        let mut session =
+            controller.open_session(self.host.clone(), Backlog::new(move || unread.load(Ordering::SeqCst)));
         loop {
             let answer = tokio::select! {
                 biased;
-                errand = attendance.errand() => {
+                errand = session.next_outbound() => {
                     let Some(errand) = errand else { return };
                     Some(errand)
                 }
@@ -122,7 +123,7 @@ impl SimLink {
                     has_unread.store(true, Ordering::SeqCst);
                     self.ether.wait_for_reader(&self.host).await;
                     has_unread.store(false, Ordering::SeqCst);
-                    attendance.hear(message)
+                    session.receive(message)
                 }
             };
             if let Some(message) = answer
@@ -132,7 +133,7 @@ impl SimLink {
             }
         }
         if heard.is_closed() && self.ether.reports_hang_ups() {
-            attendance.hang_up();
+            session.closed_by_agent();
         }
     }
 }

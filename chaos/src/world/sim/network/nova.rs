@@ -3,7 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, ComputeServices, Condition, Consent, Evacuator, Leave, Restarter, Sight};
+use quorumfence_drivers::order::{
+    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+};
 use quorumfence_machine::{
     ControllerId, Doubt, EvacuateWork, HostId, NovaInstance, Outcome, RestartWork, Rules, ServiceState, ServiceWork,
     SurveyWork, TagsWork,
@@ -41,11 +43,11 @@ impl SimNova {
         &self,
         what: &str,
         deadline: Duration,
-        look: impl Fn(&Nova) -> Outcome<T> + Clone + Send + Sync + 'static,
+        poll: impl Fn(&Nova) -> Outcome<T> + Clone + Send + Sync + 'static,
     ) -> Outcome<T> {
         let serve = |nova: Nova| {
-            let look = look.clone();
-            async move { nova.answer(look) }
+            let poll = poll.clone();
+            async move { nova.answer(poll) }
         };
         self.send(what, deadline, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
     }
@@ -54,33 +56,33 @@ impl SimNova {
     async fn order(
         &self,
         what: &str,
-        (leave, deadline): (&Leave, Duration),
+        (leave, deadline): (&SendDeadline, Duration),
         act: impl Fn(&Nova) -> Outcome<()> + Clone + Send + Sync + 'static,
-    ) -> Called {
+    ) -> CallOutcome {
         let stands = self.send("connect", deadline / 2, |_| async { Some(()) }).await;
         if stands.is_none() || !leave.lasts() {
-            return Called::NotSent;
+            return CallOutcome::NotSent;
         }
         let serve = |nova: Nova| {
             let act = act.clone();
             async move { nova.obey(act).await }
         };
         match self.send(what, deadline / 2, serve).await {
-            Some(Outcome::Observed(())) => Called::Taken,
-            Some(Outcome::Refused(refusal)) => Called::Refused(refusal),
-            Some(Outcome::Unknown(_)) | None => Called::Unknown,
+            Some(Outcome::Observed(())) => CallOutcome::Taken,
+            Some(Outcome::Refused(refusal)) => CallOutcome::Refused(refusal),
+            Some(Outcome::Unknown(_)) | None => CallOutcome::Unknown,
         }
     }
 }
 
 impl Evacuator for SimNova {
-    async fn take_down(&self, work: &SurveyWork, leave: &Leave, deadline: Duration) -> Outcome<()> {
+    async fn take_down(&self, work: &SurveyWork, leave: &SendDeadline, deadline: Duration) -> Outcome<()> {
         let host = work.host.clone();
         match self.order("take down", (leave, deadline), move |nova| nova.take_down(&host)).await {
-            Called::Taken => Outcome::Observed(()),
-            Called::Refused(refusal) => Outcome::Refused(refusal),
-            Called::NotSent => Outcome::Unknown(Doubt::Unreachable),
-            Called::Unknown => Outcome::Unknown(Doubt::Timeout),
+            CallOutcome::Taken => Outcome::Observed(()),
+            CallOutcome::Refused(refusal) => Outcome::Refused(refusal),
+            CallOutcome::NotSent => Outcome::Unknown(Doubt::Unreachable),
+            CallOutcome::Unknown => Outcome::Unknown(Doubt::Timeout),
         }
     }
 
@@ -89,12 +91,18 @@ impl Evacuator for SimNova {
         self.ask("survey", deadline, move |nova| nova.survey(&work)).await
     }
 
-    async fn look(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Sight> {
+    async fn poll(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<EvacuationStatus> {
         let work = work.clone();
-        self.ask("look", deadline, move |nova| nova.look(&work)).await
+        self.ask("look", deadline, move |nova| nova.poll(&work)).await
     }
 
-    async fn evacuate(&self, work: &EvacuateWork, to: Option<&HostId>, leave: &Leave, deadline: Duration) -> Called {
+    async fn evacuate(
+        &self,
+        work: &EvacuateWork,
+        to: Option<&HostId>,
+        leave: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
         let (instance, to) = (work.instance, to.cloned());
         self.order("evacuate", (leave, deadline), move |nova| nova.evacuate(instance, to.clone())).await
     }
@@ -104,9 +112,9 @@ impl Evacuator for SimNova {
         Outcome::Observed(None)
     }
 
-    async fn heard(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
+    async fn last_heartbeat(&self, host: &HostId, deadline: Duration) -> Outcome<String> {
         let host = host.clone();
-        self.ask("heard", deadline, move |nova| nova.heard(&host)).await
+        self.ask("heard", deadline, move |nova| nova.last_heartbeat(&host)).await
     }
 }
 
@@ -118,14 +126,14 @@ impl Consent for SimNova {
 }
 
 impl ComputeServices for SimNova {
-    async fn tend(&self, work: &ServiceWork, leave: &Leave, deadline: Duration) -> Outcome<ServiceState> {
+    async fn reconcile(&self, work: &ServiceWork, leave: &SendDeadline, deadline: Duration) -> Outcome<ServiceState> {
         let stands = self.send("connect", deadline / 2, |_| async { Some(()) }).await;
         if stands.is_none() || !leave.lasts() {
             return Outcome::Unknown(Doubt::Unreachable);
         }
         let serve = |nova: Nova| {
             let work = work.clone();
-            async move { nova.obey(|nova| nova.tend(&work)).await }
+            async move { nova.obey(|nova| nova.reconcile(&work)).await }
         };
         self.send("tend", deadline / 2, serve).await.unwrap_or(Outcome::Unknown(Doubt::Timeout))
     }
@@ -137,7 +145,7 @@ impl Restarter for SimNova {
         self.ask("condition", deadline, move |nova| nova.condition(&work)).await
     }
 
-    async fn remedy(&self, work: &RestartWork, leave: &Leave, deadline: Duration) -> Called {
+    async fn remedy(&self, work: &RestartWork, leave: &SendDeadline, deadline: Duration) -> CallOutcome {
         let work = work.clone();
         self.order("remedy", (leave, deadline), move |nova| nova.remedy(&work)).await
     }

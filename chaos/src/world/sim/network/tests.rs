@@ -2,7 +2,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorumfence_drivers::lab::{Cause, Happening, Laboratory, Pace};
+use quorumfence_drivers::lab::{Cause, FactKind, Laboratory, Latencies};
 use quorumfence_drivers::order::{FenceDevice, FenceSession};
 use quorumfence_machine::{
     BootId, ControllerId, Doubt, HostId, HostState, InstanceId, Outcome, Settings, State, SystemUuid,
@@ -19,7 +19,7 @@ fn places() -> (Place, Place) {
 }
 
 fn ether(seed: u64) -> Arc<Ether> {
-    let laboratory = Laboratory::open(Pace::default());
+    let laboratory = Laboratory::open(Latencies::default());
     for number in 1..=2 {
         laboratory.add_host(host(number), SystemUuid([number; 16]), BootId([number; 16]));
     }
@@ -140,14 +140,14 @@ fn offs(sim: &Sim) -> Vec<HostId> {
     let facts = sim.laboratory().facts().into_iter();
     facts
         .filter_map(|fact| match fact.what {
-            Happening::PowerOff { host, cause: Cause::Bmc } => Some(host),
-            Happening::PowerOff { .. }
-            | Happening::PowerOn { .. }
-            | Happening::OffOrdered { .. }
-            | Happening::Started { .. }
-            | Happening::Ended { .. }
-            | Happening::Corrupted { .. }
-            | Happening::Changed { .. } => None,
+            FactKind::PowerOff { host, cause: Cause::Bmc } => Some(host),
+            FactKind::PowerOff { .. }
+            | FactKind::PowerOn { .. }
+            | FactKind::OffOrdered { .. }
+            | FactKind::Started { .. }
+            | FactKind::Ended { .. }
+            | FactKind::Corrupted { .. }
+            | FactKind::Changed { .. } => None,
         })
         .collect()
 }

@@ -13,7 +13,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, Consent, Disks, Evacuator, Leave, Sight};
+use quorumfence_drivers::order::{CallOutcome, Consent, Disks, EvacuationStatus, Evacuator, SendDeadline};
 use quorumfence_machine::{
     Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
     TagsWork, Version,
@@ -66,9 +66,9 @@ pub(super) struct Intent {
 
 impl Intent {
     /// Returns a send deadline that expires with the intent.
-    pub(super) fn send_deadline<E: Environment>(&self, shared: &Shared<E>) -> Leave {
+    pub(super) fn send_deadline<E: Environment>(&self, shared: &Shared<E>) -> SendDeadline {
         let (clock, until) = (shared.clock.clone(), self.until);
-        Leave::new(move || clock.now() < until)
+        SendDeadline::new(move || clock.now() < until)
     }
 }
 
@@ -152,16 +152,18 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
             let Some(intent) = request_intent(&shared, &work.host, of_life).await else { return };
             let called = match is_up {
                 Outcome::Observed(false) => call(&shared, nova, &work, &intent).await,
-                Outcome::Observed(true) | Outcome::Unknown(_) => Called::NotSent,
-                Outcome::Refused(refusal) => Called::Refused(refusal),
+                Outcome::Observed(true) | Outcome::Unknown(_) => CallOutcome::NotSent,
+                Outcome::Refused(refusal) => CallOutcome::Refused(refusal),
             };
             let outcome = match called {
-                Called::NotSent if is_up == Outcome::Observed(true) => Some(Outcome::Observed(Ending::HostIsUp)),
-                Called::NotSent => Some(Outcome::Observed(Ending::NeverBegan)),
-                Called::Refused(refusal) => Some(Outcome::Refused(refusal)),
-                Called::Taken | Called::Unknown => follow(&shared, Some(nova), &work).await.map(Outcome::Observed),
+                CallOutcome::NotSent if is_up == Outcome::Observed(true) => Some(Outcome::Observed(Ending::HostIsUp)),
+                CallOutcome::NotSent => Some(Outcome::Observed(Ending::NeverBegan)),
+                CallOutcome::Refused(refusal) => Some(Outcome::Refused(refusal)),
+                CallOutcome::Taken | CallOutcome::Unknown => {
+                    follow(&shared, Some(nova), &work).await.map(Outcome::Observed)
+                }
             };
-            (intent.at, outcome, called != Called::Unknown)
+            (intent.at, outcome, called != CallOutcome::Unknown)
         }
         (None, None) => return E::Runtime::sleep(REFUSED_PAUSE).await,
     };
@@ -178,9 +180,9 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
 
 /// Returns whether the host's compute service reports again, in which case its guests may be running.
 async fn service_is_reporting<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
-    let before = nova.heard(host, POLL_DEADLINE).await;
+    let before = nova.last_heartbeat(host, POLL_DEADLINE).await;
     E::Runtime::sleep(SERVICE_REPORT_WAIT).await;
-    match (before, nova.heard(host, POLL_DEADLINE).await) {
+    match (before, nova.last_heartbeat(host, POLL_DEADLINE).await) {
         (Outcome::Observed(before), Outcome::Observed(after)) => Outcome::Observed(before != after),
         (Outcome::Refused(refusal), _) | (_, Outcome::Refused(refusal)) => Outcome::Refused(refusal),
         (Outcome::Unknown(doubt), _) | (_, Outcome::Unknown(doubt)) => Outcome::Unknown(doubt),
@@ -218,26 +220,33 @@ pub(super) async fn request_intent<E: Environment>(
 }
 
 /// Calls Nova once, unless the intent ends first. A move already in progress, from any caller, counts as accepted.
-async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &EvacuateWork, intent: &Intent) -> Called {
+async fn call<E: Environment>(
+    shared: &Shared<E>,
+    nova: &E::Evacuator,
+    work: &EvacuateWork,
+    intent: &Intent,
+) -> CallOutcome {
     let disks = loop {
-        match nova.look(work, POLL_DEADLINE).await {
-            Outcome::Observed(Sight::Untouched(Disks::WantedBack)) => return Called::Refused(Refusal::PermitEnded),
-            Outcome::Observed(Sight::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
-            Outcome::Observed(Sight::Moving | Sight::Ended(_)) => return Called::Taken,
-            Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return Called::Refused(refusal),
-            Outcome::Unknown(_) if shared.clock.now() >= intent.until => return Called::NotSent,
+        match nova.poll(work, POLL_DEADLINE).await {
+            Outcome::Observed(EvacuationStatus::Untouched(Disks::WantedBack)) => {
+                return CallOutcome::Refused(Refusal::PermitEnded);
+            }
+            Outcome::Observed(EvacuationStatus::Untouched(disks @ (Disks::Kept | Disks::GivenUp))) => break disks,
+            Outcome::Observed(EvacuationStatus::Moving | EvacuationStatus::Ended(_)) => return CallOutcome::Taken,
+            Outcome::Refused(refusal) if shared.clock.now() >= intent.until => return CallOutcome::Refused(refusal),
+            Outcome::Unknown(_) if shared.clock.now() >= intent.until => return CallOutcome::NotSent,
             Outcome::Refused(_) | Outcome::Unknown(_) => E::Runtime::sleep(POLL_INTERVAL).await,
         }
     };
-    if shared.clock.now() >= intent.until || shared.replica.read(|state| state.lives_again(&work.host)) {
-        return Called::NotSent;
+    if shared.clock.now() >= intent.until || shared.replica.read(|state| state.is_back(&work.host)) {
+        return CallOutcome::NotSent;
     }
     // The intent says where to: a reserved host may have come or gone since this task began.
     let to = shared.replica.read(|state| {
         let evacuee = state.evacuee(&work.token, &work.instance).filter(|row| row.intent() == Some(intent.at));
         evacuee.map(|row| row.route.to.clone())
     });
-    let Some(to) = to else { return Called::NotSent };
+    let Some(to) = to else { return CallOutcome::NotSent };
     if disks == Disks::GivenUp {
         let EvacuateWork { host, instance, token, .. } = work;
         tracing::warn!(%host, %instance, %token, "Nova is asked to move this instance also without its disks, as its owner allowed");
@@ -258,22 +267,26 @@ async fn follow<E: Environment>(
         // Read the time first: a call that the poll does not show had not arrived by then.
         let now = shared.replica.cluster_time().unwrap_or_default();
         let seen = match nova {
-            Some(nova) => nova.look(work, POLL_DEADLINE).await,
+            Some(nova) => nova.poll(work, POLL_DEADLINE).await,
             None => Outcome::Refused(Refusal::Unsupported),
         };
         let pause = match seen {
-            Outcome::Observed(Sight::Ended(Ending::Failed(_) | Ending::Unclear))
+            Outcome::Observed(EvacuationStatus::Ended(Ending::Failed(_) | Ending::Unclear))
                 if now < failed_at.get_or_insert(now).after(FAILED_FOR) =>
             {
                 POLL_INTERVAL
             }
-            Outcome::Observed(Sight::Ended(ending)) => return Some(ending),
-            Outcome::Observed(Sight::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
-            Outcome::Observed(Sight::Moving) if now >= quiet_from.after(STUCK_AFTER) => return Some(Ending::Unclear),
+            Outcome::Observed(EvacuationStatus::Ended(ending)) => return Some(ending),
+            Outcome::Observed(EvacuationStatus::Untouched(_)) if now >= quiet_from => return Some(Ending::NeverBegan),
+            Outcome::Observed(EvacuationStatus::Moving) if now >= quiet_from.after(STUCK_AFTER) => {
+                return Some(Ending::Unclear);
+            }
             Outcome::Refused(_) | Outcome::Unknown(_) if now >= quiet_from.after(LOST_AFTER) => {
                 return Some(Ending::Unclear);
             }
-            Outcome::Observed(Sight::Untouched(_) | Sight::Moving) | Outcome::Unknown(_) => POLL_INTERVAL,
+            Outcome::Observed(EvacuationStatus::Untouched(_) | EvacuationStatus::Moving) | Outcome::Unknown(_) => {
+                POLL_INTERVAL
+            }
             Outcome::Refused(_) => REFUSED_PAUSE,
         };
         E::Runtime::sleep(pause).await;

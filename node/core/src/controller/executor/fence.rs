@@ -15,13 +15,14 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{self, Expected, OffOrder, ensure_off};
 use quorumfence_machine::{
-    Actor, CALL_AGAIN, Change, Device, Event, FenceWork, LogIndex, Millis, OffSeen, Outcome, Refusal, Reply, Settings,
+    Actor, Change, Device, Event, FenceWork, LogIndex, Millis, OffSeen, Outcome, RECONNECT_TIME, Refusal, Reply,
+    Settings,
 };
-use quorumfence_raft::{Clock, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Runtime};
 
 use super::assignment::ExecutorRole;
 use super::{assignment, log};
-use crate::controller::{Kind, Shared};
+use crate::controller::{Shared, TimelineKind};
 use crate::environment::{Devices, Environment};
 
 /// Answers of a device that the whole sequence may take: identity and power, off, and both again in the second session.
@@ -41,14 +42,14 @@ struct Permit {
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRole, work: FenceWork) {
     assignment::wait(&shared, role, &work).await;
     let settings = shared.replica.read(|state| state.settings());
-    E::pass(Point::FenceBeforePermit).await;
+    E::pass(Failpoint::FenceBeforePermit).await;
     let Some(permit) = ask_permit(&shared, &work, &settings).await else { return };
-    E::pass(Point::FenceAfterPermit).await;
+    E::pass(Failpoint::FenceAfterPermit).await;
     let outcomes =
         join_all(work.devices.iter().map(|device| switch_off(&shared, role, &work, device, permit, &settings)));
     let outcomes = outcomes.await;
     tracing::info!(host = %work.host, token = %work.token, level = work.level, attempt = work.attempt, ?outcomes, "fencing devices answered");
-    E::pass(Point::FenceBeforeResult).await;
+    E::pass(Failpoint::FenceBeforeResult).await;
     let result = Change::FenceResult { token: work.token, permit: permit.at, outcomes };
     log::report_result(&shared, result).await;
 }
@@ -101,7 +102,7 @@ async fn switch_off<E: Environment>(
     let has_failed = || work.attempt > 1 || shared.clock.now() - begun > ANSWER_PROMPT;
     let read_on = AtomicBool::new(false);
     let is_permitted = || async {
-        E::pass(Point::FenceBeforePermitCheck).await;
+        E::pass(Failpoint::FenceBeforePermitCheck).await;
         let waits = !read_on.swap(true, Ordering::Relaxed) && is_automatic && has_failed();
         let is_wanted = !permit.read_only && !waits && shared.replica.read(|state| state.may_power_off(work.token));
         is_wanted && holds_role() && shared.clock.now() < permit.until
@@ -124,7 +125,7 @@ async fn switch_off<E: Environment>(
         if is_automatic {
             // A device that answers only now may share a switch with its host, whose agent is then about to reconnect.
             let left = permit.until - shared.clock.now();
-            E::Runtime::sleep(CALL_AGAIN.min(Millis(left.0 / 2)).into()).await;
+            E::Runtime::sleep(RECONNECT_TIME.min(Millis(left.0 / 2)).into()).await;
             seen = sequence().await;
         }
     }
@@ -132,16 +133,21 @@ async fn switch_off<E: Environment>(
     seen.map(|proof| OffSeen { reads: 2, sessions: 2, ordered: proof.ordered })
 }
 
-fn kind<E: Environment>(shared: &Shared<E>, work: &FenceWork, device: &Device, moment: sequence::Moment) -> Kind {
+fn kind<E: Environment>(
+    shared: &Shared<E>,
+    work: &FenceWork,
+    device: &Device,
+    moment: sequence::OffStep,
+) -> TimelineKind {
     let device = device.address.clone();
     match moment {
-        sequence::Moment::OffSent => {
+        sequence::OffStep::OffSent => {
             let lost = shared.timeline.committed_at(&work.host, |event| matches!(event, Event::HostLost { .. }));
             let since_lost = lost.map(|lost| shared.clock.now() - lost);
-            Kind::OffSent { device, since_lost }
+            TimelineKind::OffSent { device, since_lost }
         }
-        sequence::Moment::OffAccepted => Kind::OffAccepted { device },
-        sequence::Moment::OffRead => Kind::OffRead { device },
-        sequence::Moment::OffConfirmed => Kind::OffConfirmed { device },
+        sequence::OffStep::OffAccepted => TimelineKind::OffAccepted { device },
+        sequence::OffStep::OffRead => TimelineKind::OffRead { device },
+        sequence::OffStep::OffConfirmed => TimelineKind::OffConfirmed { device },
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Actor, Change, ClusterTime, Millis};
-use quorumfence_raft::{Point, ProposeError, Runtime};
+use quorumfence_raft::{Failpoint, ProposeError, Runtime};
 
 use crate::controller::Shared;
 use crate::environment::{self, Environment};
@@ -30,7 +30,7 @@ pub(crate) async fn wait_for_cluster_time<E: Environment>(shared: &Shared<E>, mo
 pub(crate) async fn report_result<E: Environment>(shared: &Shared<E>, change: Change) {
     let (by, request) = (Actor::Controller(shared.replica.id()), environment::request::<E>());
     loop {
-        E::pass(Point::ResultBeforePropose).await;
+        E::pass(Failpoint::ResultBeforePropose).await;
         match shared.replica.propose(by.clone(), Some(request), change.clone()).await {
             Ok(_) => return,
             Err(ProposeError::Rejected(rejected)) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{Called, Condition, Leave, Restarter};
+use quorumfence_drivers::order::{CallOutcome, Condition, Restarter, SendDeadline};
 use quorumfence_machine::{Change, LogIndex, Outcome, RestartStep, RestartWork};
 use quorumfence_raft::{Clock, Runtime};
 
@@ -21,7 +21,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
     // Checked first: if it is due, a call that the poll does not show can no longer arrive.
     let is_due = shared.replica.cluster_time().is_some_and(|now| now >= work.restart.not_before);
     let (clock, polled_at) = (shared.clock.clone(), shared.clock.now());
-    let is_fresh = Leave::new(move || Duration::from(clock.now() - polled_at) < POLL_MAX_AGE);
+    let is_fresh = SendDeadline::new(move || Duration::from(clock.now() - polled_at) < POLL_MAX_AGE);
     let step = match nova.condition(&work, POLL_DEADLINE).await {
         Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
         Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, nova, &work, is_fresh).await,
@@ -36,18 +36,19 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
 }
 
 /// Calls Nova once, under an intent. The next poll shows the outcome, unless the call certainly had no effect.
-async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: Leave) {
+async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: SendDeadline) {
     let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
     let Some(intent) = request_intent(shared, &work.host, of_life).await else { return };
     let (in_time, replica, host) = (intent.send_deadline(shared), shared.replica.clone(), work.host.clone());
-    let send_deadline =
-        Leave::new(move || in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host)));
+    let send_deadline = SendDeadline::new(move || {
+        in_time.lasts() && is_fresh.lasts() && replica.read(|state| state.restarts_on(&host))
+    });
     let called = nova.remedy(work, &send_deadline, intent.deadline.into()).await;
     let (instance, remedy) = (work.restart.instance, work.restart.remedy);
     tracing::info!(host = %work.host, %instance, %remedy, ?called, "asked Nova to restart a crashed instance");
     match called {
-        Called::Taken | Called::Unknown => {}
-        Called::Refused(_) | Called::NotSent => {
+        CallOutcome::Taken | CallOutcome::Unknown => {}
+        CallOutcome::Refused(_) | CallOutcome::NotSent => {
             log::report_result(shared, change(work, intent.at, RestartStep::NotTaken)).await;
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorumfence_drivers::order::{ComputeServices, Leave};
+use quorumfence_drivers::order::{ComputeServices, SendDeadline};
 use quorumfence_machine::{Change, Host, Outcome, Refusal, ServiceStep, ServiceWork};
 
 use super::evacuate::{nova, request_intent};
@@ -22,13 +22,13 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWor
     let (in_time, replica, host) = (intent.send_deadline(&shared), shared.replica.clone(), work.host.clone());
     let was_sent = Arc::new(AtomicBool::new(false));
     let sends = Arc::clone(&was_sent);
-    let send_deadline = Leave::new(move || {
+    let send_deadline = SendDeadline::new(move || {
         let lasts = in_time.lasts() && replica.read(|state| state.host(&host).and_then(Host::up_boot).is_some());
         sends.fetch_or(lasts, Ordering::SeqCst);
         lasts
     });
     let outcome = match nova(&shared, &work.host) {
-        Some(nova) => match nova.tend(&work, &send_deadline, intent.deadline.into()).await {
+        Some(nova) => match nova.reconcile(&work, &send_deadline, intent.deadline.into()).await {
             // Nothing was sent, so nothing can arrive late: a slow login must not delay the next update for minutes.
             Outcome::Unknown(_) if !was_sent.load(Ordering::SeqCst) => Outcome::Refused(Refusal::PermitEnded),
             outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome,

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::describe::one_line;
 use quorumfence_machine::{Action, Added, Answer, Change, Event, HostId, Order, Outcome, StartWork, State};
-use quorumfence_raft::{Clock, Point, Runtime};
+use quorumfence_raft::{Clock, Failpoint, Runtime};
 use tokio::sync::mpsc;
 
 use super::log;
-use crate::controller::{Kind, OrderKey, Shared};
+use crate::controller::{OrderKey, Shared, TimelineKind};
 use crate::environment::Environment;
 
 /// An order without an answer is sent again after this long.
@@ -22,10 +22,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StartWork) {
     let StartWork { token, instance, host, boot, definition } = work;
     let order = Order { token, instance, boot, action: Action::Start { definition } };
-    E::pass(Point::StartBeforeOrder).await;
+    E::pass(Failpoint::StartBeforeOrder).await;
     let Answer { outcome, reason, .. } = send_until_answered(&shared, &host, &order).await;
-    E::pass(Point::StartBeforeResult).await;
-    shared.note(&host, Some(token), Kind::StartAnswered { instance, to: host.clone(), outcome: outcome.clone() });
+    E::pass(Failpoint::StartBeforeResult).await;
+    shared.note(
+        &host,
+        Some(token),
+        TimelineKind::StartAnswered { instance, to: host.clone(), outcome: outcome.clone() },
+    );
     let reason = if shared.replica.read(State::guards_guests) { one_line(&reason) } else { String::new() };
     log::report_result(&shared, Change::RecoveryResult { instance, token, outcome, reason: Added(reason) }).await;
 }
@@ -70,7 +74,11 @@ fn note_order<E: Environment>(shared: &Shared<E>, host: &HostId, order: &Order) 
     let owner = owner.unwrap_or_else(|| host.clone());
     let proof = shared.timeline.committed_at(&owner, |event| matches!(event, Event::HostFenced { .. }));
     let since_proof = proof.map(|proof| shared.clock.now() - proof);
-    shared.note(&owner, Some(*token), Kind::StartOrdered { instance: *instance, to: host.clone(), since_proof });
+    shared.note(
+        &owner,
+        Some(*token),
+        TimelineKind::StartOrdered { instance: *instance, to: host.clone(), since_proof },
+    );
 }
 
 /// A registration for an agent's answer. Dropping it unregisters.
@@ -85,7 +93,7 @@ impl<E: Environment> AnswerWaiter<E> {
     fn begin(shared: &Arc<Shared<E>>, host: &HostId, order: &Order) -> Self {
         let key = OrderKey { host: host.clone(), instance: order.instance, token: order.token };
         let (sender, answers) = mpsc::channel(1);
-        shared.board().waiting.insert(key.clone(), sender.clone());
+        shared.local().waiting.insert(key.clone(), sender.clone());
         Self { shared: Arc::clone(shared), key, sender, answers }
     }
 
@@ -96,10 +104,10 @@ impl<E: Environment> AnswerWaiter<E> {
 
 impl<E: Environment> Drop for AnswerWaiter<E> {
     fn drop(&mut self) {
-        let mut board = self.shared.local_for_cleanup();
-        let is_mine = board.waiting.get(&self.key).is_some_and(|sender| sender.same_channel(&self.sender));
+        let mut local = self.shared.local_for_cleanup();
+        let is_mine = local.waiting.get(&self.key).is_some_and(|sender| sender.same_channel(&self.sender));
         if is_mine {
-            board.waiting.remove(&self.key);
+            local.waiting.remove(&self.key);
         }
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorumfence_machine::{Action, Order, StopWork};
-use quorumfence_raft::{Point, Runtime};
+use quorumfence_raft::{Failpoint, Runtime};
 
 use super::start;
 use crate::controller::Shared;
@@ -17,7 +17,7 @@ const REPORT_WAIT: Duration = Duration::from_secs(10);
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: StopWork) {
     let StopWork { token, instance, host, boot } = work;
     let order = Order { token, instance, boot, action: Action::Stop };
-    E::pass(Point::StopBeforeOrder).await;
+    E::pass(Failpoint::StopBeforeOrder).await;
     let outcome = start::send_until_answered(&shared, &host, &order).await.outcome;
     tracing::info!(%host, %instance, %token, ?outcome, "a stray copy was ordered to stop");
     E::Runtime::sleep(REPORT_WAIT).await;

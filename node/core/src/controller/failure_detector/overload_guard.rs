@@ -19,14 +19,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use quorumfence_machine::{CALL_AGAIN, HostId, Millis, Sight, Uncertainty, Verdict, Vote};
+use quorumfence_machine::{HostId, HostObservation, Millis, RECONNECT_TIME, Uncertainty, Verdict, Vote};
 
-use crate::controller::{Board, Disconnect};
+use crate::controller::{Disconnect, LocalState};
 
 /// Time to reconnect for an agent that timed out. Its connection attempts queue as its heartbeats did.
-const RECONNECT_GRACE: Millis = CALL_AGAIN.times(3);
+const RECONNECT_GRACE: Millis = RECONNECT_TIME.times(3);
 
-/// This many hosts are a storm if they connect within [`CALL_AGAIN`] or disconnect within [`RECONNECT_GRACE`]. A
+/// This many hosts are a storm if they connect within [`RECONNECT_TIME`] or disconnect within [`RECONNECT_GRACE`]. A
 /// controller accepts a hundred connections a second on a tenth of a core. Hosts are counted, not connections, so that
 /// a few agents cannot delay a verdict.
 const STORM_HOSTS: usize = 32;
@@ -66,41 +66,41 @@ impl OverloadGuard {
     pub(super) fn withhold<'a>(
         &mut self,
         votes: impl Iterator<Item = &'a mut Vote>,
-        board: &mut Board,
-        is_unprobed: impl Fn(&HostId, &Sight) -> bool,
+        local: &mut LocalState,
+        is_unprobed: impl Fn(&HostId, &HostObservation) -> bool,
         now: Millis,
     ) {
-        self.track_connects(board, now);
-        self.track_acceptor(board, now);
-        self.track_disconnects(board, now);
+        self.track_connects(local, now);
+        self.track_acceptor(local, now);
+        self.track_disconnects(local, now);
         let since = [self.storm_since, self.late.as_ref().map(|late| late.start)];
         let connects_are_delayed = since.into_iter().flatten().any(|since| now - since <= STORM_DURATION_MAX);
         let is_excused = |host: &HostId| {
-            let waits = match board.sessions.get(host) {
-                Some(session) => session.backlog.waits(),
+            let waits = match local.sessions.get(host) {
+                Some(session) => session.backlog.has_unread(),
                 None => {
                     connects_are_delayed
                         || self.mass_disconnected.contains_key(host)
-                        || board.disconnected.get(host).is_some_and(|disconnected| disconnected.was_kept_waiting)
+                        || local.disconnected.get(host).is_some_and(|disconnected| disconnected.was_kept_waiting)
                 }
             };
-            waits || board.view.hosts.get(host).is_some_and(|observation| is_unprobed(host, observation))
+            waits || local.view.hosts.get(host).is_some_and(|observation| is_unprobed(host, observation))
         };
         let mut withheld = BTreeSet::new();
         for vote in votes.filter(|vote| vote.verdict == Verdict::Unreachable && is_excused(&vote.host)) {
             vote.verdict = Verdict::CannotTell(Uncertainty::CutOff);
             withheld.insert(vote.host.clone());
         }
-        board.noticed.verdicts_withheld += withheld.difference(&self.withheld).count() as u64;
+        local.local_counters.verdicts_withheld += withheld.difference(&self.withheld).count() as u64;
         self.withheld = withheld;
         self.log_withheld(now);
     }
 
-    fn track_connects(&mut self, board: &Board, now: Millis) {
-        self.recent_connects.retain(|_, at| now - *at <= CALL_AGAIN);
-        let known = std::mem::replace(&mut self.session_id, board.newest_session_id());
+    fn track_connects(&mut self, local: &LocalState, now: Millis) {
+        self.recent_connects.retain(|_, at| now - *at <= RECONNECT_TIME);
+        let known = std::mem::replace(&mut self.session_id, local.newest_session_id());
         if known < self.session_id {
-            for (host, _) in board.sessions.iter().filter(|(_, session)| session.session_id > known) {
+            for (host, _) in local.sessions.iter().filter(|(_, session)| session.session_id > known) {
                 self.recent_connects.insert(host.clone(), now);
                 self.mass_disconnected.remove(host);
             }
@@ -108,19 +108,19 @@ impl OverloadGuard {
         self.storm_since = (self.recent_connects.len() >= STORM_HOSTS).then(|| self.storm_since.unwrap_or(now));
     }
 
-    fn track_acceptor(&mut self, board: &Board, now: Millis) {
-        self.late.take_if(|late| now - late.end > CALL_AGAIN);
-        if board.acceptor_ran_at.is_some_and(|at| now - at > ACCEPTOR_LAG_MAX) {
+    fn track_acceptor(&mut self, local: &LocalState, now: Millis) {
+        self.late.take_if(|late| now - late.end > RECONNECT_TIME);
+        if local.acceptor_ran_at.is_some_and(|at| now - at > ACCEPTOR_LAG_MAX) {
             self.late.get_or_insert(now..now).end = now;
         }
     }
 
-    fn track_disconnects(&mut self, board: &mut Board, now: Millis) {
-        board.disconnected.retain(|_, disconnected| now - disconnected.at <= RECONNECT_GRACE);
+    fn track_disconnects(&mut self, local: &mut LocalState, now: Millis) {
+        local.disconnected.retain(|_, disconnected| now - disconnected.at <= RECONNECT_GRACE);
         self.mass_disconnected.retain(|_, at| now - *at <= STORM_DURATION_MAX);
-        if board.disconnected.len() >= STORM_HOSTS {
+        if local.disconnected.len() >= STORM_HOSTS {
             self.mass_disconnected
-                .extend(board.disconnected.iter().map(|(host, Disconnect { at, .. })| (host.clone(), *at)));
+                .extend(local.disconnected.iter().map(|(host, Disconnect { at, .. })| (host.clone(), *at)));
         }
     }
 

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{AgentReport, HostId, Millis, State, Work, WorkId};
 
-use crate::controller::Board;
+use crate::controller::LocalState;
 
 /// The first voter takes over after this long, and each further voter as much later.
 const TAKEOVER_DELAY: Millis = Millis(1500);
@@ -30,7 +30,7 @@ pub(super) struct TakeoverTimers {
 
 impl TakeoverTimers {
     /// Returns the overdue starts and stops for agents connected to this controller.
-    pub(super) fn orders(&mut self, wanted: Vec<Work>, board: &Board, rank: u64, now: Millis) -> Vec<Work> {
+    pub(super) fn orders(&mut self, wanted: Vec<Work>, local: &LocalState, rank: u64, now: Millis) -> Vec<Work> {
         let is_connected = |work: &Work| match work {
             Work::Fence(_)
             | Work::Survey(_)
@@ -39,8 +39,8 @@ impl TakeoverTimers {
             | Work::Service(_)
             | Work::Power(_)
             | Work::Restart(_) => false,
-            Work::Start(start) => board.sessions.contains_key(&start.host),
-            Work::Stop(stop) => board.sessions.contains_key(&stop.host),
+            Work::Start(start) => local.sessions.contains_key(&start.host),
+            Work::Stop(stop) => local.sessions.contains_key(&stop.host),
         };
         let known = std::mem::take(&mut self.orders);
         let mut overdue = Vec::new();
@@ -60,7 +60,7 @@ impl TakeoverTimers {
     pub(super) fn reports(
         &mut self,
         state: &State,
-        board: &Board,
+        local: &LocalState,
         rank: u64,
         room: usize,
         now: Millis,
@@ -68,8 +68,8 @@ impl TakeoverTimers {
         let suspect_after = state.settings().suspect_after;
         let mut known = std::mem::take(&mut self.reports);
         let mut overdue = Vec::new();
-        for (host, report) in &board.reports {
-            if !board.is_report_current(host, report, suspect_after, now) || !differs(state, host, report) {
+        for (host, report) in &local.reports {
+            if !local.is_report_current(host, report, suspect_after, now) || !differs(state, host, report) {
                 continue;
             }
             let facts = state.host(host).and_then(|row| row.agent.as_ref());
@@ -110,10 +110,10 @@ mod tests {
 
     #[test]
     fn an_order_is_overdue_when_the_leader_had_its_time_and_only_where_the_agent_is_connected() {
-        let mut board = Board::default();
-        board.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
+        let mut local = LocalState::default();
+        local.add_session(&host("a"), mpsc::channel(1).0, Backlog::default());
         let mut timers = TakeoverTimers::default();
-        let mut at = |now: u64, wanted: &[Work]| timers.orders(wanted.to_vec(), &board, 1, Millis(now));
+        let mut at = |now: u64, wanted: &[Work]| timers.orders(wanted.to_vec(), &local, 1, Millis(now));
         let both = [stop("a"), stop("b")];
         assert_eq!(at(1000, &both), []);
         assert_eq!(at(3999, &both), []);
@@ -124,11 +124,11 @@ mod tests {
 
     #[test]
     fn a_report_of_a_host_that_is_heard_is_overdue_when_the_leader_had_its_time() {
-        let mut board = Board::default();
+        let mut local = LocalState::default();
         let state = Log::of(&["a"]).state;
         let report = Arc::new(report(7, Vec::new()));
-        board.reports.insert(host("a"), Arc::clone(&report));
-        let heartbeat = |board: &mut Board, at| {
+        local.reports.insert(host("a"), Arc::clone(&report));
+        let heartbeat = |local: &mut LocalState, at| {
             let beat = Heartbeat {
                 boot: report.boot,
                 at: Millis(at),
@@ -137,32 +137,32 @@ mod tests {
                 sent: Default::default(),
                 stop: None,
             };
-            board.view.hosts.entry(host("a")).or_default().heartbeat = Some(beat);
+            local.view.hosts.entry(host("a")).or_default().heartbeat = Some(beat);
         };
         let mut timers = TakeoverTimers::default();
-        assert!(timers.reports(&state, &board, 0, 9, Millis(0)).is_empty());
-        heartbeat(&mut board, 1000);
-        assert!(timers.reports(&state, &board, 0, 9, Millis(1000)).is_empty());
-        heartbeat(&mut board, 1300);
-        assert_eq!(timers.reports(&state, &board, 0, 9, Millis(1300)), [(host("a"), Arc::clone(&report))]);
-        heartbeat(&mut board, 6000);
-        assert!(timers.reports(&state, &board, 0, 9, Millis(6000)).is_empty(), "it has been passed on");
-        heartbeat(&mut board, 6300);
-        assert_eq!(timers.reports(&state, &board, 0, 9, Millis(6300)).len(), 1, "it changed nothing");
-        assert!(timers.reports(&state, &board, 0, 9, Millis(60_000)).is_empty(), "the host is not heard any more");
+        assert!(timers.reports(&state, &local, 0, 9, Millis(0)).is_empty());
+        heartbeat(&mut local, 1000);
+        assert!(timers.reports(&state, &local, 0, 9, Millis(1000)).is_empty());
+        heartbeat(&mut local, 1300);
+        assert_eq!(timers.reports(&state, &local, 0, 9, Millis(1300)), [(host("a"), Arc::clone(&report))]);
+        heartbeat(&mut local, 6000);
+        assert!(timers.reports(&state, &local, 0, 9, Millis(6000)).is_empty(), "it has been passed on");
+        heartbeat(&mut local, 6300);
+        assert_eq!(timers.reports(&state, &local, 0, 9, Millis(6300)).len(), 1, "it changed nothing");
+        assert!(timers.reports(&state, &local, 0, 9, Millis(60_000)).is_empty(), "the host is not heard any more");
     }
 
     #[test]
     fn what_there_is_no_room_for_is_passed_on_next_and_before_anything_is_repeated() {
-        let (mut board, mut timers) = (Board::default(), TakeoverTimers::default());
+        let (mut local, mut timers) = (LocalState::default(), TakeoverTimers::default());
         let state = Log::of(&["a", "b", "c"]).state;
         let report = Arc::new(report(7, Vec::new()));
         let mut forwarded = |room, now| {
             for name in ["a", "b", "c"] {
-                board.reports.insert(host(name), Arc::clone(&report));
-                board.view.heard(&host(name), report.boot, Millis(now), Millis(0));
+                local.reports.insert(host(name), Arc::clone(&report));
+                local.view.heard(&host(name), report.boot, Millis(now), Millis(0));
             }
-            timers.reports(&state, &board, 0, room, Millis(now)).into_iter().map(|(host, _)| host.to_string()).collect()
+            timers.reports(&state, &local, 0, room, Millis(now)).into_iter().map(|(host, _)| host.to_string()).collect()
         };
         let polls: [String; 5] =
             [(2, 0), (2, 300), (0, 800), (2, 9000), (2, 9500)].map(|(room, now)| forwarded(room, now));

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
-use quorumfence_machine::{Host, HostId, Millis, Outcome, Sight, State, View};
+use quorumfence_machine::{Host, HostId, HostObservation, Millis, Outcome, State, View};
 
 use super::round_robin;
 use crate::environment::Probes;
@@ -136,7 +136,7 @@ impl Scheduler {
 
     /// Returns whether a host has an address without a failed probe since its last sign of life. If so, only its agent
     /// is known to be gone (rule 25 in deploy/docs/safety.md).
-    pub(crate) fn may_answer(&self, host: &Host, observation: &Sight) -> bool {
+    pub(crate) fn may_answer(&self, host: &Host, observation: &HostObservation) -> bool {
         addresses(host)
             .any(|(channel, _)| self.ended.get(&(host.id.clone(), channel)).copied() <= last_alive(observation))
     }
@@ -145,7 +145,7 @@ impl Scheduler {
         IN_FLIGHT_MAX.saturating_sub(self.in_flight.values().filter(|of| **of == trigger).count())
     }
 
-    fn urgency(&self, host: &Host, observation: &Sight) -> Urgency {
+    fn urgency(&self, host: &Host, observation: &HostObservation) -> Urgency {
         let last_alive = last_alive(observation);
         let asked = addresses(host).map(|(channel, _)| self.asked.get(&(host.id.clone(), channel)).copied());
         if asked.min().flatten() > last_alive {
@@ -202,7 +202,7 @@ fn addresses(host: &Host) -> impl Iterator<Item = (Channel, &String)> {
 }
 
 /// Returns a host's last sign of life.
-fn last_alive(observation: &Sight) -> Option<Millis> {
+fn last_alive(observation: &HostObservation) -> Option<Millis> {
     observation.heartbeat.map(|beat| beat.at).max(observation.ping).max(observation.health)
 }
 
@@ -293,7 +293,7 @@ mod tests {
     fn a_host_without_an_address_is_not_waited_for() {
         let log = Log::of(&["a"]);
         let host = log.state.host(&host("a")).expect("it is enrolled");
-        assert!(!Scheduler::default().may_answer(host, &Sight::default()));
+        assert!(!Scheduler::default().may_answer(host, &HostObservation::default()));
     }
 
     #[test]

@@ -13,7 +13,7 @@ use quorumfence_node_pki::identity::{Identity, Peer, PendingIdentity};
 use quorumfence_node_pki::operator::Context;
 use quorumfence_node_pki::pin::fetch_authority;
 use quorumfence_node_pki::token::JoinToken;
-use quorumfence_node_server::net::connection_limiter::STRANGER_TURNS;
+use quorumfence_node_server::net::connection_limiter::UNAUTHENTICATED_REQUESTS_MAX;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::join_client::JoinClient;
@@ -77,7 +77,7 @@ pub(super) async fn join_all(
                 Ok::<JoinedHost, Failure>(JoinedHost::new(id, &identity, instances_of(number, size)))
             }
         });
-        let enrolled = joined.buffered(STRANGER_TURNS).map(|joined| {
+        let enrolled = joined.buffered(UNAUTHENTICATED_REQUESTS_MAX).map(|joined| {
             let (operator, segment) = (operator.clone(), segment.id.to_string());
             async move {
                 let host = joined?;

@@ -13,8 +13,8 @@ use quorumfence_machine::{
     Resource,
 };
 use quorumfence_node_client::client::request_id;
-use quorumfence_node_client::dial::open_line;
-use quorumfence_node_core::agent::{BEATS_LOST, LEASE};
+use quorumfence_node_client::dial::connect_agent;
+use quorumfence_node_core::agent::{LEASE, MISSED_ACKS_MAX};
 use quorumfence_node_core::message::{Ack, AgentMessage, Beat, ControllerMessage};
 use quorumfence_node_pki::identity::Identity;
 use quorumfence_node_server::agent_protocol::codec::Frames;
@@ -200,7 +200,7 @@ impl Connection {
 
     async fn serve(&self, dials: &Semaphore) -> io::Result<Infallible> {
         let permit = dials.acquire().await.map_err(io::Error::other)?;
-        let stream = Box::pin(open_line(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
+        let stream = Box::pin(connect_agent(&self.host.identity, &self.controller, CONNECT_LIMIT)).await;
         let mut frames = Frames::new(stream.map_err(io::Error::other)?);
         drop(permit);
         let mut lists = WatchStream::new(self.host.list.subscribe());
@@ -225,7 +225,7 @@ impl Connection {
                         self.host.was_held_up.store(true, Ordering::SeqCst);
                     }
                     // As a real agent does, so that a controller which is behind gets the handshakes on top.
-                    if unanswered.len() as u64 >= BEATS_LOST {
+                    if unanswered.len() as u64 >= MISSED_ACKS_MAX {
                         return Err(io::Error::new(io::ErrorKind::TimedOut, "no acknowledgement"));
                     }
                     sequence += 1;

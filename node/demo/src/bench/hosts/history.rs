@@ -75,7 +75,7 @@ impl History {
 
     /// Waits until this many fences are decided, or the storm limit trips.
     pub(super) async fn all_are_decided(&mut self, hosts: u64, bar: &ProgressBar) -> Result<(), Failure> {
-        let count = |summary: &Summary| if summary.fences.brake_is_closed { hosts } else { summary.fences.decided };
+        let count = |summary: &Summary| if summary.fences.storm_limit_tripped { hosts } else { summary.fences.decided };
         self.wait_for_count("decided on", hosts, bar, count).await
     }
 
@@ -119,7 +119,7 @@ impl Summary {
         } else if let Event::FenceDecided { .. } = event {
             self.fences.decided += 1;
         } else if let Event::StormBrakeClosed { .. } = event {
-            self.fences.brake_is_closed = true;
+            self.fences.storm_limit_tripped = true;
         }
     }
 }

@@ -136,7 +136,7 @@ impl Worker {
 }
 
 /// Runs as a worker, taking orders from standard input.
-pub async fn obey() -> Result<(), Failure> {
+pub async fn run() -> Result<(), Failure> {
     // The current-thread scheduler is FIFO. The multi-threaded one lets some of thousands of tasks wait for seconds.
     let served =
         spawn_blocking(|| Builder::new_current_thread().enable_all().build().map_err(failed)?.block_on(serve()));

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use tokio::time::sleep;
 
-use super::{Expected, IdentityCheck, Moment, OffOrder, OffProof, Reading, ensure_off, read_off_twice, read_once};
+use super::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, Reading, ensure_off, read_off_twice, read_once};
 use crate::order::{FenceDevice, FenceSession};
 
 const MACHINE: SystemUuid = SystemUuid([0x5a; 16]);
@@ -104,7 +104,7 @@ fn order() -> OffOrder {
 }
 
 /// Runs the whole script, and returns the outcome and the reported steps.
-async fn run(script: &[ScriptStep], permit: bool) -> (Outcome<OffProof>, Vec<(Moment, Duration)>) {
+async fn run(script: &[ScriptStep], permit: bool) -> (Outcome<OffProof>, Vec<(OffStep, Duration)>) {
     let device = Scripted::new(script);
     let mut moments = Vec::new();
     let outcome =
@@ -146,10 +146,10 @@ async fn a_running_host_is_ordered_off_polled_and_confirmed_in_a_second_session(
     assert_eq!(outcome, Outcome::Observed(proof));
     let rounded: Vec<_> = moments.iter().map(|(moment, after)| (*moment, after.as_millis())).collect();
     let expected = [
-        (Moment::OffSent, sent),
-        (Moment::OffAccepted, accepted),
-        (Moment::OffRead, first),
-        (Moment::OffConfirmed, confirmed),
+        (OffStep::OffSent, sent),
+        (OffStep::OffAccepted, accepted),
+        (OffStep::OffRead, first),
+        (OffStep::OffConfirmed, confirmed),
     ];
     for ((moment, after), (expected_moment, expected_after)) in rounded.into_iter().zip(expected) {
         assert_eq!(moment, expected_moment);
@@ -171,7 +171,7 @@ async fn a_host_found_off_is_proven_without_an_order_or_a_permit() {
         confirmed_after: CALL * 6,
     };
     assert_eq!(outcome, Outcome::Observed(proof));
-    assert_eq!(moments, [(Moment::OffRead, CALL * 3), (Moment::OffConfirmed, CALL * 6)]);
+    assert_eq!(moments, [(OffStep::OffRead, CALL * 3), (OffStep::OffConfirmed, CALL * 6)]);
 }
 
 #[tokio::test(start_paused = true)]
@@ -239,7 +239,7 @@ async fn a_driver_that_overruns_is_held_to_the_deadline() {
 }
 
 /// Runs the whole script with ten seconds for an answer; `permits` are the results of the permit checks.
-async fn run_with_silence(script: &[ScriptStep], permits: &[bool]) -> (Outcome<OffProof>, Vec<(Moment, u64)>) {
+async fn run_with_silence(script: &[ScriptStep], permits: &[bool]) -> (Outcome<OffProof>, Vec<(OffStep, u64)>) {
     let device = Scripted::new(script);
     let (mut moments, mut permits) = (Vec::new(), permits.iter().copied());
     let order = OffOrder { answer: CALL * 10, ..order() };
@@ -265,7 +265,7 @@ async fn a_lost_answer_to_the_order_costs_one_answers_time_and_no_second_order()
         first_off_after: CALL * 16,
         confirmed_after: CALL * 19,
     };
-    let moments = vec![(Moment::OffSent, 3), (Moment::OffRead, 16), (Moment::OffConfirmed, 19)];
+    let moments = vec![(OffStep::OffSent, 3), (OffStep::OffRead, 16), (OffStep::OffConfirmed, 19)];
     assert_eq!(run_with_silence(&script, &[true]).await, (Outcome::Observed(proof), moments));
 }
 
@@ -277,12 +277,12 @@ async fn off_is_sent_again_only_after_on_was_read_again_and_under_a_permit_that_
     let off = [Open, Names(Some(MACHINE)), Reads(Power::Off), Closes];
     let (outcome, moments) = run_with_silence(&[&silent[..], &taken, &off].concat(), &[true, true]).await;
     assert!(matches!(outcome, Outcome::Observed(OffProof { ordered: true, .. })), "{outcome:?}");
-    let sent: Vec<u64> = moments.iter().filter(|(moment, _)| *moment == Moment::OffSent).map(|(_, at)| *at).collect();
+    let sent: Vec<u64> = moments.iter().filter(|(moment, _)| *moment == OffStep::OffSent).map(|(_, at)| *at).collect();
     assert_eq!(sent, [3, 16]);
 
     let on = [Open, Names(Some(MACHINE)), Reads(Power::On), Closes];
     let (outcome, moments) = run_with_silence(&[&silent[..], &on].concat(), &[true, false]).await;
-    assert_eq!((outcome, moments), (Outcome::Refused(Refusal::PermitEnded), vec![(Moment::OffSent, 3)]));
+    assert_eq!((outcome, moments), (Outcome::Refused(Refusal::PermitEnded), vec![(OffStep::OffSent, 3)]));
 }
 
 #[tokio::test(start_paused = true)]

@@ -244,14 +244,14 @@ mod tests {
     fn a_failed_look_may_be_refused_and_a_failed_order_is_never_known() {
         let refused = |refusal| Outcome::<()>::Refused(refusal);
         let unknown = |doubt| Outcome::<()>::Unknown(doubt);
-        for (fault, look, order) in [
+        for (fault, poll, order) in [
             (Fault::Login, refused(Refusal::Credentials), unknown(Doubt::Unreachable)),
             (Fault::Permission, refused(Refusal::Privilege), unknown(Doubt::Internal)),
             (Fault::Late, unknown(Doubt::Timeout), unknown(Doubt::Timeout)),
             (Fault::Connection, unknown(Doubt::Unreachable), unknown(Doubt::Unreachable)),
             (Fault::Answer, unknown(Doubt::Internal), unknown(Doubt::Internal)),
         ] {
-            assert_eq!((outcome(Call::Read, fault), outcome(Call::Change, fault)), (look, order), "{fault:?}");
+            assert_eq!((outcome(Call::Read, fault), outcome(Call::Change, fault)), (poll, order), "{fault:?}");
         }
     }
 }

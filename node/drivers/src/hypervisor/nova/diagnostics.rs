@@ -12,7 +12,7 @@ use super::messages::{Evacuate, Groups, MarkDown, Migrations, OneServer, Server,
 use super::service::AddHost;
 use super::session::Error;
 use super::{Nova, User, instance, tags};
-use crate::order::Leave;
+use crate::order::SendDeadline;
 
 /// The id of no service or server. Nova authorizes a request before it looks the resource up.
 const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
@@ -28,11 +28,11 @@ pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach is rec
 
 /// The result of the diagnostics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Examination {
+pub struct Diagnostics {
     /// The logged-in user; `None` if the login failed.
     pub user: Option<User>,
     /// One check for each request that a recovery makes.
-    pub trials: Vec<Trial>,
+    pub access_checks: Vec<AccessCheck>,
     /// The hosts with a compute service, as far as Nova lists them.
     pub hosts: Vec<ComputeHost>,
     /// The servers whose flavor gives them an emulated TPM: Nova refuses to evacuate them. An image can ask for one too, unseen here.
@@ -43,7 +43,7 @@ pub struct Examination {
 
 /// The result of checking one kind of request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Trial {
+pub struct AccessCheck {
     /// The request.
     pub what: &'static str,
     /// Why it would fail; `None` if it would succeed.
@@ -73,12 +73,12 @@ impl Found {
         self.0.host.as_deref()
     }
 
-    /// Returns whether it is one of [`Examination::with_tpm`].
+    /// Returns whether it is one of [`Diagnostics::with_tpm`].
     pub fn has_tpm(&self) -> bool {
         self.0.has_tpm()
     }
 
-    /// Returns whether it is one of [`Examination::giving_up_disks`].
+    /// Returns whether it is one of [`Diagnostics::giving_up_disks`].
     pub fn gives_up_disks(&self) -> bool {
         tags::gives_up_disks(&self.0)
     }
@@ -130,25 +130,26 @@ impl Nova {
     }
 
     /// Tries every request that a recovery makes. Mutating ones name a service and a server that do not exist.
-    pub async fn examine(&self, rules: &Rules) -> Examination {
-        let mut trials = Vec::new();
+    pub async fn examine(&self, rules: &Rules) -> Diagnostics {
+        let mut access_checks = Vec::new();
         let login = self.session.own();
-        let Some(user) = run_check(&mut trials, "log in", login).await.map(User::from) else {
-            return Examination { trials, ..Examination::default() };
+        let Some(user) = run_check(&mut access_checks, "log in", login).await.map(User::from) else {
+            return Diagnostics { access_checks, ..Diagnostics::default() };
         };
         let services = self.session.get::<Services>("/os-services?binary=nova-compute");
-        let services = run_check(&mut trials, "list the compute services", services).await;
+        let services = run_check(&mut access_checks, "list the compute services", services).await;
         let servers = self.list::<Servers>("/servers/detail?all_tenants=1");
-        let mut servers = run_check(&mut trials, "list the servers of all projects", servers).await.unwrap_or_default();
+        let mut servers =
+            run_check(&mut access_checks, "list the servers of all projects", servers).await.unwrap_or_default();
         let server = async { ignore_not_found(self.session.get::<OneServer>(&format!("/servers/{NIL_UUID}")).await) };
-        run_check(&mut trials, "read a server", server).await;
+        run_check(&mut access_checks, "read a server", server).await;
         let evacuations = self.session.get::<Migrations>("/os-migrations?migration_type=evacuation&limit=1");
-        run_check(&mut trials, "list evacuations", evacuations).await;
+        run_check(&mut access_checks, "list evacuations", evacuations).await;
         let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
-        run_check(&mut trials, "list server groups", groups).await;
-        run_check(&mut trials, "take a compute service for down", self.check_force_down()).await;
-        run_check(&mut trials, "evacuate a server", self.check_evacuate()).await;
-        trials.extend(self.optional_checks().await);
+        run_check(&mut access_checks, "list server groups", groups).await;
+        run_check(&mut access_checks, "take a compute service for down", self.check_force_down()).await;
+        run_check(&mut access_checks, "evacuate a server", self.check_evacuate()).await;
+        access_checks.extend(self.optional_checks().await);
 
         servers.sort_by(|one, other| one.host.cmp(&other.host));
         if rules.ask_images_and_aggregates {
@@ -158,7 +159,7 @@ impl Nova {
                 why_not = why_not.or(self.read_inherited_tags(of_host, rules).await);
             }
             let (what, only_for) = ("read the tags of images and aggregates", Some("ask_images_and_aggregates"));
-            trials.push(Trial { what, why_not, only_for });
+            access_checks.push(AccessCheck { what, why_not, only_for });
         }
         let mut on: BTreeMap<String, Vec<NovaInstance>> = BTreeMap::new();
         for server in &servers {
@@ -179,25 +180,27 @@ impl Nova {
             servers.iter().filter(|server| is(server)).filter_map(|server| server.id.parse().ok()).collect()
         };
         let (with_tpm, giving_up_disks) = (those(Server::has_tpm), those(tags::gives_up_disks));
-        Examination { user: Some(user), trials, hosts: hosts.collect(), with_tpm, giving_up_disks }
+        Diagnostics { user: Some(user), access_checks, hosts: hosts.collect(), with_tpm, giving_up_disks }
     }
 
     /// Tries the requests that only some segment rules need.
-    async fn optional_checks(&self) -> Vec<Trial> {
+    async fn optional_checks(&self) -> Vec<AccessCheck> {
         let (mut of_aggregates, mut of_restarts) = (Vec::new(), Vec::new());
         run_check(&mut of_aggregates, "list aggregates", self.session.get::<IgnoredAny>("/os-aggregates")).await;
         // Their numbers begin with 1.
         let (to, order) =
             ((&Method::POST, "/os-aggregates/0/action"), AddHost { add_host: Target { host: Some(NIL_UUID.into()) } });
-        let added = async { ignore_not_found(self.session.change(to, None, &order, &Leave::new(|| true)).await) };
+        let added =
+            async { ignore_not_found(self.session.change(to, None, &order, &SendDeadline::new(|| true)).await) };
         run_check(&mut of_aggregates, "add a host to an aggregate", added).await;
         let path = format!("/servers/{NIL_UUID}/os-instance-actions");
         let actions = async { ignore_not_found(self.session.get::<IgnoredAny>(&path).await) };
         run_check(&mut of_restarts, "read what was done to a server", actions).await;
         let mut of_tags = Vec::new();
         run_check(&mut of_tags, "read an image", self.image(NIL_UUID)).await;
-        let only_for =
-            |rule, trials: Vec<Trial>| trials.into_iter().map(move |trial| Trial { only_for: Some(rule), ..trial });
+        let only_for = |rule, access_checks: Vec<AccessCheck>| {
+            access_checks.into_iter().map(move |trial| AccessCheck { only_for: Some(rule), ..trial })
+        };
         only_for("add_reserved_host_to_aggregate", of_aggregates)
             .chain(only_for("restart_instances", of_restarts))
             .chain(only_for("ask_images_and_aggregates", of_tags))
@@ -207,12 +210,12 @@ impl Nova {
     async fn check_force_down(&self) -> Result<(), Error> {
         let mark = MarkDown { status: None, disabled_reason: None, forced_down: true };
         let path = format!("/os-services/{NIL_UUID}");
-        ignore_not_found(self.session.change((&Method::PUT, &path), None, &mark, &Leave::new(|| true)).await)
+        ignore_not_found(self.session.change((&Method::PUT, &path), None, &mark, &SendDeadline::new(|| true)).await)
     }
 
     async fn check_evacuate(&self) -> Result<(), Error> {
         let (path, order) = (format!("/servers/{NIL_UUID}/action"), Evacuate { evacuate: Target { host: None } });
-        ignore_not_found(self.session.change((&Method::POST, &path), None, &order, &Leave::new(|| true)).await)
+        ignore_not_found(self.session.change((&Method::POST, &path), None, &order, &SendDeadline::new(|| true)).await)
     }
 }
 
@@ -227,7 +230,7 @@ fn ignore_not_found<T>(answer: Result<T, Error>) -> Result<(), Error> {
 
 /// Awaits a request and records its result as a check.
 async fn run_check<T>(
-    trials: &mut Vec<Trial>,
+    access_checks: &mut Vec<AccessCheck>,
     what: &'static str,
     answer: impl Future<Output = Result<T, Error>>,
 ) -> Option<T> {
@@ -236,6 +239,6 @@ async fn run_check<T>(
         Ok(Err(error)) => (None, Some(error.with_causes())),
         Err(_) => (None, Some(format!("no answer within {} s", TIMEOUT.as_secs()))),
     };
-    trials.push(Trial { what, why_not, only_for: None });
+    access_checks.push(AccessCheck { what, why_not, only_for: None });
     answer
 }

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 use crate::input;
-use crate::order::Leave;
+use crate::order::SendDeadline;
 
 /// A page of a thousand servers is a few megabytes.
 const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -105,7 +105,7 @@ where
 {
     let (mut sender, connection) = handshake(TokioIo::new(stream)).await.map_err(Error::Broken)?;
     let answer = async move {
-        if request.extensions().get::<Leave>().is_some_and(|send_deadline| !send_deadline.lasts()) {
+        if request.extensions().get::<SendDeadline>().is_some_and(|send_deadline| !send_deadline.lasts()) {
             return Err(Error::Late);
         }
         let (head, body) = sender.send_request(request).await.map_err(Error::Broken)?.into_parts();
@@ -131,7 +131,8 @@ mod tests {
     async fn what_has_no_leave_any_more_when_the_connection_stands_is_not_sent() {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
-        let request = Request::post(url).extension(Leave::new(|| false)).body(Full::default()).expect("a request");
+        let request =
+            Request::post(url).extension(SendDeadline::new(|| false)).body(Full::default()).expect("a request");
         let http_client = HttpClient::new(None).expect("its authorities");
         let (sent, accepted) = tokio::join!(http_client.send(request), listener.accept());
         assert!(matches!(sent, Err(Error::Late)), "{sent:?}");

@@ -4,7 +4,7 @@ use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance
 
 use super::messages::{Fault, Image, Migration, Server};
 use super::tags;
-use crate::order::{Disks, Sight};
+use crate::order::{Disks, EvacuationStatus};
 
 /// How Nova explains an evacuation that it stopped before it touched anything: there is no room, or a member of the same group.
 const EARLY_FAULTS: [&str; 2] = ["aborted: ", "group policy was violated"];
@@ -142,47 +142,47 @@ fn later<'a>(work: &EvacuateWork, migrations: &'a [Migration]) -> Vec<&'a Migrat
 ///
 /// `done` is the last thing that Nova writes: the server is on the other host by then, and stopped again if it was
 /// (`finish_evacuation`). Not so `completed`, which a source that starts again also writes over what never ended.
-pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<Sight> {
+pub(super) fn plain(work: &EvacuateWork, migrations: &[Migration]) -> Option<EvacuationStatus> {
     let later = later(work, migrations);
     if later.iter().any(|migration| !migration.has_ended()) {
-        return Some(Sight::Moving);
+        return Some(EvacuationStatus::Moving);
     }
     let [only] = later.as_slice() else { return None };
     let to = only.dest_compute.as_deref().filter(|_| only.status == "done")?.to_ascii_lowercase().parse().ok()?;
-    Some(Sight::Ended(Ending::On(to)))
+    Some(EvacuationStatus::Ended(Ending::On(to)))
 }
 
 /// Returns what became of an instance since its host was fenced.
-pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> Sight {
+pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migration]) -> EvacuationStatus {
     let later = later(work, migrations);
     if later.iter().any(|migration| !migration.has_ended()) {
-        return Sight::Moving;
+        return EvacuationStatus::Moving;
     }
     let is_elsewhere = |host: &&str| !host.eq_ignore_ascii_case(work.host.as_str());
     if let Some(host) = server.host.as_deref().filter(is_elsewhere) {
         // Nova starts what was stopped, and stops it again.
         if server.task_state.is_some() {
-            return Sight::Moving;
+            return EvacuationStatus::Moving;
         }
         // Where Nova's name of a host is longer than ours can be, only a person can say which one it is.
-        return Sight::Ended(host.to_ascii_lowercase().parse().map_or(Ending::Unclear, Ending::On));
+        return EvacuationStatus::Ended(host.to_ascii_lowercase().parse().map_or(Ending::Unclear, Ending::On));
     }
     // It notes that an evacuation failed before it says whether the guest may run there.
     if server.is_being_rebuilt() {
-        return Sight::Moving;
+        return EvacuationStatus::Moving;
     }
     if may_run_elsewhere(server, &work.host, work.harmless_to, migrations) {
-        return Sight::Ended(Ending::Unclear);
+        return EvacuationStatus::Ended(Ending::Unclear);
     }
     let ended = |status: &str| later.iter().any(|migration| migration.status == status);
     match later.iter().map(|migration| migration.id).max() {
-        Some(_) if ended("done") || ended("completed") => Sight::Moving,
+        Some(_) if ended("done") || ended("completed") => EvacuationStatus::Moving,
         // The target did nothing yet: it had no room, or a member of the same group. A retry may succeed.
-        Some(last) if ended("failed") => Sight::Ended(Ending::Failed(last)),
-        Some(last) => Sight::Ended(Ending::NoHost(last)),
-        None if work.was_stopped && server.is_broken() => Sight::Ended(Ending::NoHost(work.last_migration)),
-        None if work.takes_disk || !server.has_local_disk() => Sight::Untouched(Disks::Kept),
-        None if tags::gives_up_disks(server) => Sight::Untouched(Disks::GivenUp),
-        None => Sight::Untouched(Disks::WantedBack),
+        Some(last) if ended("failed") => EvacuationStatus::Ended(Ending::Failed(last)),
+        Some(last) => EvacuationStatus::Ended(Ending::NoHost(last)),
+        None if work.was_stopped && server.is_broken() => EvacuationStatus::Ended(Ending::NoHost(work.last_migration)),
+        None if work.takes_disk || !server.has_local_disk() => EvacuationStatus::Untouched(Disks::Kept),
+        None if tags::gives_up_disks(server) => EvacuationStatus::Untouched(Disks::GivenUp),
+        None => EvacuationStatus::Untouched(Disks::WantedBack),
     }
 }

@@ -11,7 +11,7 @@ use super::messages::{OneServer, Server};
 use super::session::Error;
 use super::{Nova, called, tags, to_outcome};
 use crate::calendar::moment;
-use crate::order::{Called, Condition, Leave, Restarter};
+use crate::order::{CallOutcome, Condition, Restarter, SendDeadline};
 
 /// Actions after which a server has booted anew, and how their tasks begin.
 const BOOTS: [&str; 6] = ["reboot", "start", "rebuild", "evacuate", "unshelve", "unrescue"];
@@ -56,7 +56,7 @@ impl Restarter for Nova {
         to_outcome("look", &work.host, timeout(deadline, condition).await)
     }
 
-    async fn remedy(&self, work: &RestartWork, send_deadline: &Leave, deadline: Duration) -> Called {
+    async fn remedy(&self, work: &RestartWork, send_deadline: &SendDeadline, deadline: Duration) -> CallOutcome {
         let (name, order) = match work.restart.remedy {
             Remedy::Reboot => ("reboot", Order::Reboot { r#type: "HARD" }),
             Remedy::Migrate => ("migrate", Order::Migrate { host: (), block_migration: "auto" }),

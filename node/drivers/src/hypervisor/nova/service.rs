@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use hyper::Method;
-use quorumfence_machine::{Duty, HostId, Outcome, ServiceState, ServiceWork};
+use quorumfence_machine::{DesiredService, HostId, Outcome, ServiceState, ServiceWork};
 use serde::Serialize;
 use tokio::time::timeout;
 
 use super::messages::{Aggregates, ComputeHost, MarkDown, Migrations, Target};
 use super::session::Error;
 use super::{Nova, REASON_PREFIX, to_outcome};
-use crate::order::{ComputeServices, Leave};
+use crate::order::{ComputeServices, SendDeadline};
 
 /// Omits `forced_down`, so that a late request cannot mark a fenced host up.
 #[derive(Serialize)]
@@ -26,13 +26,18 @@ pub(super) struct AddHost {
 }
 
 impl ComputeServices for Nova {
-    async fn tend(&self, work: &ServiceWork, send_deadline: &Leave, deadline: Duration) -> Outcome<ServiceState> {
-        to_outcome("tend", &work.host, timeout(deadline, self.try_tend(work, send_deadline)).await)
+    async fn reconcile(
+        &self,
+        work: &ServiceWork,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> Outcome<ServiceState> {
+        to_outcome("tend", &work.host, timeout(deadline, self.try_reconcile(work, send_deadline)).await)
     }
 }
 
 impl Nova {
-    async fn try_tend(&self, work: &ServiceWork, send_deadline: &Leave) -> Result<ServiceState, Error> {
+    async fn try_reconcile(&self, work: &ServiceWork, send_deadline: &SendDeadline) -> Result<ServiceState, Error> {
         let mut service = self.compute_host(&work.host).await?;
         let path = format!("/os-services/{}", service.id.as_ref().ok_or(Error::CellDown)?);
         let put = (&Method::PUT, path.as_str());
@@ -51,13 +56,13 @@ impl Nova {
         if let Some(state) = left_as_it_is(&service, &work.duty) {
             return Ok(state);
         }
-        if let Duty::StandsIn { aggregates_of: Some(dead) } = &work.duty {
+        if let DesiredService::StandsIn { aggregates_of: Some(dead) } = &work.duty {
             self.join_aggregates(&service.host, dead, send_deadline).await?;
         }
         let disabled_reason = match work.duty {
-            Duty::Works | Duty::StandsIn { .. } => None,
-            Duty::Reserved => Some(format!("{REASON_PREFIX}{} is reserved", work.host)),
-            Duty::Stopped => Some(format!("{REASON_PREFIX}a monitor says that nova-compute has stopped")),
+            DesiredService::Works | DesiredService::StandsIn { .. } => None,
+            DesiredService::Reserved => Some(format!("{REASON_PREFIX}{} is reserved", work.host)),
+            DesiredService::Stopped => Some(format!("{REASON_PREFIX}a monitor says that nova-compute has stopped")),
         };
         let (status, state) = if disabled_reason.is_some() {
             ("disabled", ServiceState::Disabled)
@@ -70,7 +75,7 @@ impl Nova {
         Ok(state)
     }
 
-    async fn join_aggregates(&self, host: &str, dead: &HostId, send_deadline: &Leave) -> Result<(), Error> {
+    async fn join_aggregates(&self, host: &str, dead: &HostId, send_deadline: &SendDeadline) -> Result<(), Error> {
         let Aggregates { aggregates } = self.session.get("/os-aggregates").await?;
         let order = AddHost { add_host: Target { host: Some(host.into()) } };
         for aggregate in aggregates {
@@ -90,18 +95,22 @@ fn is_others(service: &ComputeHost) -> bool {
 
 /// Returns the state of a service that must not be changed. Operators' settings are kept, except the marks of a spare:
 /// disabled without a reason (Masakari) or as "reserved" (instanceha).
-fn left_as_it_is(service: &ComputeHost, duty: &Duty) -> Option<ServiceState> {
+fn left_as_it_is(service: &ComputeHost, duty: &DesiredService) -> Option<ServiceState> {
     let reason = service.disabled_reason.as_deref().unwrap_or_default();
     let is_others = is_others(service);
     let is_spare = reason.is_empty() || reason.trim().eq_ignore_ascii_case("reserved");
     match duty {
         // It could not replace a host, and operators must learn that before one dies.
-        Duty::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
-        Duty::Reserved | Duty::Stopped => is_others.then_some(ServiceState::Disabled),
-        Duty::Works if is_others => Some(ServiceState::DisabledByOthers),
-        Duty::StandsIn { .. } if is_others && !is_spare => Some(ServiceState::DisabledByOthers),
-        Duty::Works | Duty::StandsIn { .. } if service.forced_down => Some(ServiceState::ForcedDown),
-        Duty::Works | Duty::StandsIn { .. } => (service.state != "up").then_some(ServiceState::Silent),
+        DesiredService::Reserved if service.forced_down => Some(ServiceState::ForcedDown),
+        DesiredService::Reserved | DesiredService::Stopped => is_others.then_some(ServiceState::Disabled),
+        DesiredService::Works if is_others => Some(ServiceState::DisabledByOthers),
+        DesiredService::StandsIn { .. } if is_others && !is_spare => Some(ServiceState::DisabledByOthers),
+        DesiredService::Works | DesiredService::StandsIn { .. } if service.forced_down => {
+            Some(ServiceState::ForcedDown)
+        }
+        DesiredService::Works | DesiredService::StandsIn { .. } => {
+            (service.state != "up").then_some(ServiceState::Silent)
+        }
     }
 }
 
@@ -120,7 +129,8 @@ mod tests {
             state: "up".into(),
             forced_down: false,
         };
-        let duties = [Duty::Works, Duty::StandsIn { aggregates_of: None }, Duty::Reserved];
+        let duties =
+            [DesiredService::Works, DesiredService::StandsIn { aggregates_of: None }, DesiredService::Reserved];
         let left = |service: ComputeHost| duties.each_ref().map(|duty| left_as_it_is(&service, duty));
         let [others, off, silent, down] =
             [ServiceState::DisabledByOthers, ServiceState::Disabled, ServiceState::Silent, ServiceState::ForcedDown]

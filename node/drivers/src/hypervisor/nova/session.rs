@@ -21,7 +21,7 @@ use super::credential::{CredentialRequest, CredentialResponse};
 use super::http::{self, HttpClient};
 use super::messages::{CatalogEntry, ErrorBody, LoginRequest, TokenBody, TokenEnvelope, TokenInfo, Versioned};
 use super::traffic::Meter;
-use crate::order::Leave;
+use crate::order::SendDeadline;
 
 /// The preferred microversion. From 2.95 on an evacuated instance stays stopped.
 const PREFERRED_VERSION: (u32, u32) = (2, 94);
@@ -243,7 +243,7 @@ impl Session {
         (method, path): (&Method, &str),
         version: Option<&'static str>,
         body: &impl Serialize,
-        send_deadline: &Leave,
+        send_deadline: &SendDeadline,
     ) -> Result<(), Error> {
         let body = encode(body);
         let request = |authenticated: &Authenticated| {
@@ -258,7 +258,7 @@ impl Session {
     }
 
     /// Asks Keystone whose token this is; `None` where it knows none.
-    pub(super) async fn whose(&self, token: &str) -> Result<Option<TokenInfo>, Error> {
+    pub(super) async fn validate_token(&self, token: &str) -> Result<Option<TokenInfo>, Error> {
         let Ok(mut shown) = HeaderValue::try_from(token) else { return Ok(None) };
         shown.set_sensitive(true);
         match self

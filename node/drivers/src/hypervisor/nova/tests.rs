@@ -65,35 +65,51 @@ fn what_became_of_an_evacuation_is_told_by_its_migrations_and_where_the_server_i
     let broken = server("cmp-1", "error", None);
     let away = server("Cmp-2", "active", None);
     let seen = |server: &Server, migrations: &[Migration]| judge(&work(), server, migrations);
-    let on = Sight::Ended(Ending::On(host("cmp-2")));
-    assert_eq!(seen(&here, &[]), Sight::Untouched(Disks::Kept));
-    assert_eq!(seen(&here, &[migration(7, "error")]), Sight::Untouched(Disks::Kept), "it is of an earlier fence");
-    assert_eq!(seen(&server("cmp-1", "active", Some("rebuilding")), &[]), Sight::Moving, "somebody has just begun");
+    let on = EvacuationStatus::Ended(Ending::On(host("cmp-2")));
+    assert_eq!(seen(&here, &[]), EvacuationStatus::Untouched(Disks::Kept));
+    assert_eq!(
+        seen(&here, &[migration(7, "error")]),
+        EvacuationStatus::Untouched(Disks::Kept),
+        "it is of an earlier fence"
+    );
+    assert_eq!(
+        seen(&server("cmp-1", "active", Some("rebuilding")), &[]),
+        EvacuationStatus::Moving,
+        "somebody has just begun"
+    );
     for under_way in ["accepted", "pre-migrating", "done", "of a later release"] {
-        assert_eq!(seen(&here, &[migration(8, under_way)]), Sight::Moving, "{under_way}");
+        assert_eq!(seen(&here, &[migration(8, under_way)]), EvacuationStatus::Moving, "{under_way}");
     }
-    assert_eq!(seen(&broken, &[migration(8, "error")]), Sight::Ended(Ending::NoHost(8)));
-    assert_eq!(seen(&here, &[migration(8, "failed")]), Sight::Ended(Ending::Failed(8)), "the other host did nothing");
+    assert_eq!(seen(&broken, &[migration(8, "error")]), EvacuationStatus::Ended(Ending::NoHost(8)));
+    assert_eq!(
+        seen(&here, &[migration(8, "failed")]),
+        EvacuationStatus::Ended(Ending::Failed(8)),
+        "the other host did nothing"
+    );
     assert_eq!(seen(&away, &[migration(8, "done")]), on);
     assert_eq!(seen(&away, &[]), on, "other hands moved it");
-    assert_eq!(seen(&away, &[migration(8, "pre-migrating")]), Sight::Moving);
-    assert_eq!(seen(&server("cmp-2", "active", Some("spawning")), &[migration(8, "done")]), Sight::Moving);
+    assert_eq!(seen(&away, &[migration(8, "pre-migrating")]), EvacuationStatus::Moving);
+    assert_eq!(seen(&server("cmp-2", "active", Some("spawning")), &[migration(8, "done")]), EvacuationStatus::Moving);
 }
 
 #[test]
 fn a_guest_that_may_have_started_before_its_evacuation_failed_is_not_moved_again() {
     let seen = |migrations: &[Migration]| judge(&work(), &server("cmp-1", "error", None), migrations);
-    assert_eq!(seen(&[migration(8, "failed")]), Sight::Ended(Ending::Unclear));
-    assert_eq!(seen(&[migration(8, "failed"), migration(9, "error")]), Sight::Ended(Ending::Unclear));
-    assert_eq!(seen(&[migration(6, "failed")]), Sight::Ended(Ending::Unclear), "whoever tried it, and whenever");
+    assert_eq!(seen(&[migration(8, "failed")]), EvacuationStatus::Ended(Ending::Unclear));
+    assert_eq!(seen(&[migration(8, "failed"), migration(9, "error")]), EvacuationStatus::Ended(Ending::Unclear));
+    assert_eq!(
+        seen(&[migration(6, "failed")]),
+        EvacuationStatus::Ended(Ending::Unclear),
+        "whoever tried it, and whenever"
+    );
     let was_back = [migration(5, "failed"), migration(6, "completed"), migration(8, "error")];
-    assert_eq!(seen(&was_back), Sight::Ended(Ending::NoHost(8)), "it was moved away and back since");
+    assert_eq!(seen(&was_back), EvacuationStatus::Ended(Ending::NoHost(8)), "it was moved away and back since");
 }
 
 #[test]
 fn an_evacuation_that_failed_is_not_over_while_nova_cleans_up_after_it() {
     let cleaning = server("cmp-1", "active", Some("rebuild_spawning"));
-    assert_eq!(judge(&work(), &cleaning, &[migration(8, "failed")]), Sight::Moving);
+    assert_eq!(judge(&work(), &cleaning, &[migration(8, "failed")]), EvacuationStatus::Moving);
 }
 
 #[test]
@@ -102,16 +118,16 @@ fn what_was_stopped_is_not_moved_once_nova_takes_it_for_broken() {
     let failed = [migration(8, "failed")];
     assert_eq!(
         judge(&again, &server("cmp-1", "error", None), &failed),
-        Sight::Ended(Ending::NoHost(8)),
+        EvacuationStatus::Ended(Ending::NoHost(8)),
         "it would start"
     );
-    assert_eq!(judge(&again, &server("cmp-1", "stopped", None), &failed), Sight::Untouched(Disks::Kept));
+    assert_eq!(judge(&again, &server("cmp-1", "stopped", None), &failed), EvacuationStatus::Untouched(Disks::Kept));
 }
 
 #[test]
 fn a_host_whose_name_is_too_long_for_us_is_another_one_too() {
     let away = server(&"long.".repeat(20), "active", None);
-    assert_eq!(judge(&work(), &away, &[migration(8, "done")]), Sight::Ended(Ending::Unclear));
+    assert_eq!(judge(&work(), &away, &[migration(8, "done")]), EvacuationStatus::Ended(Ending::Unclear));
 }
 
 #[test]
@@ -120,27 +136,42 @@ fn a_host_without_room_is_no_reason_to_give_a_server_up() {
     let broken = Server { fault: Some(early), ..server("cmp-1", "error", None) };
     let member = Fault { message: "Anti-affinity instance group policy was violated".into() };
     let beside = Server { fault: Some(member), ..server("cmp-1", "error", None) };
-    assert_eq!(judge(&work(), &beside, &[migration(8, "failed")]), Sight::Ended(Ending::Failed(8)));
+    assert_eq!(judge(&work(), &beside, &[migration(8, "failed")]), EvacuationStatus::Ended(Ending::Failed(8)));
     let seen = |server: &Server, migrations: &[Migration]| judge(&work(), server, migrations);
     let mixed = [migration(8, "error"), migration(9, "failed")];
-    assert_eq!(seen(&broken, &mixed), Sight::Ended(Ending::Failed(9)), "it was broken before, and nothing was begun");
+    assert_eq!(
+        seen(&broken, &mixed),
+        EvacuationStatus::Ended(Ending::Failed(9)),
+        "it was broken before, and nothing was begun"
+    );
     let twice = [migration(8, "failed"), migration(9, "failed")];
-    assert_eq!(seen(&broken, &twice), Sight::Ended(Ending::Unclear), "the last reason says nothing of the first");
+    assert_eq!(
+        seen(&broken, &twice),
+        EvacuationStatus::Ended(Ending::Unclear),
+        "the last reason says nothing of the first"
+    );
     let known = EvacuateWork { last_migration: 8, harmless_to: 8, ..work() };
     let after = [migration(8, "failed"), migration(9, "error")];
-    assert_eq!(judge(&known, &server("cmp-1", "error", None), &after), Sight::Ended(Ending::NoHost(9)));
+    assert_eq!(judge(&known, &server("cmp-1", "error", None), &after), EvacuationStatus::Ended(Ending::NoHost(9)));
 }
 
 #[test]
 fn beside_somebody_elses_evacuation_nobody_calls() {
     let seen = |migrations: &[Migration]| judge(&work(), &server("cmp-1", "error", None), migrations);
-    assert_eq!(seen(&[migration(8, "accepted"), migration(9, "failed")]), Sight::Moving, "the last one is not all");
+    assert_eq!(
+        seen(&[migration(8, "accepted"), migration(9, "failed")]),
+        EvacuationStatus::Moving,
+        "the last one is not all"
+    );
 }
 
 #[test]
 fn where_a_server_was_evacuated_from_before_does_not_matter() {
     let elsewhere = Migration { source_compute: Some("cmp-9".into()), ..migration(12, "done") };
-    assert_eq!(judge(&work(), &server("cmp-1", "active", None), &[elsewhere]), Sight::Untouched(Disks::Kept));
+    assert_eq!(
+        judge(&work(), &server("cmp-1", "active", None), &[elsewhere]),
+        EvacuationStatus::Untouched(Disks::Kept)
+    );
 }
 
 #[test]
@@ -229,8 +260,8 @@ fn no_tag_hides_that_a_server_was_on_its_way() {
 fn only_one_evacuation_that_is_done_spares_the_question_for_the_server() {
     let to = |id, status| Migration { dest_compute: Some("Cmp-2".into()), ..migration(id, status) };
     let check = |migrations: &[Migration], expect| assert_eq!(plain(&work(), migrations), expect, "{migrations:?}");
-    check(&[to(7, "done"), to(8, "done")], Some(Sight::Ended(Ending::On(host("cmp-2")))));
-    check(&[to(8, "done"), to(9, "accepted")], Some(Sight::Moving));
+    check(&[to(7, "done"), to(8, "done")], Some(EvacuationStatus::Ended(Ending::On(host("cmp-2")))));
+    check(&[to(8, "done"), to(9, "accepted")], Some(EvacuationStatus::Moving));
     for unclear in [&[][..], &[to(7, "done")], &[to(8, "completed")], &[to(8, "failed")], &[migration(8, "done")]] {
         check(unclear, None);
     }

@@ -79,10 +79,10 @@ mod tests {
     async fn a_request_is_counted_without_its_ids_also_when_it_is_given_up() {
         let (meter, sum) = (Meter::default(), Duration::from_secs(1));
         let evacuate = meter.begin(&Request::post("http://nova/v2.1/servers/17/action").body(()).unwrap());
-        let look = meter.begin(&Request::get("http://nova/v2.1/servers/17?a=b").body(()).unwrap());
+        let poll = meter.begin(&Request::get("http://nova/v2.1/servers/17?a=b").body(()).unwrap());
         tokio::time::advance(sum).await;
         evacuate.answered(409);
-        drop(look);
+        drop(poll);
         let one = Requests { within: [0, 0, 0, 0, 1, 1, 1, 1], count: 1, sum };
         assert_eq!(
             meter.read(),

@@ -1,6 +1,6 @@
 use quorumfence_machine::{BootId, LogIndex, SystemUuid};
 
-use super::super::{HypervisorMode, Pace};
+use super::super::{HypervisorMode, Latencies};
 use super::*;
 use crate::hypervisor::conformance::{self, Subject};
 
@@ -33,7 +33,7 @@ impl Served {
     fn open() -> Self {
         let place = tempfile::tempdir().unwrap();
         let host: HostId = "host1".parse().unwrap();
-        let laboratory = Laboratory::open(Pace::default());
+        let laboratory = Laboratory::open(Latencies::default());
         laboratory.add_host(host.clone(), SystemUuid([1; 16]), BootId([1; 16]));
         let socket = UnixListener::bind(place.path().join("socket")).unwrap();
         let mut tasks = JoinSet::new();

@@ -3,7 +3,7 @@
 use quorumfence_machine::{BootId, HostId, Millis};
 
 use super::{Due, Machine, World};
-use crate::lab::Happening;
+use crate::lab::FactKind;
 
 impl Machine {
     /// Returns whether its operating system runs.
@@ -21,7 +21,7 @@ impl World {
             machine.last_boot = boot;
             machine.is_booting = true;
             let boot_time = machine.boot_time;
-            self.note(Happening::PowerOn { host: host.clone(), boot });
+            self.note(FactKind::PowerOn { host: host.clone(), boot });
             if boot_time == Millis::ZERO {
                 self.finish_boot(host)
             } else {

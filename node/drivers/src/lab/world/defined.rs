@@ -13,7 +13,7 @@ use crate::hypervisor::definition::TAG_NAMESPACE;
 use crate::hypervisor::describe::describe;
 use crate::hypervisor::metadata::{self, AUTOSTART_ELEMENT, AUTOSTART_NAMESPACE, Protection};
 use crate::hypervisor::needs::HostView;
-use crate::lab::{GuestChange, Happening};
+use crate::lab::{FactKind, GuestChange};
 use crate::order::{Domain, StartPlan};
 
 /// What a host keeps on its own disk.
@@ -210,7 +210,7 @@ impl World {
 
     fn changed(&mut self, host: &HostId, instance: InstanceId, change: GuestChange) {
         self.hosts.get(host).into_iter().for_each(|machine| machine.changes.send_modify(|changes| *changes += 1));
-        self.note(Happening::Changed { instance, host: host.clone(), change });
+        self.note(FactKind::Changed { instance, host: host.clone(), change });
     }
 }
 

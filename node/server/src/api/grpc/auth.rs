@@ -1,7 +1,7 @@
 //! gRPC authentication: identifies the caller by its client certificate, never by the message.
 
-use quorumfence_node_pki::claims::Bearer;
-use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::claims::CertClaims;
+use quorumfence_node_pki::presented::PeerCredentials;
 use tonic::{Request, Status};
 
 use crate::service::Caller;
@@ -12,10 +12,10 @@ pub(super) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
 }
 
 /// Returns the claims of the caller's certificate.
-pub(super) fn claims<T>(request: &Request<T>) -> Result<&Bearer, Status> {
-    let bearer = request.extensions().get::<Presented>().map_or(Ok(None), Presented::bearer);
-    let bearer = bearer.map_err(|error| Status::unauthenticated(error.to_string()))?;
-    bearer.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
+pub(super) fn claims<T>(request: &Request<T>) -> Result<&CertClaims, Status> {
+    let claims = request.extensions().get::<PeerCredentials>().map_or(Ok(None), PeerCredentials::claims);
+    let claims = claims.map_err(|error| Status::unauthenticated(error.to_string()))?;
+    claims.ok_or_else(|| Status::unauthenticated("this needs a certificate of the cluster, and none was shown"))
 }
 
 #[cfg(test)]

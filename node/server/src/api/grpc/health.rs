@@ -12,7 +12,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-use super::super::health::Watched;
+use super::super::health::Monitored;
 use super::auth;
 use crate::service::Node;
 
@@ -54,7 +54,7 @@ fn admit(request: &Request<HealthCheckRequest>) -> Result<(), Status> {
 
 /// Runs the same checks as `/readyz`.
 async fn status<E: Environment>(node: &Node<E>) -> ServingStatus {
-    let is_ready = node.ready().await.iter().all(|check| check.trouble.is_none());
+    let is_ready = node.ready().await.iter().all(|check| check.failure.is_none());
     if is_ready { ServingStatus::Serving } else { ServingStatus::NotServing }
 }
 

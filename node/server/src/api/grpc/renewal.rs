@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use quorumfence_node_core::environment::Environment;
-use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::presented::PeerCredentials;
 use quorumfence_proto::pb;
 use tonic::Request;
 
@@ -18,12 +18,12 @@ pub(super) struct RenewalService<E: Environment> {
 #[tonic::async_trait]
 impl<E: Environment> pb::renewal_server::Renewal for RenewalService<E> {
     async fn renew(&self, request: Request<pb::RenewRequest>) -> Reply<pb::RenewReply> {
-        let presented = request.extensions().get::<Presented>();
-        let expired = presented.and_then(Presented::expired);
+        let presented = request.extensions().get::<PeerCredentials>();
+        let expired = presented.and_then(PeerCredentials::expired);
         let current = renewal::CurrentCertificate {
             claims: expired.map_or_else(|| auth::claims(&request), Ok)?,
             is_expired: expired.is_some(),
-            chain: presented.and_then(Presented::chain),
+            chain: presented.and_then(PeerCredentials::chain),
         };
         respond(renewal::renew(&self.node, current, request.get_ref()).await)
     }

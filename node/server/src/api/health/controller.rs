@@ -7,7 +7,7 @@ use quorumfence_machine::{LogIndex, Millis};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::{ReadError, Runtime};
 
-use super::{Check, Watched};
+use super::{Check, Monitored};
 use crate::api::metrics;
 use crate::service::Node;
 
@@ -21,11 +21,12 @@ const AGENT_THREAD_TIMEOUT: Millis = Millis(30_000);
 /// A healthy quorum confirms a read in milliseconds, and probes time out after a second by default.
 const READINESS_TIMEOUT: Duration = Duration::from_millis(900);
 
-impl<E: Environment> Watched for Node<E> {
+impl<E: Environment> Monitored for Node<E> {
     async fn live(&self) -> Vec<Check> {
         let replica = self.controller.replica().clone();
-        let pulse = async move { E::Runtime::timeout(LIVENESS_TIMEOUT.into(), replica.pulse()).await }.boxed().await;
-        let hangs = match pulse {
+        let check_liveness =
+            async move { E::Runtime::timeout(LIVENESS_TIMEOUT.into(), replica.check_liveness()).await }.boxed().await;
+        let hangs = match check_liveness {
             Ok(Ok(())) => None,
             Ok(Err(error)) => Some(error.to_string()),
             Err(_) => {
@@ -34,12 +35,12 @@ impl<E: Environment> Watched for Node<E> {
         };
         let idle = self.controller.idle();
         let detector_stalled = (idle > LIVENESS_TIMEOUT).then(|| format!("the failure detector last ran {idle} ago"));
-        let deaf = self.controller.deaf();
-        let agent_thread_stalled =
-            (deaf > AGENT_THREAD_TIMEOUT).then(|| format!("the thread that listens to agents last ran {deaf} ago"));
+        let acceptor_lag = self.controller.acceptor_lag();
+        let agent_thread_stalled = (acceptor_lag > AGENT_THREAD_TIMEOUT)
+            .then(|| format!("the thread that listens to agents last ran {acceptor_lag} ago"));
         vec![
-            Check { name: "entries are applied", trouble: hangs },
-            Check { name: "hosts are watched", trouble: detector_stalled.or(agent_thread_stalled) },
+            Check { name: "entries are applied", failure: hangs },
+            Check { name: "hosts are watched", failure: detector_stalled.or(agent_thread_stalled) },
         ]
     }
 
@@ -58,10 +59,10 @@ impl<E: Environment> Watched for Node<E> {
             format!("entry {} is committed and {} is the last applied", index(status.committed), index(status.applied))
         });
         vec![
-            Check { name: "replica runs", trouble: stopped },
-            Check { name: "leader known", trouble: no_leader },
-            Check { name: "log applied", trouble: behind },
-            Check { name: "fencing devices answer", trouble: self.no_device_answers() },
+            Check { name: "replica runs", failure: stopped },
+            Check { name: "leader known", failure: no_leader },
+            Check { name: "log applied", failure: behind },
+            Check { name: "fencing devices answer", failure: self.no_device_answers() },
             super::certificate(&self.identity),
         ]
     }
@@ -74,9 +75,9 @@ impl<E: Environment> Watched for Node<E> {
 impl<E: Environment> Node<E> {
     /// One dead BMC is its host's problem, and raises an alert. If none answers, this controller is cut off.
     fn no_device_answers(&self) -> Option<String> {
-        let sights = self.controller.sights();
+        let health_by_host = self.controller.health_by_host();
         let results: Vec<bool> =
-            sights.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
+            health_by_host.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
         let none_answers = !results.is_empty() && !results.contains(&true);
         none_answers.then(|| {
             format!("none of {} host(s) passed the last fencing device check; check the BMC network", results.len())

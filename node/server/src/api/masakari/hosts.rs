@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::body::{self, Flag, Json, check_change, check_text, nullable, required};
 use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp};
-use super::{Desk, schema, segments};
+use super::{AppState, schema, segments};
 use crate::service::Caller;
 use crate::service::masakari::hosts::{self, SegmentHost};
 use crate::service::masakari::ids::{ObjectId, ObjectKind};
@@ -137,7 +137,7 @@ fn respond(cluster: ClusterId, status: StatusCode, (segment, member): (Segment, 
 }
 
 pub(super) async fn list<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<segments::PathParams>,
     RawQuery(query): RawQuery,
@@ -158,7 +158,7 @@ pub(super) async fn list<E: Environment>(
 }
 
 pub(super) async fn show<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<PathParams>,
 ) -> Result<Response, Fault> {
@@ -167,7 +167,7 @@ pub(super) async fn show<E: Environment>(
 }
 
 pub(super) async fn create<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<segments::PathParams>,
     body: Result<Bytes, BytesRejection>,
@@ -191,7 +191,7 @@ pub(super) async fn create<E: Environment>(
 }
 
 pub(super) async fn update<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<PathParams>,
     body: Result<Bytes, BytesRejection>,
@@ -210,7 +210,7 @@ pub(super) async fn update<E: Environment>(
 }
 
 pub(super) async fn delete<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<PathParams>,
 ) -> Result<StatusCode, Fault> {

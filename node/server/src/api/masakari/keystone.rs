@@ -46,7 +46,7 @@ impl Keystone {
         let lasts = |user: &Option<User>| user.as_ref().and_then(|user| user.expires).is_none_or(|end| wall < end);
         let user = match self.cached(&hash, now).filter(lasts) {
             Some(user) => user,
-            None => match self.nova.whose(token, DEADLINE).await {
+            None => match self.nova.validate_token(token, DEADLINE).await {
                 Outcome::Observed(user) => self.insert(hash, user, now),
                 Outcome::Refused(_) | Outcome::Unknown(_) => {
                     let why = "Keystone does not say who you are; the log of this controller says why.";

@@ -23,7 +23,7 @@ use super::discovery::Microversion;
 use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp, format_time};
 use super::workflow::{self, Step};
-use super::{Desk, schema};
+use super::{AppState, schema};
 use crate::service::Caller;
 use crate::service::masakari::ids::{ObjectId, ObjectKind};
 use crate::service::masakari::notifications::{self, NotificationState, object_id};
@@ -170,7 +170,7 @@ pub(super) struct PathParams {
 }
 
 pub(super) async fn list<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
@@ -191,7 +191,7 @@ pub(super) async fn list<E: Environment>(
 }
 
 pub(super) async fn show<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
     Path(path): Path<PathParams>,
@@ -203,7 +203,7 @@ pub(super) async fn show<E: Environment>(
 }
 
 pub(super) async fn create<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Fault> {

@@ -8,7 +8,7 @@ use axum::routing::{MethodFilter, MethodRouter, on};
 use quorumfence_node_core::environment::Environment;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 
-use super::{Desk, extensions, hosts, notifications, segments, vmoves};
+use super::{AppState, extensions, hosts, notifications, segments, vmoves};
 
 /// Returns a type's schema and registers the schemas that it refers to.
 pub(super) type Describe = fn(&mut SchemaGenerator) -> Schema;
@@ -52,13 +52,13 @@ impl Signature {
 }
 
 /// An operation and its handler.
-pub(super) type Route<E> = (Operation, MethodRouter<Arc<Desk<E>>>);
+pub(super) type Route<E> = (Operation, MethodRouter<Arc<AppState<E>>>);
 
 fn route<E: Environment, T: 'static>(
     (method, path): (Method, &'static str),
     (id, summary): (&'static str, &'static str),
     kind: Signature,
-    answer: impl Handler<T, Arc<Desk<E>>>,
+    answer: impl Handler<T, Arc<AppState<E>>>,
 ) -> Route<E> {
     let filter = MethodFilter::try_from(method.clone()).expect("it is one of HTTP's own");
     (Operation { id, method, path, summary, kind }, on(filter, answer))

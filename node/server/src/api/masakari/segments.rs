@@ -17,7 +17,7 @@ use super::body::{self, Flag, Json, check_change, check_name, check_text, nullab
 use super::discovery::Microversion;
 use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp};
-use super::{Desk, schema};
+use super::{AppState, schema};
 use crate::service::Caller;
 use crate::service::masakari::ids::{ObjectId, ObjectKind};
 use crate::service::masakari::segments;
@@ -140,7 +140,7 @@ fn respond(cluster: ClusterId, status: StatusCode, segment: &Segment) -> Respons
 }
 
 pub(super) async fn list<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, Fault> {
@@ -157,7 +157,7 @@ pub(super) async fn list<E: Environment>(
 }
 
 pub(super) async fn show<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<PathParams>,
 ) -> Result<Response, Fault> {
@@ -166,7 +166,7 @@ pub(super) async fn show<E: Environment>(
 }
 
 pub(super) async fn create<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
     body: Result<Bytes, BytesRejection>,
@@ -189,7 +189,7 @@ pub(super) async fn create<E: Environment>(
 }
 
 pub(super) async fn update<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Extension(version): Extension<Microversion>,
     Path(path): Path<PathParams>,
@@ -205,7 +205,7 @@ pub(super) async fn update<E: Environment>(
 }
 
 pub(super) async fn delete<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<PathParams>,
 ) -> Result<StatusCode, Fault> {

@@ -17,7 +17,7 @@ use super::body::Json;
 use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp, format_time};
 use super::workflow::{fence, history};
-use super::{Desk, schema};
+use super::{AppState, schema};
 use crate::service::Caller;
 use crate::service::masakari::ids::{ObjectId, ObjectKind};
 use crate::service::masakari::notifications::{self, object_id};
@@ -176,7 +176,7 @@ impl Row for View {
     }
 }
 
-async fn rows<E: Environment>(app: &Desk<E>, caller: &Caller, notification: &str) -> Result<Vec<View>, Fault> {
+async fn rows<E: Environment>(app: &AppState<E>, caller: &Caller, notification: &str) -> Result<Vec<View>, Fault> {
     let (report, vmoves) = notifications::show(&app.node, caller, notification, vmoves).await?;
     if !report.row.notice.kind.is_about_a_host() {
         return Err(Fault::bad(format!("This notification {notification} without vm moves.")));
@@ -186,7 +186,7 @@ async fn rows<E: Environment>(app: &Desk<E>, caller: &Caller, notification: &str
 }
 
 pub(super) async fn list<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(path): Path<super::notifications::PathParams>,
     RawQuery(query): RawQuery,
@@ -205,7 +205,7 @@ pub(super) struct PathParams {
 }
 
 pub(super) async fn show<E: Environment>(
-    State(app): State<Arc<Desk<E>>>,
+    State(app): State<Arc<AppState<E>>>,
     Extension(caller): Extension<Caller>,
     Path(PathParams { notification, vmove }): Path<PathParams>,
 ) -> Result<Response, Fault> {

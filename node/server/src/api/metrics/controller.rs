@@ -14,9 +14,11 @@ use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Traffic;
 use quorumfence_machine::{
-    ControllerId, HostId, HostState, Millis, ProofClass, RecoveryStage, Report, Stage, State, silence_that_condemns,
+    ControllerId, HostId, HostState, Millis, ProofClass, RecoveryStage, Report, Stage, State, failure_timeout,
 };
-use quorumfence_node_core::controller::{DURATIONS, Durations, Glimpse, Noticed, Tally, newly_blocked};
+use quorumfence_node_core::controller::{
+    DURATION_BUCKETS, DurationHistogram, EventCounters, HostHealth, LocalCounters, newly_blocked,
+};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_node_pki::validity::Validity;
 use quorumfence_raft::Status;
@@ -41,12 +43,12 @@ struct Scrape {
     answering: Option<usize>,
     quorum_silence: Option<Duration>,
     facts: Facts,
-    sights: BTreeMap<HostId, Glimpse>,
+    health_by_host: BTreeMap<HostId, HostHealth>,
     problems: Problems,
     knows_boot: bool,
     report: Arc<Report>,
-    tally: Tally,
-    noticed: Noticed,
+    event_counters: EventCounters,
+    local_counters: LocalCounters,
     snapshot_time: Option<Duration>,
     traffic: Traffic,
 }
@@ -81,19 +83,19 @@ impl Scrape {
         let answers = replica.answering();
         let votes = |id: &ControllerId| *id == raft.id || answers.contains(id);
         let answering = raft.leads.then(|| raft.voters.iter().filter(|voter| votes(&voter.id)).count());
-        let (sights, now) = (node.controller.sights(), Now::at(node));
+        let (health_by_host, now) = (node.controller.health_by_host(), Now::at(node));
         Self {
             laboratory: node.laboratory,
             certificate: node.identity.get().validity(),
             answering,
             quorum_silence: replica.quorum_silence(),
             facts: replica.read(Facts::of),
-            problems: replica.read(|state| problems::of_all(state, &sights, now)),
+            problems: replica.read(|state| problems::of_all(state, &health_by_host, now)),
             knows_boot: node.controller.knows_boot(),
-            sights,
+            health_by_host,
             report: Arc::clone(&node.controller.report().borrow()),
-            tally: node.controller.tally(),
-            noticed: node.controller.noticed(),
+            event_counters: node.controller.event_counters(),
+            local_counters: node.controller.local_counters(),
             snapshot_time: replica.snapshot_time(),
             traffic: node.nova.as_ref().map(|nova| nova.traffic()).unwrap_or_default(),
             raft,
@@ -108,7 +110,7 @@ impl Facts {
             id: host.id.clone(),
             state: state_name(host.state),
             in_maintenance: host.maintenance.is_some(),
-            silence_max: silence_that_condemns(state, host),
+            silence_max: failure_timeout(state, host),
         });
         let mut facts = Self {
             guard: state.cluster().map(|cluster| (cluster.armed, cluster.storm.is_some())),
@@ -182,7 +184,7 @@ const METRICS: &[Metric<Scrape>] = &[
         name: "quorumfence_raft_leader_changes_total",
         kind: MetricType::Counter,
         help: "Leader changes that this controller has seen since it started.",
-        read: |scrape, samples| samples.value(scrape.noticed.leader_changes),
+        read: |scrape, samples| samples.value(scrape.local_counters.leader_changes),
     },
     Metric {
         name: "quorumfence_raft_commit_index",
@@ -292,7 +294,7 @@ const METRICS: &[Metric<Scrape>] = &[
         help: "A host's heartbeat age divided by its failure timeout. Above 1 this controller may vote it dead.",
         read: |scrape, samples| {
             for host in &scrape.facts.hosts {
-                if let Some(age) = scrape.sights.get(&host.id).and_then(|sight| sight.heartbeat_age) {
+                if let Some(age) = scrape.health_by_host.get(&host.id).and_then(|sight| sight.heartbeat_age) {
                     let share = seconds(age) / seconds(host.silence_max);
                     samples.labelled([("host", host.id.as_str()), ("channel", "heartbeat")], share);
                 }
@@ -304,7 +306,7 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "Time since this controller last received a host's heartbeat.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.sights {
+            for (host, sight) in &scrape.health_by_host {
                 if let Some(age) = sight.heartbeat_age {
                     samples.labelled([("host", host.as_str())], seconds(age));
                 }
@@ -315,20 +317,20 @@ const METRICS: &[Metric<Scrape>] = &[
         name: "quorumfence_heartbeat_gap_seconds",
         kind: MetricType::Histogram,
         help: "Time between two heartbeats of one boot, over all hosts, as received by this controller.",
-        read: |scrape, samples| histogram(&scrape.noticed.heartbeat_gaps, samples),
+        read: |scrape, samples| histogram(&scrape.local_counters.heartbeat_gaps, samples),
     },
     Metric {
         name: "quorumfence_verdicts_withheld_total",
         kind: MetricType::Counter,
         help: "Dead votes withheld because this controller had a backlog of heartbeats, connections or probes.",
-        read: |scrape, samples| samples.value(scrape.noticed.verdicts_withheld),
+        read: |scrape, samples| samples.value(scrape.local_counters.verdicts_withheld),
     },
     Metric {
         name: "quorumfence_bmc_reachable",
         kind: MetricType::Gauge,
         help: "1 if all devices of some fencing level passed this controller's last check, which runs once a minute.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.sights {
+            for (host, sight) in &scrape.health_by_host {
                 if let Some(readiness) = &sight.readiness {
                     samples.labelled([("host", host.as_str())], u8::from(readiness.is_fenceable()));
                 }
@@ -340,7 +342,7 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "When this controller last found a host fenceable since its start, in seconds since 1970.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.sights {
+            for (host, sight) in &scrape.health_by_host {
                 if let Some(at) = sight.readiness.as_ref().and_then(|readiness| readiness.fenceable_at) {
                     samples.labelled([("host", host.as_str())], at.0 / 1000);
                 }
@@ -368,7 +370,7 @@ const METRICS: &[Metric<Scrape>] = &[
                 ("none", "human", ProofClass::Human),
             ];
             for (driver, result, class) in proofs {
-                let count = scrape.tally.proven.get(&class).copied().unwrap_or(0);
+                let count = scrape.event_counters.proven.get(&class).copied().unwrap_or(0);
                 samples.labelled([("driver", driver), ("result", result)], count);
             }
         },
@@ -378,15 +380,15 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Counter,
         help: "Fence attempts that failed. Counted from the replicated events since this controller's start.",
         read: |scrape, samples| {
-            samples.labelled([("why", "refused")], scrape.tally.attempts_refused);
-            samples.labelled([("why", "unclear")], scrape.tally.attempts_unclear);
+            samples.labelled([("why", "refused")], scrape.event_counters.attempts_refused);
+            samples.labelled([("why", "unclear")], scrape.event_counters.attempts_unclear);
         },
     },
     Metric {
         name: "quorumfence_fence_duration_seconds",
         kind: MetricType::Histogram,
         help: "From a fence's decision to its proof. Counted from the replicated events since this controller's start.",
-        read: |scrape, samples| histogram(&scrape.tally.fence_durations, samples),
+        read: |scrape, samples| histogram(&scrape.event_counters.fence_durations, samples),
     },
     Metric {
         name: "quorumfence_instances_protected",
@@ -405,9 +407,9 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Counter,
         help: "Instance recoveries by result. Counted from the replicated events since this controller's start.",
         read: |scrape, samples| {
-            samples.labelled([("result", "started")], scrape.tally.started);
-            samples.labelled([("result", "refused")], scrape.tally.starts_refused);
-            samples.labelled([("result", "parked")], scrape.tally.parked);
+            samples.labelled([("result", "started")], scrape.event_counters.started);
+            samples.labelled([("result", "refused")], scrape.event_counters.starts_refused);
+            samples.labelled([("result", "parked")], scrape.event_counters.parked);
         },
     },
     Metric {
@@ -420,7 +422,7 @@ const METRICS: &[Metric<Scrape>] = &[
             }
         },
     },
-    phases::DURATIONS,
+    phases::DURATION_BUCKETS,
     guests::PROBLEMS,
     guests::COPIES_STOPPED,
     guests::STATE_LEFT,
@@ -467,17 +469,17 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Counter,
         help: "Times a decision about a host became blocked while this controller was the leader, by reason.",
         read: |scrape, samples| {
-            for (reason, count) in &scrape.noticed.blocked {
+            for (reason, count) in &scrape.local_counters.blocked {
                 samples.labelled([("reason", *reason)], *count);
             }
         },
     },
     cloud::REQUESTS,
-    cloud::DURATIONS,
+    cloud::DURATION_BUCKETS,
 ];
 
-fn histogram(durations: &Durations, samples: &mut Samples<'_>) {
-    for (bound, count) in DURATIONS.into_iter().zip(durations.within) {
+fn histogram(durations: &DurationHistogram, samples: &mut Samples<'_>) {
+    for (bound, count) in DURATION_BUCKETS.into_iter().zip(durations.within) {
         samples.part("_bucket", [("le", &format!("{:?}", seconds(bound)))], count);
     }
     samples.part("_bucket", [("le", "+Inf")], durations.count);

@@ -9,11 +9,11 @@ use quorumfence_machine::Platform;
 use quorumfence_node_pki::directory::ControllerDescription;
 use tokio::task::JoinSet;
 
-use super::{Error, Wired};
+use super::{DaemonEnvironment, Error};
 use crate::api::health;
 use crate::api::masakari::keystone::Keystone;
 use crate::api::masakari::tokens::{self, Tokens};
-use crate::api::masakari::{self, Desk, Doors};
+use crate::api::masakari::{self, AppState, Authenticators};
 use crate::config::{self, OpenStack};
 use crate::net::http;
 use crate::net::http::{Binding, Port, Site};
@@ -39,7 +39,7 @@ struct MasakariPort {
 
 /// The running HTTP services. Dropping this stops them.
 #[derive(Debug)]
-pub(crate) struct HttpServices<E: Wired> {
+pub(crate) struct HttpServices<E: DaemonEnvironment> {
     node: Arc<Node<E>>,
     cloud: Option<Arc<Nova>>,
     monitoring: Option<Port>,
@@ -61,7 +61,7 @@ impl HttpPorts {
     }
 
     /// Starts the services.
-    pub(crate) fn serve<E: Wired>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> HttpServices<E> {
+    pub(crate) fn serve<E: DaemonEnvironment>(self, node: &Arc<Node<E>>, cloud: Option<Arc<Nova>>) -> HttpServices<E> {
         let (node, traces) = (Arc::clone(node), JoinSet::new());
         let mut serving = HttpServices { node, cloud, monitoring: None, masakari: None, collector: None, traces };
         serving.change(self, 1);
@@ -69,7 +69,7 @@ impl HttpPorts {
     }
 }
 
-impl<E: Wired> HttpServices<E> {
+impl<E: DaemonEnvironment> HttpServices<E> {
     /// Applies a configuration and rereads its files, all or nothing.
     pub(crate) async fn reload(&mut self, config: &config::Controller) -> Result<(), Error> {
         let monitoring = Port::bind(self.monitoring.as_ref(), config.metrics_listen.as_deref()).await?;
@@ -85,7 +85,7 @@ impl<E: Wired> HttpServices<E> {
             files.check().map_err(Error::Https)?;
         }
         // Earlier events went to the previous collector, if there was one.
-        let first_event = *self.node.controller.moments().borrow() + 1;
+        let first_event = *self.node.controller.watch_timeline().borrow() + 1;
         self.change(HttpPorts { monitoring, masakari, collector: config.otlp_endpoint.clone() }, first_event);
         Ok(())
     }
@@ -97,8 +97,8 @@ impl<E: Wired> HttpServices<E> {
         self.masakari = ports.masakari.map(|port| {
             let MasakariPort { binding, platform, asks_keystone, takes_certificates, tokens, files } = port;
             let keystone = self.cloud.clone().filter(|_| asks_keystone).map(Keystone::of);
-            let doors = Doors { tokens, takes_certificates, keystone };
-            let routes = masakari::routes(Desk::new(Arc::clone(&self.node), doors, platform));
+            let doors = Authenticators { tokens, takes_certificates, keystone };
+            let routes = masakari::routes(AppState::new(Arc::clone(&self.node), doors, platform));
             let site = match files {
                 Some(files) => Site::secured(routes, http::ClientKind::Clients, CertificateReloader::open(files)),
                 None => Site::plain(routes, http::ClientKind::Clients),

@@ -7,10 +7,10 @@ use std::task::{Context, Poll};
 
 use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, select};
-use quorumfence_node_pki::claims::Bearer;
-use quorumfence_node_pki::identity::{AGENT_PROTOCOL, Identity, Peer, is_vouched_for};
-use quorumfence_node_pki::presented::Presented;
-use quorumfence_node_pki::revocation::Register;
+use quorumfence_node_pki::claims::CertClaims;
+use quorumfence_node_pki::identity::{AGENT_PROTOCOL, Identity, Peer, is_signed_by};
+use quorumfence_node_pki::presented::PeerCredentials;
+use quorumfence_node_pki::revocation::RevocationCache;
 use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
@@ -27,10 +27,14 @@ pub(crate) struct RevocableStream<C> {
 
 impl<C> RevocableStream<C> {
     /// `own` MUST NOT have seen a newer identity than the one used in the handshake.
-    pub(crate) fn new(stream: TlsStream<C>, register: &Register, own: watch::Receiver<Arc<Identity>>) -> Self {
+    pub(crate) fn new(
+        stream: TlsStream<C>,
+        revocations: &RevocationCache,
+        own: watch::Receiver<Arc<Identity>>,
+    ) -> Self {
         let chain = stream.get_ref().1.peer_certificates();
         let cut = chain.and_then(|chain| {
-            let (revoked, retired) = (register.track_connection(chain.first()?)?, retired(chain.to_vec(), own));
+            let (revoked, retired) = (revocations.track_connection(chain.first()?)?, retired(chain.to_vec(), own));
             Some(select(revoked.boxed(), retired.boxed()).map(drop).boxed())
         });
         Self { stream, cut, is_cut: false }
@@ -54,9 +58,9 @@ impl<C> RevocableStream<C> {
 async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<Arc<Identity>>) {
     while own.changed().await.is_ok() {
         let present = Arc::clone(&own.borrow_and_update());
-        let may_stay = |bearer: Bearer| matches!(bearer.peer, Peer::Agent(_)) && bearer.as_of <= present.as_of();
-        let stays = chain.first().is_some_and(|leaf| Bearer::of_der(leaf).is_ok_and(may_stay));
-        if !stays && !is_vouched_for(&chain, present.authority_pem()) {
+        let may_stay = |claims: CertClaims| matches!(claims.peer, Peer::Agent(_)) && claims.as_of <= present.as_of();
+        let stays = chain.first().is_some_and(|leaf| CertClaims::of_der(leaf).is_ok_and(may_stay));
+        if !stays && !is_signed_by(&chain, present.authority_pem()) {
             return;
         }
     }
@@ -64,10 +68,10 @@ async fn retired(chain: Vec<CertificateDer<'static>>, mut own: watch::Receiver<A
 }
 
 impl<C: Connected<ConnectInfo = TcpConnectInfo>> Connected for RevocableStream<C> {
-    type ConnectInfo = Presented;
+    type ConnectInfo = PeerCredentials;
 
-    fn connect_info(&self) -> Presented {
-        Presented::of(self.stream.connect_info())
+    fn connect_info(&self) -> PeerCredentials {
+        PeerCredentials::of(self.stream.connect_info())
     }
 }
 

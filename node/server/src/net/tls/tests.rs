@@ -14,7 +14,7 @@ use quorumfence_node_pki::current::CurrentIdentity;
 use quorumfence_node_pki::identity::{Identity, Peer};
 use quorumfence_node_pki::pin;
 use quorumfence_node_pki::pin::fetch_authority;
-use quorumfence_node_pki::presented::Presented;
+use quorumfence_node_pki::presented::PeerCredentials;
 use quorumfence_node_pki::sample::{authority, controller, expired, member, peer, successor};
 use rustls::{AlertDescription, CertificateError};
 use tokio::net::TcpListener;
@@ -49,9 +49,9 @@ impl Service<http::Request<Body>> for WhoAmI {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        let presented = request.extensions().get::<Presented>().expect("every connection tells it");
-        let caller = match presented.bearer() {
-            Ok(Some(bearer)) => bearer.peer.to_string(),
+        let presented = request.extensions().get::<PeerCredentials>().expect("every connection tells it");
+        let caller = match presented.claims() {
+            Ok(Some(claims)) => claims.peer.to_string(),
             Ok(None) => "nobody".into(),
             Err(error) => format!("refused: {error}"),
         };
@@ -148,7 +148,7 @@ async fn the_next_certificate_is_for_the_next_connection_and_open_ones_go_on() {
 #[tokio::test]
 async fn members_hear_each_other_unless_a_whole_rotation_lies_between_them() {
     let old = authority();
-    old.vouch_for(&old, std::time::SystemTime::now()).expect_err("it does not follow itself");
+    old.cross_sign(&old, std::time::SystemTime::now()).expect_err("it does not follow itself");
     let (beside, alone) = successor(&old);
     let (later, _) = successor(&alone);
     let stages = [old, beside, alone, later];

@@ -34,17 +34,17 @@ fn after(seconds: u64) -> Now {
 fn found(
     verdict: Verdict,
     seconds: u64,
-    change: impl FnOnce(&mut Host, &mut Glimpse),
+    change: impl FnOnce(&mut Host, &mut HostHealth),
 ) -> Vec<(&'static str, Option<u64>, bool)> {
     let mut log = admitted(&["a"]);
     vote(&mut log, "a", verdict);
-    let (mut host, mut health) = (log.state.hosts().next().unwrap().clone(), Glimpse::default());
+    let (mut host, mut health) = (log.state.hosts().next().unwrap().clone(), HostHealth::default());
     change(&mut host, &mut health);
     let problems = of_host(&log.state, &host, &health, after(seconds)).into_iter();
     problems.map(|found| (found.kind.name(), found.lasted.map(|time| time.0 / 1000), found.needs_person)).collect()
 }
 
-fn break_everything(host: &mut Host, health: &mut Glimpse) {
+fn break_everything(host: &mut Host, health: &mut HostHealth) {
     host.enrolment.as_mut().unwrap().ping = Some("a.example".into());
     health.probes = vec![("a.example".into(), Outcome::Refused(Refusal::Privilege))];
     health.hypervisor_down_for = Some(Millis(31_000));

@@ -10,8 +10,8 @@ const TOKEN: Token = Token(LogIndex(41));
 const VM: InstanceId = InstanceId([9; 16]);
 
 /// Controller 1's timeline for host a, with an event every ten milliseconds.
-fn moments(kinds: Vec<Kind>) -> Vec<Moment> {
-    let moment = |(sequence, kind): (u64, Kind)| Moment {
+fn moments(kinds: Vec<TimelineKind>) -> Vec<TimelineEvent> {
+    let moment = |(sequence, kind): (u64, TimelineKind)| TimelineEvent {
         sequence,
         at: Millis(sequence * 10),
         wall: WallMillis(sequence * 10),
@@ -22,51 +22,51 @@ fn moments(kinds: Vec<Kind>) -> Vec<Moment> {
     (1..).zip(kinds).map(moment).collect()
 }
 
-fn committed(event: Event) -> Kind {
-    Kind::Committed { at: LogIndex(41), event }
+fn committed(event: Event) -> TimelineKind {
+    TimelineKind::Committed { at: LogIndex(41), event }
 }
 
-fn decided() -> Kind {
+fn decided() -> TimelineKind {
     committed(Event::FenceDecided { host: host("a"), token: TOKEN })
 }
 
-fn permit(executor: ControllerId, attempt: u32) -> Kind {
+fn permit(executor: ControllerId, attempt: u32) -> TimelineKind {
     committed(Event::PermitGranted { host: host("a"), token: TOKEN, executor, level: 0, attempt })
 }
 
-fn failed() -> Kind {
+fn failed() -> TimelineKind {
     let why = Outcome::Unknown(Doubt::Timeout);
     committed(Event::FenceAttemptFailed { host: host("a"), token: TOKEN, level: 0, why })
 }
 
-fn fenced() -> Kind {
+fn fenced() -> TimelineKind {
     let proof = Proof::PowerOffVerified { level: 0, ordered: true };
     committed(Event::HostFenced { host: host("a"), token: TOKEN, proof })
 }
 
-fn finished() -> Kind {
+fn finished() -> TimelineKind {
     committed(Event::RecoveryFinished { host: host("a"), token: TOKEN, started: 1, parked: 0 })
 }
 
 /// A fence whose first attempt is controller 2's, and fails.
-fn scenario() -> Vec<Kind> {
+fn scenario() -> Vec<TimelineKind> {
     let device = || "bmc".to_owned();
     vec![
         decided(),
         permit(ControllerId(2), 1),
         failed(),
         permit(ME, 2),
-        Kind::OffSent { device: device(), since_lost: None },
-        Kind::OffRead { device: device() },
-        Kind::OffConfirmed { device: device() },
+        TimelineKind::OffSent { device: device(), since_lost: None },
+        TimelineKind::OffRead { device: device() },
+        TimelineKind::OffConfirmed { device: device() },
         fenced(),
-        Kind::StartOrdered { instance: VM, to: host("b"), since_proof: None },
-        Kind::StartAnswered { instance: VM, to: host("b"), outcome: Outcome::Observed(InstanceState::Running) },
+        TimelineKind::StartOrdered { instance: VM, to: host("b"), since_proof: None },
+        TimelineKind::StartAnswered { instance: VM, to: host("b"), outcome: Outcome::Observed(InstanceState::Running) },
         finished(),
     ]
 }
 
-fn exported(me: ControllerId, leads: bool, kinds: Vec<Kind>) -> Vec<Span> {
+fn exported(me: ControllerId, leads: bool, kinds: Vec<TimelineKind>) -> Vec<Span> {
     let mut tracer = Tracer::new(CLUSTER, me);
     moments(kinds).iter().flat_map(|moment| tracer.take(moment, leads)).collect()
 }
@@ -130,8 +130,9 @@ fn a_later_fence_of_a_host_is_another_trace_and_an_earlier_one_adds_nothing_to_i
 
 #[test]
 fn a_start_that_was_refused_or_got_lost_says_why() {
-    let lost = Kind::StartAnswered { instance: VM, to: host("b"), outcome: Outcome::Unknown(Doubt::Unreachable) };
-    let ordered = Kind::StartOrdered { instance: VM, to: host("b"), since_proof: None };
+    let lost =
+        TimelineKind::StartAnswered { instance: VM, to: host("b"), outcome: Outcome::Unknown(Doubt::Unreachable) };
+    let ordered = TimelineKind::StartOrdered { instance: VM, to: host("b"), since_proof: None };
     let spans = exported(ME, false, vec![decided(), fenced(), ordered, lost]);
     let status = spans[0].status.clone().expect("it failed");
     assert_eq!(status, Status::error(Doubt::Unreachable.to_string()));

@@ -1,7 +1,7 @@
 //! `quorumfence authority show`
 
 use quorumfence_machine::Actor;
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Failure, output};
 use quorumfence_node_pki::identity::Peer;
@@ -33,7 +33,7 @@ impl Printed for AuthorityView {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let view = async |client: &mut Client| {
         let reply = fetch(client).await?;
-        let name = |member| understood::<_, Actor>(member).map(|member| Peer::from(member).to_string());
+        let name = |member| from_proto::<_, Actor>(member).map(|member| Peer::from(member).to_string());
         let not_renewed = reply.unrenewed.into_iter().map(name).collect::<Result<_, Failure>>()?;
         Ok(vec![AuthorityView { signs: reply.fingerprint, also_trusted: reply.old_fingerprint, not_renewed }])
     };

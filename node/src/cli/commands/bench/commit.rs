@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, duration, output};
-use quorumfence_node_demo::bench::commits::{Commits, Traces};
-use quorumfence_node_demo::bench::load::{Asked, Figures, Load};
+use quorumfence_node_demo::bench::commits::{Commits, Footprint};
+use quorumfence_node_demo::bench::load::{Figures, Load, Operation};
 use quorumfence_node_pki::operator::Context;
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub struct Args {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct CommitResult {
-    asked: Asked,
+    asked: Operation,
     clients: u16,
     per_second: u64,
     p50_us: u128,
@@ -48,7 +48,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let request = pb::ReadRequest { local: false };
     let status = client.read(request, |mut client, request| async move { client.status(request).await }).await?;
-    let loads: Vec<(Asked, u16)> = [Asked::Commit, Asked::Read]
+    let loads: Vec<(Operation, u16)> = [Operation::Commit, Operation::Read]
         .into_iter()
         .flat_map(|asked| args.clients.iter().map(move |n| (asked, *n)))
         .collect();
@@ -62,14 +62,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         confirm::confirm_by_name(globals, client.cluster_name(), &meaning)?;
     }
     let context = Context::load(&globals.context_path()?).map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let subject = Commits::of(context, &status, Traces::Few).ok_or_else(|| {
+    let subject = Commits::of(context, &status, Footprint::Minimal).ok_or_else(|| {
         Failure::new(Exit::Unreachable, "the cluster has no leader at this moment, so nothing was measured; try again")
     })?;
     let bar = progress("measuring", loads.len() as u64);
     let mut rows = Vec::new();
     for (asked, clients) in loads {
         bar.set_message(format!("{clients} clients"));
-        let load = Load { asked, clients: clients.into(), lasts: args.lasts, patience: REQUEST_TIMEOUT };
+        let load = Load { asked, clients: clients.into(), lasts: args.lasts, request_timeout: REQUEST_TIMEOUT };
         rows.push(row(asked, clients, &load.run(&subject).await?));
         bar.inc(1);
     }
@@ -77,7 +77,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     output::print(globals.output, &rows, table)
 }
 
-fn row(asked: Asked, clients: u16, figures: &Figures) -> CommitResult {
+fn row(asked: Operation, clients: u16, figures: &Figures) -> CommitResult {
     CommitResult {
         asked,
         clients,
@@ -92,8 +92,8 @@ fn row(asked: Asked, clients: u16, figures: &Figures) -> CommitResult {
 fn table(rows: &[CommitResult]) -> String {
     let cells = |row: &CommitResult| {
         let asked = match row.asked {
-            Asked::Commit => "commit",
-            Asked::Read => "linearizable read",
+            Operation::Commit => "commit",
+            Operation::Read => "linearizable read",
         };
         vec![
             asked.into(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, duration, output};
-use quorumfence_node_demo::bench::hosts::{Borne, Fencing, Fleet, Missed, Size};
+use quorumfence_node_demo::bench::hosts::{ControllerLoad, DetectionDelay, Fencing, Fleet, Size};
 use serde::Serialize;
 
 use super::super::super::Globals;
@@ -132,8 +132,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let size = Size { hosts: args.hosts, instances: args.instances.unwrap_or(2 * args.hosts) };
     let program = std::env::current_exe().map_err(|error| Failure::of(Exit::Failed, &error))?;
     let fencing = if args.armed { Fencing::Armed } else { Fencing::Disarmed };
-    let mut fleet = Fleet::raise(&program, size, fencing, |step| progress(step, size.hosts.into())).await?;
-    let borne = fleet.bear(args.lasts).await?;
+    let mut fleet = Fleet::start(&program, size, fencing, |step| progress(step, size.hosts.into())).await?;
+    let borne = fleet.measure_load(args.lasts).await?;
     let back_after = match args.pause {
         Some(lasts) => Some(fleet.pause(lasts, &progress("hosts are answered", size.hosts.into())).await?),
         None => None,
@@ -161,10 +161,10 @@ impl Armed {
     async fn of(fleet: &mut Fleet, silent: u32, lasts: Duration) -> Result<Self, Failure> {
         let bar = progress("fences are decided or held", silent.into());
         fleet.fences(silent, &bar).await?;
-        let controllers = fleet.bear(lasts).await?.iter().map(Into::into).collect();
+        let controllers = fleet.measure_load(lasts).await?.iter().map(Into::into).collect();
         // Count again, to catch fences that were decided after the storm limit tripped.
         let fences = fleet.fences(silent, &bar).await?;
-        Ok(Self { fences_decided: fences.decided, storm_brake_closed: fences.brake_is_closed, controllers })
+        Ok(Self { fences_decided: fences.decided, storm_brake_closed: fences.storm_limit_tripped, controllers })
     }
 
     fn text(&self) -> String {
@@ -174,8 +174,8 @@ impl Armed {
     }
 }
 
-impl From<&Borne> for Controller {
-    fn from(borne: &Borne) -> Self {
+impl From<&ControllerLoad> for Controller {
+    fn from(borne: &ControllerLoad) -> Self {
         Self {
             controller: borne.controller.to_string(),
             cores: borne.cores,
@@ -188,8 +188,8 @@ impl From<&Borne> for Controller {
     }
 }
 
-impl From<&Missed> for Silenced {
-    fn from(missed: &Missed) -> Self {
+impl From<&DetectionDelay> for Silenced {
+    fn from(missed: &DetectionDelay) -> Self {
         Self {
             hosts: missed.hosts,
             late_p50_us: missed.p50.map(|late| late.as_micros()),

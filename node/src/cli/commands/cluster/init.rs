@@ -9,7 +9,7 @@ use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::directory::{
-    ControllerDescription, ControllerDirectory, ControllerFiles, Entry, draw_cluster_key,
+    ControllerDescription, ControllerDirectory, ControllerFiles, Entry, generate_cluster_key,
 };
 use quorumfence_node_pki::external_ca;
 use quorumfence_node_pki::identity::Peer;
@@ -97,7 +97,7 @@ pub(super) fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let issue = |peer| authority.issue(&peer, now, LogIndex(0)).map_err(|error| failed(&error));
     let identity = issue(Peer::Controller(FIRST))?;
     let operator = issue(Peer::Operator(args.operator.to_string()))?;
-    let cluster_key = draw_cluster_key().map_err(|error| failed(&error))?;
+    let cluster_key = generate_cluster_key().map_err(|error| failed(&error))?;
     let description = ControllerDescription { cluster, cluster_name: args.name.to_string(), controller: FIRST };
     let files = ControllerFiles {
         description: &description,

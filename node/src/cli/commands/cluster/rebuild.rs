@@ -14,7 +14,7 @@ use quorumfence_node_pki::file;
 use quorumfence_node_pki::file::Readers;
 use quorumfence_node_pki::signer::Signer;
 use quorumfence_node_server::daemon::controller;
-use quorumfence_raft::offline::{self, Beginning, Place, Restoration};
+use quorumfence_raft::offline::{self, Restoration, RestorePosition, StorePaths};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
 use serde::Serialize;
 
@@ -114,7 +114,7 @@ impl Rebuild {
         let Backup { at, members, state, .. } = &self.backup;
         let (cluster, own) = (&self.description.cluster_name, self.own.id);
         options.dead.require(own, &members.peers).await?;
-        Beginning::after(&self.backup, SystemClock.wall()).map_err(|error| Failure::of(Exit::Failed, &error))?;
+        RestorePosition::after(&self.backup, SystemClock.wall()).map_err(|error| Failure::of(Exit::Failed, &error))?;
         let (segments, hosts, instances) = (state.segments().count(), state.hosts().count(), state.instances().count());
         let mut events = vec![
             format!("cluster {cluster} is rebuilt, disarmed, with {own} alone and what was known at log {at}"),
@@ -134,7 +134,7 @@ impl Rebuild {
     #[expect(clippy::disallowed_methods, reason = "a cluster is restored once, by hand")]
     pub(super) async fn begin(
         mut self,
-        place: &Place,
+        place: &StorePaths,
         options: &RebuildArgs,
         reason: String,
     ) -> Result<Rebuilt, Failure> {
@@ -142,7 +142,7 @@ impl Rebuild {
         let instances =
             save_instances(&self.data_dir, &self.backup, &self.cluster_key).map_err(|error| failed(&error))?;
         let (by, now) = (options.operator.to_string(), SystemClock.wall());
-        let at = Beginning::after(&self.backup, now).map_err(|error| failed(&error))?.at;
+        let at = RestorePosition::after(&self.backup, now).map_err(|error| failed(&error))?.at;
         let new_id = (self.trust_mode == TrustMode::NewCluster).then(|| ClusterId(rand::random()));
         self.backup.state = match new_id {
             Some(id) => trust::new_cluster(&self.backup.state, id),

@@ -6,7 +6,7 @@ use quorumfence_drivers::secret::{ClusterKey, Secret};
 use quorumfence_machine::{ClusterId, ControllerId};
 use quorumfence_node_client::join::{Admitted, Target, join};
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory, ControllerFiles, Entry};
@@ -73,7 +73,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     check_config_place(&config_path, &args.data_dir)?;
     let joiner = pb::Joiner { kind: Some(pb::joiner::Kind::Controller(args.advertise.clone())) };
-    let expected = |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(carried(reply.controller.as_ref())?.id)));
+    let expected =
+        |reply: &pb::JoinReply| Ok(Peer::Controller(ControllerId(required_field(reply.controller.as_ref())?.id)));
     let admitted = join(&args.target, joiner, expected, globals.timeout).await?;
     let joined = save_identity(admitted, &args, &config_path)?;
     write_config(&config_path, &config)?;
@@ -83,7 +84,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 fn save_identity(admitted: Admitted, args: &Args, config: &std::path::Path) -> Result<Joined, Failure> {
     let failed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
     let reply = admitted.reply;
-    let secrets = carried(reply.controller)?;
+    let secrets = required_field(reply.controller)?;
     let cluster = ClusterId(convert::uuid(reply.cluster, "cluster").map_err(|error| failed(&error))?);
     let authority = Authority::from_pem(&reply.ca_pem, &Secret::new(secrets.ca_key_pem));
     let authority = authority.map_err(|error| failed(&error))?;

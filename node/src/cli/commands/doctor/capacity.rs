@@ -1,6 +1,6 @@
 //! Capacity: how many hosts may be lost before a guest finds no room, or the minimum healthy share holds a fence back.
 
-use quorumfence_machine::{LOSSES_MAX, TooMuch, capacity};
+use quorumfence_machine::{LOSSES_MAX, Shortfall, capacity};
 
 use super::{Check, ClusterView, Finding};
 
@@ -31,7 +31,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
         };
         let or_more = if losses == LOSSES_MAX && allowed > losses { " or more" } else { "" };
         limits.push((losses, format!("{losses} of {} hosts{or_more} may be lost in segment {id}{why}", room.hosts)));
-        if let Some(TooMuch { lost, parked }) = room.too_much.filter(|loss| loss.lost.len() == 1) {
+        if let Some(Shortfall { lost, parked }) = room.shortfall.filter(|loss| loss.lost.len() == 1) {
             let finding = Finding::warning(
                 format!("segment {id} has no room for the loss of {}", lost[0]),
                 format!("{parked} of its guests would wait until a host is back."),

@@ -6,9 +6,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use quorumfence_machine::{
     Cluster, ControllerId, Host, HostId, HostState, Millis, Outcome, Power, Refusal, WallMillis,
 };
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::view::targets::TargetsView;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::cluster_client::ClusterClient;
@@ -34,13 +34,13 @@ struct TimedReply {
 pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<ClusterView, Failure> {
     let _waiting = waiting("asking every controller what it sees");
     let status = status::read_with_members(client, false).await?;
-    let cluster: Cluster = understood(carried(status.cluster)?)?;
+    let cluster: Cluster = from_proto(required_field(status.cluster)?)?;
     let members: Vec<Member> = status.members.into_iter().filter_map(member).collect();
     let request = pb::ReadRequest { local: false };
     let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
     let (mut hosts, mut host_problems) = (Vec::new(), BTreeMap::new());
     for report in reply.hosts {
-        let host: Host = understood(carried(report.host)?)?;
+        let host: Host = from_proto(required_field(report.host)?)?;
         host_problems.insert(host.id.clone(), report.problems.into_iter().map(Into::into).collect());
         hosts.push(host);
     }
@@ -66,7 +66,7 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
         members,
         segments: segment::listed(client, false).await?,
         instances: instance::listed(client, false).await?,
-        guest_problems: status.guest_problems.into_iter().map(understood).collect::<Result<_, _>>()?,
+        guest_problems: status.guest_problems.into_iter().map(from_proto).collect::<Result<_, _>>()?,
         targets: TargetsView::read(client, None, false).await?,
         host_problems,
         hosts,
@@ -106,7 +106,7 @@ fn observation(asked: TimedReply) -> Result<ControllerObservation, Failure> {
     let mut hosts = BTreeMap::new();
     for report in asked.reply.hosts {
         let readings = report.readiness.map(readings).transpose()?;
-        let name = carried(report.host)?.id;
+        let name = required_field(report.host)?.id;
         let name: HostId = convert::name(name, "id").map_err(|error| Failure::of(Exit::Failed, &error))?;
         hosts.insert(
             name,
@@ -136,7 +136,7 @@ fn clock(asked: &TimedReply) -> Clock {
 
 fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
     let fenceable = readiness.fenceable_at_ms == Some(readiness.at_ms);
-    let device = |reading: pb::DeviceReading| Ok((reading.address, understood(carried(reading.power)?)?));
+    let device = |reading: pb::DeviceReading| Ok((reading.address, from_proto(required_field(reading.power)?)?));
     let devices = readiness.devices.into_iter().map(device).collect::<Result<_, Failure>>()?;
     Ok(Readings { fenceable, devices })
 }
@@ -165,7 +165,8 @@ async fn test(mut client: Client, host: &HostId) -> Result<(HostId, Readings), F
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
     let (mut fenceable, mut devices) = (false, Vec::new());
     for level in reply.levels {
-        let reading = level.devices.into_iter().map(|device| Ok((device.address, understood(carried(device.power)?)?)));
+        let reading =
+            level.devices.into_iter().map(|device| Ok((device.address, from_proto(required_field(device.power)?)?)));
         let reading: Vec<(String, Outcome<Power>)> = reading.collect::<Result<_, Failure>>()?;
         fenceable |= !reading.is_empty() && reading.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
         devices.extend(reading);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_drivers::hypervisor::host_dependencies::{Tie, ties};
+use quorumfence_drivers::hypervisor::host_dependencies::{HostDependency, dependencies};
 use quorumfence_machine::{GuestProblem, Host, HostId, Instance, ProblemKind};
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::view::targets::TargetsView;
@@ -62,13 +62,16 @@ fn dependency_findings(protected: &[&Instance]) -> Vec<Finding> {
     // Guests with details are checked by the controllers.
     for row in protected.iter().filter(|row| row.details.is_none()) {
         // A definition that cannot be read was refused by the agent that reported it.
-        let ties: BTreeSet<Tie> = ties(&row.definition).unwrap_or_default();
-        let has = |is_wanted: fn(&Tie) -> bool| ties.iter().any(is_wanted);
+        let dependencies: BTreeSet<HostDependency> = dependencies(&row.definition).unwrap_or_default();
+        let has = |is_wanted: fn(&HostDependency) -> bool| dependencies.iter().any(is_wanted);
         let note = |there: &mut Vec<String>, is_tied: bool| there.extend(is_tied.then(|| row.name.clone()));
-        note(&mut tpm, has(|tie| *tie == Tie::Tpm));
-        note(&mut devices, has(|tie| *tie == Tie::Device));
-        note(&mut folders, has(|tie| matches!(tie, Tie::Folder(_))));
-        note(&mut files, has(|tie| matches!(tie, Tie::File(path) if path.starts_with(OWN_DISK))));
+        note(&mut tpm, has(|dependency| *dependency == HostDependency::Tpm));
+        note(&mut devices, has(|dependency| *dependency == HostDependency::Device));
+        note(&mut folders, has(|dependency| matches!(dependency, HostDependency::Folder(_))));
+        note(
+            &mut files,
+            has(|dependency| matches!(dependency, HostDependency::File(path) if path.starts_with(OWN_DISK))),
+        );
     }
     let finding = |names: Vec<String>, what: &str, meaning: &str, advice: &str| {
         (!names.is_empty())

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use quorumfence_drivers::hypervisor::nova::diagnostics::{ComputeHost, Examination, TPM_STAYS, Trial};
+use quorumfence_drivers::hypervisor::nova::diagnostics::{AccessCheck, ComputeHost, Diagnostics, TPM_STAYS};
 use quorumfence_machine::{Evacuee, HostId, InstanceId, NovaInstance, Platform, Rules};
 use quorumfence_node_client::output::progress::waiting;
 use quorumfence_node_client::output::{Format, Printed, table};
@@ -93,13 +93,13 @@ pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 impl Diagnosis {
-    fn of(found: Examination, platform: Platform) -> Self {
-        let question = |Trial { what, why_not, only_for }| ApiCheck { question: what, why_not, only_for };
+    fn of(found: Diagnostics, platform: Platform) -> Self {
+        let question = |AccessCheck { what, why_not, only_for }| ApiCheck { question: what, why_not, only_for };
         Self {
             hosts: found.hosts.iter().map(|host| HostRow::of(host, platform, &found)).collect(),
             is_admin: found.user.as_ref().is_some_and(|user| user.is_admin),
             user: found.user.map(|user| user.name),
-            questions: found.trials.into_iter().map(question).collect(),
+            questions: found.access_checks.into_iter().map(question).collect(),
         }
     }
 
@@ -186,7 +186,7 @@ fn shortened(mut rows: Vec<Vec<String>>, format: Format) -> Vec<Vec<String>> {
 }
 
 impl HostRow {
-    fn of(host: &ComputeHost, platform: Platform, found: &Examination) -> Self {
+    fn of(host: &ComputeHost, platform: Platform, found: &Diagnostics) -> Self {
         let outcome = |instance: &NovaInstance| {
             let refused = found.with_tpm.contains(&instance.id).then(|| TPM_STAYS.into());
             let why = Evacuee::would_stay(instance, platform).map(|why| why.to_string()).or(refused)?;
@@ -226,16 +226,20 @@ mod tests {
         }
     }
 
-    fn found(is_admin: bool, why_not: Option<&str>) -> Examination {
+    fn found(is_admin: bool, why_not: Option<&str>) -> Diagnostics {
         let instances = vec![
             server(1, NovaState::Running, false),
             server(2, NovaState::Running, true),
             server(3, NovaState::Other, false),
             server(4, NovaState::Running, false),
         ];
-        Examination {
+        Diagnostics {
             user: Some(User { name: "fencer@Default".into(), is_admin, expires: None }),
-            trials: vec![Trial { what: "evacuate a server", why_not: why_not.map(Into::into), only_for: None }],
+            access_checks: vec![AccessCheck {
+                what: "evacuate a server",
+                why_not: why_not.map(Into::into),
+                only_for: None,
+            }],
             hosts: vec![ComputeHost { name: "Cmp-1".into(), is_enabled: true, instances }],
             with_tpm: [InstanceId([4; 16])].into(),
             giving_up_disks: [1, 3].map(|number| InstanceId([number; 16])).into(),
@@ -271,7 +275,7 @@ mod tests {
     #[test]
     fn what_only_a_rule_needs_is_named_with_it_and_stops_no_recovery() {
         let mut found = found(true, Some("403"));
-        found.trials[0].only_for = Some("restart_instances");
+        found.access_checks[0].only_for = Some("restart_instances");
         let diagnosis = Diagnosis::of(found, Platform::Nova);
         assert_eq!(diagnosis.refusal(), None);
         assert!(diagnosis.text(Format::Table).contains("  no segment can have the rule restart_instances: 403\n"));

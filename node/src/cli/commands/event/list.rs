@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_machine::{EventRecord, Version};
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::Format;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::view::event::EventView;
@@ -40,7 +40,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
     let mut events: Vec<EventView> = Vec::new();
     while let Some(row) = rows.message().await? {
-        let record: EventRecord = understood(row)?;
+        let record: EventRecord = from_proto(row)?;
         events.push(record.into());
     }
     if !args.columns.is_empty() || globals.output == Format::Name {
@@ -60,7 +60,7 @@ async fn follow(client: &mut Client, first: u64, globals: &Globals) -> Result<()
         loop {
             match rows.message().await {
                 Ok(Some(row)) => {
-                    let record: EventRecord = understood(row)?;
+                    let record: EventRecord = from_proto(row)?;
                     let event = EventView::from(record);
                     next = event.sequence() + 1;
                     let number = |event: &EventView| format!("{}\n", event.sequence());

@@ -1,11 +1,11 @@
 //! `quorumfence fence test`
 
 use quorumfence_machine::{Driver, HostId, Outcome, Power, SystemUuid};
-use quorumfence_node_client::client::understood;
+use quorumfence_node_client::client::from_proto;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::columns::{Column, Listed, listing};
 use quorumfence_node_client::view::host::driver;
-use quorumfence_node_client::view::{age, carried, dash};
+use quorumfence_node_client::view::{age, dash, required_field};
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -77,7 +77,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 fn tested(level: usize, device: pb::DeviceTest) -> Result<Tested, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
-    let power: Outcome<Power> = understood(carried(device.power)?)?;
+    let power: Outcome<Power> = from_proto(required_field(device.power)?)?;
     let kind: Driver = convert::number::<pb::Driver, _>(device.driver, "driver").map_err(malformed)?;
     let identity =
         device.identity.map(|identity| convert::uuid(identity, "identity")).transpose().map_err(malformed)?;

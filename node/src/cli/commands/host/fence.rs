@@ -2,7 +2,7 @@
 
 use quorumfence_machine::{Host, HostId, HostState, HostStep, Millis, Power};
 use quorumfence_node_client::client::Client;
-use quorumfence_node_client::view::{carried, print_change};
+use quorumfence_node_client::view::{print_change, required_field};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 
@@ -122,7 +122,7 @@ async fn checked_host(client: &mut Client, name: &HostId, guard: Guard) -> Resul
     let suspect_after = status::cluster(client).await?.settings.suspect_after;
     let is_proven_off = matches!(host.state, HostState::Fenced { .. })
         && shown.fence.and_then(|fence| fence.boot) == host.agent.as_ref().map(|agent| agent.boot.0.to_vec());
-    match possible_guests(&host, &carried(shown.host)?, is_nova, suspect_after).filter(|_| !is_proven_off) {
+    match possible_guests(&host, &required_field(shown.host)?, is_nova, suspect_after).filter(|_| !is_proven_off) {
         Some(why) => Err(Failure::new(
             Exit::Held,
             format!("host {name} was not powered off: {why}. To cut the power anyway, add --force"),

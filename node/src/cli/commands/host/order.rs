@@ -5,10 +5,10 @@ use std::time::Duration;
 use quorumfence_machine::{
     Change, Event, EventRecord, Fence, HostEvent, HostId, HostState, HostStep, Power, Stage, Version,
 };
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::carried;
 use quorumfence_node_client::view::host::HostView;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
@@ -79,7 +79,7 @@ pub(super) async fn wait(
         if !is_fencing && !record.life.power.is_some_and(|job| job.power == power && job.by_operator) {
             return result(host, power, events_from(client, order.at).await.map_err(unknown)?);
         }
-        let fence: Option<Fence> = shown.fence.map(understood).transpose()?;
+        let fence: Option<Fence> = shown.fence.map(from_proto).transpose()?;
         let needs_person = fence.is_some_and(|fence| fence.stage == Stage::NeedsHuman);
         if needs_person || Instant::now() >= deadline {
             // The leader's reasons are about fencing and admission, not about a power-on.
@@ -87,7 +87,7 @@ pub(super) async fn wait(
                 return Err(unfinished(host, power, false));
             }
             let events = events_from(client, order.at).await.map_err(unknown)?;
-            let causes = obstacles(host, carried(shown.host)?, &events)?;
+            let causes = obstacles(host, required_field(shown.host)?, &events)?;
             return Err(Failure { causes, ..unfinished(host, power, needs_person) });
         }
         sleep(POLL_INTERVAL).await;
@@ -101,7 +101,7 @@ async fn events_from(client: &mut Client, at: u64) -> Result<Vec<Event>, Failure
     let mut events = Vec::new();
     while let Some(row) = rows.message().await? {
         if row.at >= at {
-            events.push(understood::<_, EventRecord>(row)?.event);
+            events.push(from_proto::<_, EventRecord>(row)?.event);
         }
     }
     Ok(events)

@@ -1,10 +1,10 @@
 //! `quorumfence host power`
 
 use quorumfence_machine::{HostId, HostStep, Outcome, Power};
-use quorumfence_node_client::client::understood;
+use quorumfence_node_client::client::from_proto;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::columns::{Column, Listed, listing};
-use quorumfence_node_client::view::{carried, dash, print_change};
+use quorumfence_node_client::view::{dash, print_change, required_field};
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -121,7 +121,7 @@ async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
     let mut readings = Vec::new();
     for (level, tested) in (1..).zip(reply.levels) {
         for device in tested.devices {
-            let (power, cause) = match understood::<_, Outcome<Power>>(carried(device.power)?)? {
+            let (power, cause) = match from_proto::<_, Outcome<Power>>(required_field(device.power)?)? {
                 Outcome::Observed(power) => (power.to_string(), None),
                 Outcome::Refused(why) => ("unknown".into(), Some(why.to_string())),
                 Outcome::Unknown(why) => ("unknown".into(), Some(why.to_string())),

@@ -1,13 +1,13 @@
 //! `quorumfence host show`
 
 use quorumfence_machine::{Fence, HostId, InstanceId, InstanceState, Recovery};
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::columns::{Column, Listed, listing};
 use quorumfence_node_client::output::{Format, Printed};
 use quorumfence_node_client::view::fence::FenceView;
 use quorumfence_node_client::view::host::{HostView, host_facts};
 use quorumfence_node_client::view::instance::{RecoveryView, state};
-use quorumfence_node_client::view::{carried, dash};
+use quorumfence_node_client::view::{dash, required_field};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -54,8 +54,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let fetch = async |client: &mut Client| {
         let request = pb::HostRequest { host: args.host.to_string(), local: args.local };
         let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-        let fence: Option<Fence> = reply.fence.map(understood).transpose()?;
-        let report = carried(reply.host)?;
+        let fence: Option<Fence> = reply.fence.map(from_proto).transpose()?;
+        let report = required_field(reply.host)?;
         Ok(vec![HostDetails {
             current_fence: fence.map(|fence| FenceView::of(fence, report.paused_fence.as_slice())),
             host: HostView::of(report)?,
@@ -69,7 +69,7 @@ fn owned(row: pb::OwnedInstance) -> Result<OwnedView, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let presence = row.presence();
     let seen: InstanceState = convert::number::<pb::InstanceState, _>(row.state, "state").map_err(malformed)?;
-    let recovery: Option<Recovery> = row.recovery.map(understood).transpose()?;
+    let recovery: Option<Recovery> = row.recovery.map(from_proto).transpose()?;
     Ok(OwnedView {
         id: InstanceId(convert::uuid(row.id, "id").map_err(malformed)?),
         name: row.name,
@@ -89,7 +89,7 @@ impl Listed for OwnedView {
         Column::new("NAME", |instance| instance.name.clone()),
         Column::new("STATE", |instance| instance.state.to_string()),
         Column::new("HA", |instance| if instance.ha_enabled { "yes" } else { "no" }.to_string()),
-        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::words))),
+        Column::new("RECOVERY", |instance| dash(instance.recovery.as_ref().map(RecoveryView::description))),
     ];
     const NONE: &'static str = "No instance belongs to this host.";
 }

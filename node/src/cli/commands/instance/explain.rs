@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
 use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::{Printed, facts};
-use quorumfence_node_client::view::carried;
 use quorumfence_node_client::view::instance::instance_facts;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -108,7 +108,7 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
 async fn segment_of(client: &mut Client, name: &HostId) -> Result<Segment, Failure> {
     let request = pb::HostRequest { host: name.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-    let host: Host = understood(carried(carried(reply.host)?.host)?)?;
+    let host: Host = from_proto(required_field(required_field(reply.host)?.host)?)?;
     let mut segments = segment::listed(client, false).await?.into_iter();
     segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova()).ok_or_else(|| {
         let message =

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use quorumfence_machine::{Instance, InstanceId};
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_proto::pb;
 
 /// A guest's name is part of a file's name.
@@ -41,7 +41,7 @@ impl Guest {
     }
 
     pub(in crate::cli) async fn find(&self, client: &mut Client) -> Result<Instance, Failure> {
-        understood(self.row(client, false).await?)
+        from_proto(self.row(client, false).await?)
     }
 
     pub(in crate::cli) async fn id(&self, client: &mut Client) -> Result<InstanceId, Failure> {

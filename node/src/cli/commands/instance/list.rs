@@ -2,7 +2,7 @@
 
 use quorumfence_machine::Instance;
 use quorumfence_node_client::Failure;
-use quorumfence_node_client::client::{Client, understood};
+use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::view::instance::InstanceView;
 use quorumfence_proto::pb;
 
@@ -26,7 +26,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 
 /// Returns every instance, with its definition.
 pub(in super::super) async fn listed(client: &mut Client, local: bool) -> Result<Vec<Instance>, Failure> {
-    each(client, local, understood).await
+    each(client, local, from_proto).await
 }
 
 async fn each<T>(

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use quorumfence_machine::{Change, GuestAction, Instance, InstanceState, RecoveryStage};
-use quorumfence_node_client::client::understood;
+use quorumfence_node_client::client::from_proto;
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::{carried, print_change};
+use quorumfence_node_client::view::{print_change, required_field};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb;
 use tokio::time::{Instant, sleep};
@@ -55,7 +55,7 @@ impl Request {
         }
         let request = pb::HostRequest { host: owner.to_string(), local: false };
         let shown = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-        let host: quorumfence_machine::Host = understood(carried(carried(shown.host)?.host)?)?;
+        let host: quorumfence_machine::Host = from_proto(required_field(required_field(shown.host)?.host)?)?;
         let (progress, deadline) = (waiting("waiting for the guest's host"), Instant::now() + globals.timeout);
         loop {
             let guest = Guest::Id(id).find(&mut client).await?;

@@ -3,7 +3,7 @@
 use quorumfence_machine::ControllerId;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::leader_transfer_request::Wish;
@@ -55,7 +55,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     request.mutation = Some(args.request_id.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);
     let reply =
         client.change(request, |mut client, request| async move { client.leader_transfer(request).await }).await?;
-    let id = carried(reply.leader)?.id;
+    let id = required_field(reply.leader)?.id;
     let leader = Leader { id, name: ControllerId(id).to_string(), term: reply.term };
     output::print(globals.output, &[leader], |leaders| {
         leaders.iter().map(|leader| format!("{} leads in term {}\n", leader.name, leader.term)).collect()
@@ -66,5 +66,5 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 async fn leading(client: &mut Client) -> Result<u64, Failure> {
     let members = listed(client, false).await?;
     let leader = members.into_iter().find(|member| member.leader).and_then(|member| member.peer);
-    Ok(carried(leader)?.id)
+    Ok(required_field(leader)?.id)
 }

@@ -50,7 +50,7 @@ pub(super) async fn give(
         if Instant::now() >= until {
             return Err(late(learner, refused));
         }
-        if progress.is_seen() {
+        if progress.is_visible() {
             progress.show(&listed(client, false).await?);
         }
         sleep(RETRY_INTERVAL).await;

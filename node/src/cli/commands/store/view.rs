@@ -7,8 +7,8 @@ use quorumfence_machine::{ControllerId, LogIndex, Record, State};
 use quorumfence_node_client::output::{Printed, facts, table};
 use quorumfence_node_client::view::{dash, instant};
 use quorumfence_node_pki::directory::ControllerDescription;
-use quorumfence_raft::offline::{Ballot, Harm, Survey};
-use quorumfence_raft::{Peer, Said, Term};
+use quorumfence_raft::offline::{DamageImpact, StoreReport, StoredVote};
+use quorumfence_raft::{EntryContent, Peer, Term};
 use serde::Serialize;
 
 /// What a controller stored.
@@ -79,7 +79,7 @@ struct DamageView {
     meaning: &'static str,
     advice: &'static str,
     #[serde(skip)]
-    harm: Harm,
+    harm: DamageImpact,
 }
 
 impl Printed for StoreView {
@@ -87,9 +87,10 @@ impl Printed for StoreView {
 }
 
 impl StoreView {
-    pub(in crate::cli) fn new(owner: &ControllerDescription, survey: &Survey) -> Self {
+    pub(in crate::cli) fn new(owner: &ControllerDescription, survey: &StoreReport) -> Self {
         let index = |at: Option<LogIndex>| at.map(|at| at.0);
-        let vote = |vote: Ballot| VoteView { term: vote.term.0, candidate: vote.candidate.to_string(), won: vote.won };
+        let vote =
+            |vote: StoredVote| VoteView { term: vote.term.0, candidate: vote.candidate.to_string(), won: vote.won };
         let snapshots = survey.snapshots.iter().map(|snapshot| SnapshotView {
             file: snapshot.name.clone(),
             log_index: snapshot.at.0,
@@ -155,7 +156,7 @@ impl StoreView {
         if self.damages.is_empty() {
             return text + &format!("\nThe store of {} in cluster {} is intact.\n", self.controller, self.cluster);
         }
-        for harm in [Harm::Replica, Harm::Snapshot] {
+        for harm in [DamageImpact::Replica, DamageImpact::Snapshot] {
             let damages: Vec<&DamageView> = self.damages.iter().filter(|damage| damage.harm == harm).collect();
             if damages.is_empty() {
                 continue;
@@ -275,14 +276,14 @@ impl Printed for EntryView {
 }
 
 impl EntryView {
-    pub(in crate::cli) fn new(at: LogIndex, term: Term, content: Said<'_>) -> Self {
+    pub(in crate::cli) fn new(at: LogIndex, term: Term, content: EntryContent<'_>) -> Self {
         let (wall, by, message) = match content {
-            Said::Blank => (None, None, "a leader begins its term".into()),
-            Said::Voters(voters) => {
+            EntryContent::Blank => (None, None, "a leader begins its term".into()),
+            EntryContent::Voters(voters) => {
                 let voters: Vec<String> = voters.iter().map(ControllerId::to_string).collect();
                 (None, None, format!("voters are {}", voters.join(", ")))
             }
-            Said::Command(command) => {
+            EntryContent::Command(command) => {
                 (Some(instant(command.wall)), Some(command.by.to_string()), command.change.to_string())
             }
         };

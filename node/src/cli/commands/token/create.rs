@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorumfence_machine::{self as machine, Change, JoinTokenId, Millis};
 use quorumfence_node_client::client::mutation;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, duration, output};
 use quorumfence_node_pki::authority::Fingerprint;
 use quorumfence_node_pki::token::JoinToken;
@@ -105,7 +105,7 @@ fn ttl(text: &str) -> Result<Duration, &'static str> {
 
 fn token(reply: pb::TokenCreateReply) -> Result<JoinToken, Failure> {
     let malformed = |error: &(dyn std::error::Error + 'static)| Failure::of(Exit::Failed, error);
-    let authority = Fingerprint(carried(reply.ca_fingerprint.try_into().ok())?);
+    let authority = Fingerprint(required_field(reply.ca_fingerprint.try_into().ok())?);
     let id = convert::name(reply.id, "id").map_err(|error| malformed(&error))?;
     JoinToken::from_parts(authority, id, &reply.secret).map_err(|error| malformed(&error))
 }

@@ -1,7 +1,7 @@
 //! Failover capacity tests.
 
 use crate::state::tests_rig::{Rig, host};
-use crate::{Capacity, Change, Host, Instance, Segment, TooMuch, capacity};
+use crate::{Capacity, Change, Host, Instance, Segment, Shortfall, capacity};
 
 /// The capacity of the rig's segment when each host's instances need so much memory of the 1024 MiB that it has.
 fn capacity_with(needs: [&[u64]; 3]) -> Capacity {
@@ -27,24 +27,28 @@ fn of(rig: &Rig) -> Capacity {
     capacity(&Segment::default(), &hosts, &instances)
 }
 
-fn too_much(lost: &[u8], parked: usize) -> Option<TooMuch> {
-    Some(TooMuch { lost: lost.iter().map(|number| host(*number)).collect(), parked })
+fn shortfall(lost: &[u8], parked: usize) -> Option<Shortfall> {
+    Some(Shortfall { lost: lost.iter().map(|number| host(*number)).collect(), parked })
 }
 
 #[test]
 fn as_many_hosts_may_be_lost_as_the_others_have_room_for() {
-    let hosts = |protected, losses, too_much| Capacity { hosts: 3, protected, losses, too_much };
-    assert_eq!(capacity_with([&[300], &[300], &[300]]), hosts(3, 2, too_much(&[1, 2, 3], 3)));
-    assert_eq!(capacity_with([&[600], &[300], &[300]]), hosts(3, 1, too_much(&[1, 2], 1)));
-    assert_eq!(capacity_with([&[600], &[600], &[600]]), hosts(3, 0, too_much(&[1], 1)));
+    let hosts = |protected, losses, shortfall| Capacity { hosts: 3, protected, losses, shortfall };
+    assert_eq!(capacity_with([&[300], &[300], &[300]]), hosts(3, 2, shortfall(&[1, 2, 3], 3)));
+    assert_eq!(capacity_with([&[600], &[300], &[300]]), hosts(3, 1, shortfall(&[1, 2], 1)));
+    assert_eq!(capacity_with([&[600], &[600], &[600]]), hosts(3, 0, shortfall(&[1], 1)));
 }
 
 #[test]
 fn one_large_instance_is_too_much_where_many_small_ones_are_not() {
     let few = capacity_with([&[200, 200, 200], &[100], &[700]]);
-    assert_eq!(few, Capacity { hosts: 3, protected: 5, losses: 1, too_much: too_much(&[1, 2], 2) });
+    assert_eq!(few, Capacity { hosts: 3, protected: 5, losses: 1, shortfall: shortfall(&[1, 2], 2) });
     let large = capacity_with([&[350, 350], &[800], &[300]]);
-    assert_eq!((large.losses, large.too_much), (0, too_much(&[2], 1)), "what is on host1 finds room beside each other");
+    assert_eq!(
+        (large.losses, large.shortfall),
+        (0, shortfall(&[2], 1)),
+        "what is on host1 finds room beside each other"
+    );
 }
 
 #[test]

@@ -3,8 +3,8 @@
 use super::{NOW, alive, verdicts, view, vote};
 use crate::state::tests_rig::{Rig, boot, host};
 use crate::{
-    Change, ControllerId, Evidence, Heartbeat, HostId, Millis, Power, PowerReading, Sight, Uncertainty, Verdict, View,
-    Vote, changed_votes, judge, suspects,
+    Change, ControllerId, Evidence, Heartbeat, HostId, HostObservation, Millis, Power, PowerReading, Uncertainty,
+    Verdict, View, Vote, changed_votes, judge, suspects,
 };
 
 const NEVER_SEEN: Verdict = Verdict::CannotTell(Uncertainty::NeverSeen);
@@ -46,7 +46,7 @@ fn only_a_channel_that_is_part_of_the_evidence_keeps_a_silent_host_from_being_co
 #[test]
 fn a_vote_tells_how_old_everything_is_that_it_rests_on() {
     let mut view = View::default();
-    let sight = Sight {
+    let sight = HostObservation {
         heartbeat: Some(Heartbeat {
             at: NOW - Millis(100),
             boot: boot(2),
@@ -80,7 +80,7 @@ fn off_read_before_a_controller_watched_says_nothing_of_a_host_that_it_never_saw
     for (read, expect) in [(since, vec![]), (since + Millis(1), vec![Verdict::PoweredOff])] {
         let mut view = View { since, ..View::default() };
         let power = Some(PowerReading { at: read, power: Power::Off });
-        view.hosts.insert(host(2), Sight { power, ..Sight::default() });
+        view.hosts.insert(host(2), HostObservation { power, ..HostObservation::default() });
         assert_eq!(verdicts(&rig, &view), expect);
     }
 }

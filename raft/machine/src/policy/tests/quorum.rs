@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{NOW, alive};
 use crate::state::tests_rig::{Rig, boot, host};
-use crate::{Change, ControllerId, Reason, Settings, Uncertainty, Verdict, View, decide, lost_under, successors};
+use crate::{Change, ControllerId, Reason, Settings, Uncertainty, Verdict, View, decide, lost_host_of, successors};
 
 /// What a controller says of the host that it runs on, once its agent is silent.
 const RUNS_THERE: Verdict = Verdict::CannotTell(Uncertainty::RunsThere);
@@ -87,7 +87,7 @@ fn a_controller_that_says_nothing_of_a_lost_host_yet_may_be_on_it() {
 #[test]
 fn the_host_under_a_controller_is_lost_from_its_last_vote_to_its_proof() {
     let mut rig = Rig::green();
-    let under = |rig: &Rig, number| lost_under(&rig.state, boot(number)).cloned();
+    let under = |rig: &Rig, number| lost_host_of(&rig.state, boot(number)).cloned();
     assert_eq!(under(&rig, 2), None);
     rig.lose(2);
     assert_eq!((under(&rig, 2), under(&rig, 3)), (Some(host(2)), None));

@@ -4,7 +4,7 @@ use super::QUARANTINE;
 use crate::policy::access::VoteCount;
 use crate::policy::guard::{self, LimitCache};
 use crate::state::{Host, HostState, Stage, State};
-use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, silence_that_condemns};
+use crate::{ClusterTime, ConditionKind, Hold, HostCondition, Millis, Reason, StopKind, failure_timeout};
 
 /// Agents reconnect, and a new boot reports, well within this time.
 const SETTLE: Millis = Millis(30_000);
@@ -39,7 +39,7 @@ impl State {
             let since = ClusterTime(host.life.quarantined_until?.0.saturating_sub(QUARANTINE.0));
             return condition(ConditionKind::Quarantined, since, false);
         };
-        let is_overdue = clock.since(since) > silence_that_condemns(self, host) + SETTLE;
+        let is_overdue = clock.since(since) > failure_timeout(self, host) + SETTLE;
         let kind = match votes.objection() {
             Some(Hold::Booting) => return condition(ConditionKind::Rebooting, since, false),
             _ if votes.reads_off() => ConditionKind::Off,

@@ -19,7 +19,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-pub use self::force_down::Teller;
+pub use self::force_down::ForceDownIntent;
 use self::route::Candidates;
 pub use self::route::Route;
 pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
@@ -64,7 +64,7 @@ pub struct Evacuation {
     /// A force-down call may still reach Nova until then.
     pub quiet_from: ClusterTime,
     /// The intent of that call, if it is the only one in flight.
-    pub teller: Teller,
+    pub teller: ForceDownIntent,
     /// What is to be moved, or stays.
     pub evacuees: BTreeMap<InstanceId, Evacuee>,
 }
@@ -224,7 +224,7 @@ pub(in crate::state) fn open(state: &mut State, host: &HostId, fence: Token) {
         trouble: None,
         not_before: quiet_from.unwrap_or_default(),
         quiet_from: quiet_from.unwrap_or_default(),
-        teller: Teller::default(),
+        teller: ForceDownIntent::default(),
         evacuees: BTreeMap::new(),
     };
     state.evacuations.insert(fence, evacuation);
@@ -351,7 +351,7 @@ pub(in crate::state) fn intend(
         let row = state.evacuations.get(&token).filter(|row| row.planned_at.is_none() && may_begin(state, row));
         row.ok_or(Rejected::NoParent(token.0))?;
         let row = state.evacuations.get_mut(&token).ok_or(Rejected::NoParent(token.0))?;
-        row.teller = Teller((clock >= row.quiet_from).then_some(at));
+        row.teller = ForceDownIntent((clock >= row.quiet_from).then_some(at));
         row.quiet_from = clock.after(life).after(LATE_CALL);
         return Ok((Reply::Permit(at), Vec::new()));
     };
@@ -454,7 +454,7 @@ fn and_finished(state: &State, token: Token, event: Event) -> Vec<Event> {
 
 impl State {
     /// Returns whether a fenced host may run instances again.
-    pub fn lives_again(&self, host: &HostId) -> bool {
+    pub fn is_back(&self, host: &HostId) -> bool {
         vote::is_back(self, host)
     }
 

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use super::{restart, service};
-use crate::policy::{silence_min, silence_that_condemns};
+use crate::policy::{failure_timeout, silence_min};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
 use crate::state::{Digest, Fence, Host, HostState, State, digest, recovery};
@@ -242,7 +242,7 @@ impl State {
 
     /// From cluster version 4 on, votes show silence long before the segment's threshold.
     fn time_to_notice(&self, host: &Host) -> Millis {
-        if self.protects_hosts() { silence_min(&self.settings()) } else { silence_that_condemns(self, host) }
+        if self.protects_hosts() { silence_min(&self.settings()) } else { failure_timeout(self, host) }
     }
 
     /// Returns whether a majority votes a host alive in its admitted boot.

@@ -11,8 +11,8 @@ use super::evacuation::{self, LATE_CALL};
 use crate::state::apply::Effect;
 use crate::state::{Host, State, reserve};
 use crate::{
-    ClusterTime, Duty, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome, Reason, Rejected, Reply,
-    Reserve, Segment, ServiceNews, ServiceState, ServiceStep, ServiceWork, Stay, Work,
+    ClusterTime, DesiredService, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome, Reason,
+    Rejected, Reply, Reserve, Segment, ServiceNews, ServiceState, ServiceStep, ServiceWork, Stay, Work,
 };
 
 /// A readmitted host must stay up this long before it returns to Nova: a fault often recurs at once.
@@ -200,11 +200,11 @@ fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     }
     let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
     let duty = match &service.reserve {
-        _ if service.is_stopped => Duty::Stopped,
-        Reserve::No => Duty::Works,
-        Reserve::Reserved => Duty::Reserved,
+        _ if service.is_stopped => DesiredService::Stopped,
+        Reserve::No => DesiredService::Works,
+        Reserve::Reserved => DesiredService::Reserved,
         Reserve::StandsIn(dead) => {
-            Duty::StandsIn { aggregates_of: rules.add_reserved_host_to_aggregate.then(|| dead.clone()) }
+            DesiredService::StandsIn { aggregates_of: rules.add_reserved_host_to_aggregate.then(|| dead.clone()) }
         }
     };
     let not_before =

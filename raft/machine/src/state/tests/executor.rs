@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::rig::{OFF, Rig, host};
-use crate::state::{Flaw, Record};
+use crate::state::{InvariantViolation, Record};
 use crate::{Change, ControllerId, Doubt, LogIndex, OffSeen, Outcome, Refusal, Stage, State, Token, Work};
 
 const DOUBT: Outcome<OffSeen> = Outcome::Unknown(Doubt::Timeout);
@@ -164,7 +164,7 @@ fn nobody_has_a_turn_at_a_proven_fence_and_only_voters_have_one() {
         }
         State::from_records(records).check()
     };
-    let strange = |executor| vec![Flaw::InvalidExecutor { token, controller: ControllerId(executor) }];
+    let strange = |executor| vec![InvariantViolation::InvalidExecutor { token, controller: ControllerId(executor) }];
     assert_eq!(with(&rig, 3), []);
     assert_eq!(with(&rig, 4), strange(4));
     attempt(&mut rig, token, 1, &[OFF]);

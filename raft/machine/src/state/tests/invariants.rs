@@ -1,13 +1,13 @@
 //! Invariant check tests: a violation is found in every kind of row.
 
 use super::rig::{Rig, boot, host, instance};
-use crate::state::{Assignment, Flaw, Record, RecordKey, Recovery, RecoveryStage, Stage};
+use crate::state::{Assignment, InvariantViolation, Record, RecordKey, Recovery, RecoveryStage, Stage};
 use crate::{
     ClusterTime, Controller, ControllerId, Evidence, Host, HostState, Instance, LogIndex, State, Token, Verdict,
 };
 
 /// The flaws of a state in which these rows are others.
-fn violations(rig: &Rig, change: impl Fn(&mut Record)) -> Vec<Flaw> {
+fn violations(rig: &Rig, change: impl Fn(&mut Record)) -> Vec<InvariantViolation> {
     let mut records = rig.state.records();
     records.iter_mut().for_each(change);
     State::from_records(records).check()
@@ -45,7 +45,7 @@ fn recovery(fence: Token, stage: RecoveryStage) -> Option<Recovery> {
 fn a_host_rests_on_its_own_fence() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
-    let missing = |token| vec![Flaw::FenceMissing { host: host(2), token }];
+    let missing = |token| vec![InvariantViolation::FenceMissing { host: host(2), token }];
     for state in [HostState::Fencing { token: token(7) }, HostState::Fenced { token: token(7) }] {
         assert_eq!(violations(&rig, with_host(2, |row| row.state = state)), missing(token(7)));
     }
@@ -55,7 +55,7 @@ fn a_host_rests_on_its_own_fence() {
 
 #[test]
 fn a_flaw_says_what_contradicts_what() {
-    let flaw = Flaw::NonVoterVote { host: host(2), controller: ControllerId(9) };
+    let flaw = InvariantViolation::NonVoterVote { host: host(2), controller: ControllerId(9) };
     assert_eq!(flaw.to_string(), format!("{} votes on {} and is no voter", ControllerId(9), host(2)));
 }
 
@@ -64,7 +64,7 @@ fn a_fence_is_proven_when_its_host_is_fenced_and_not_before() {
     let mut rig = Rig::green();
     rig.report(2, 2, &[]);
     let token = rig.decide(2);
-    let flaw = vec![Flaw::ProofMissing { host: host(2), token }];
+    let flaw = vec![InvariantViolation::ProofMissing { host: host(2), token }];
     assert_eq!(violations(&rig, with_host(2, |row| row.state = HostState::Fenced { token })), flaw);
     let permit = rig.permit(token);
     rig.ok(crate::Change::FenceResult { token, permit, outcomes: vec![super::rig::OFF] });
@@ -84,7 +84,7 @@ fn only_voters_have_votes() {
     let voted = with_host(2, |row| {
         row.votes.insert(stranger, vote.clone());
     });
-    assert_eq!(violations(&rig, voted), [Flaw::NonVoterVote { host: host(2), controller: stranger }]);
+    assert_eq!(violations(&rig, voted), [InvariantViolation::NonVoterVote { host: host(2), controller: stranger }]);
 }
 
 #[test]
@@ -96,28 +96,31 @@ fn a_recovery_rests_on_a_proof_and_its_assignment_is_younger_and_goes_to_no_fenc
         |fence, stage: RecoveryStage| with_instance(2, move |row| row.recovery = recovery(fence, stage.clone()));
     let younger = token(fence.0.0 + 1);
     assert_eq!(violations(&rig, assigned(fence, to(younger, 1))), []);
-    let order = Flaw::TokenOrder { instance: instance(2), fence, assignment: fence };
+    let order = InvariantViolation::TokenOrder { instance: instance(2), fence, assignment: fence };
     assert_eq!(violations(&rig, assigned(fence, to(fence, 1))), [order]);
     for target in [2, 7] {
-        let fenced = Flaw::AssignedToFenced { instance: instance(2), host: host(target) };
+        let fenced = InvariantViolation::AssignedToFenced { instance: instance(2), host: host(target) };
         assert_eq!(violations(&rig, assigned(fence, to(younger, target))), [fenced]);
     }
-    let unproven = vec![Flaw::RecoveryWithoutProof { instance: instance(2), fence: token(1) }];
+    let unproven = vec![InvariantViolation::RecoveryWithoutProof { instance: instance(2), fence: token(1) }];
     assert_eq!(violations(&rig, assigned(token(1), RecoveryStage::Waiting)), unproven);
     let proven = |record: &mut Record| {
         if let Record::Fence(row) = record {
             row.stage = Stage::NeedsHuman;
         }
     };
-    let without_proof = Flaw::RecoveryWithoutProof { instance: instance(2), fence };
-    assert_eq!(violations(&rig, proven), [Flaw::ProofMissing { host: host(2), token: fence }, without_proof]);
+    let without_proof = InvariantViolation::RecoveryWithoutProof { instance: instance(2), fence };
+    assert_eq!(
+        violations(&rig, proven),
+        [InvariantViolation::ProofMissing { host: host(2), token: fence }, without_proof]
+    );
 }
 
 #[test]
 fn what_a_fenced_host_ran_is_not_forgotten() {
     let mut rig = Rig::green();
     rig.fence(2);
-    let forgotten = Flaw::RecoveryMissing { instance: instance(2), host: host(2) };
+    let forgotten = InvariantViolation::RecoveryMissing { instance: instance(2), host: host(2) };
     assert_eq!(violations(&rig, with_instance(2, |row| row.recovery = None)), [forgotten]);
     let unprotected = with_instance(2, |row| {
         row.recovery = None;
@@ -134,7 +137,7 @@ fn what_a_fenced_host_ran_is_not_forgotten() {
 
 #[test]
 fn every_instance_has_an_owner() {
-    let unknown = Flaw::OwnerUnknown { instance: instance(2), host: host(7) };
+    let unknown = InvariantViolation::OwnerUnknown { instance: instance(2), host: host(7) };
     assert_eq!(violations(&Rig::green(), with_instance(2, |row| row.owner = host(7))), [unknown]);
 }
 
@@ -142,7 +145,7 @@ fn every_instance_has_an_owner() {
 fn a_device_belongs_to_one_host() {
     let rig = Rig::green();
     let first = rig.state.host(&host(1)).unwrap().enrolment.clone();
-    let shared = Flaw::DeviceShared { address: "127.0.0.1:0".into(), hosts: (host(1), host(2)) };
+    let shared = InvariantViolation::DeviceShared { address: "127.0.0.1:0".into(), hosts: (host(1), host(2)) };
     assert_eq!(violations(&rig, with_host(2, |row| row.enrolment = first.clone())), [shared]);
     let twice = with_host(2, |row| {
         let levels = &mut row.enrolment.as_mut().unwrap().levels;
@@ -161,7 +164,7 @@ fn a_controllers_id_was_given_out() {
         State::from_records(records).check()
     };
     assert_eq!(violations(1), []);
-    assert_eq!(violations(2), [Flaw::ControllerUnallocated { controller: ControllerId(2) }]);
+    assert_eq!(violations(2), [InvariantViolation::ControllerUnallocated { controller: ControllerId(2) }]);
 }
 
 #[test]

@@ -5,8 +5,9 @@ use super::rig::{Rig, boot, host, instance};
 use super::service::{DISABLED, ENABLED, NOTHING, back, errand, messages, report, rule, step, update};
 use crate::RecoveryMethod::{Auto, AutoPriority, ReservedHost, RhPriority};
 use crate::{
-    Change, Destination, Duty, Ending, HostId, InstanceState, Millis, NovaInstance, NovaState, Outcome, Parking,
-    Platform, RecoveryMethod, Rejected, Rules, ServiceState, ServiceStep, Stay, Token, Verdict, View, Work, decide,
+    Change, DesiredService, Destination, Ending, HostId, InstanceState, Millis, NovaInstance, NovaState, Outcome,
+    Parking, Platform, RecoveryMethod, Rejected, Rules, ServiceState, ServiceStep, Stay, Token, Verdict, View, Work,
+    decide,
 };
 
 /// Hosts 1 and 2 are ordinary, 3 and 4 reserved.
@@ -110,14 +111,14 @@ fn nothing_is_sent_to_a_reserved_host_before_it_is_enabled_and_one_that_is_not_i
     assert_eq!(intend(&mut rig, token, 1), Err(Rejected::NoAssignment(instance(1))));
     assert_eq!(lead(&mut rig), [stands_in(3, 1)]);
     assert_eq!(messages(&mut rig, step(1, ServiceStep::Replace)), NOTHING, "an earlier leader proposed it too");
-    assert_eq!(errand(&rig, 3).unwrap().duty, Duty::StandsIn { aggregates_of: None });
+    assert_eq!(errand(&rig, 3).unwrap().duty, DesiredService::StandsIn { aggregates_of: None });
     for _ in 0..3 {
         assert_eq!((decided(&rig), asked(&rig)), (Vec::new(), Vec::new()));
         update(&mut rig, 3, Outcome::Observed(ServiceState::DisabledByOthers));
     }
     assert_eq!(lead(&mut rig), [stands_in(4, 1)]);
     rig.ok(rule(Rules { add_reserved_host_to_aggregate: true, ..Rules::default() }));
-    assert_eq!(errand(&rig, 4).unwrap().duty, Duty::StandsIn { aggregates_of: Some(host(1)) });
+    assert_eq!(errand(&rig, 4).unwrap().duty, DesiredService::StandsIn { aggregates_of: Some(host(1)) });
     update(&mut rig, 4, ENABLED);
     assert_eq!(asked(&rig).len(), 2);
 }

@@ -3,9 +3,9 @@
 use super::evacuation::{cloud, enrol, planned, reasons, running};
 use super::rig::{Rig, boot, host};
 use crate::{
-    Change, ClusterTime, Doubt, Duty, Evacuee, Event, Finding, LogIndex, Millis, Notice, NoticeKind, NovaInstance,
-    NovaState, Outcome, Platform, Reason, RecoveryMethod, Refusal, Rejected, Rules, Segment, ServiceState, ServiceStep,
-    ServiceWork, Stay, Verdict, Version, WallMillis, Work,
+    Change, ClusterTime, DesiredService, Doubt, Evacuee, Event, Finding, LogIndex, Millis, Notice, NoticeKind,
+    NovaInstance, NovaState, Outcome, Platform, Reason, RecoveryMethod, Refusal, Rejected, Rules, Segment,
+    ServiceState, ServiceStep, ServiceWork, Stay, Verdict, Version, WallMillis, Work,
 };
 
 const LIFE: Millis = Millis(20_000);
@@ -42,7 +42,7 @@ pub(super) fn errand(rig: &Rig, number: u8) -> Option<ServiceWork> {
 }
 
 /// Returns what Nova is to be told, whether the host returns, and how long that waits.
-fn due(rig: &Rig, number: u8) -> Option<(Duty, bool, u64)> {
+fn due(rig: &Rig, number: u8) -> Option<(DesiredService, bool, u64)> {
     errand(rig, number).map(|work| (work.duty, work.returns, work.not_before.0.saturating_sub(rig.clock)))
 }
 
@@ -134,11 +134,11 @@ fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until
     assert!(matches!(rig.refused(intent(LIFE + Millis(1))), Rejected::Invalid(_)));
     rig.ok(step(1, ServiceStep::Unreserve));
     assert_eq!(rig.refused(intent(LIFE)), Rejected::NoParent(since), "it is another errand");
-    assert_eq!(due(&rig, 1), Some((Duty::Works, true, 60_000)), "and the same probation");
+    assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)), "and the same probation");
     let hindrances = [ServiceState::NotRestarted, ServiceState::Silent, ServiceState::ForcedDown].into_iter().cycle();
     for (seconds, state) in [1, 2, 4, 8, 16, 32, 64, 64].into_iter().zip(hindrances) {
         assert_eq!(update(&mut rig, 1, Outcome::Observed(state)), NOTHING);
-        assert_eq!(due(&rig, 1), Some((Duty::Works, true, seconds * 1000)));
+        assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, seconds * 1000)));
         assert_eq!(reasons(&rig, 1), [Reason::WaitsForService { why: Outcome::Observed(state) }]);
     }
     assert_eq!(update(&mut rig, 1, ENABLED), ["host host1 has a compute service that is enabled"]);
@@ -169,7 +169,7 @@ fn a_host_that_dies_on_probation_is_not_taken_for_up_until_it_is_back_again() {
     planned(&mut rig, 1, Vec::new());
     assert_eq!(rig.refused(step(1, ServiceStep::Intent { errand, life: LIFE })), Rejected::NoParent(errand));
     back(&mut rig, 12);
-    assert_eq!(due(&rig, 1), Some((Duty::Works, true, 60_000)));
+    assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)));
 }
 
 #[test]
@@ -179,10 +179,10 @@ fn the_next_errand_waits_until_no_call_of_the_last_one_can_arrive() {
         let mut rig = cloud(Platform::Nova);
         rig.ok(step(3, ServiceStep::Reserve));
         let intent = (0..intents).map(|_| intend(&mut rig, 3)).max().unwrap();
-        assert_eq!(due(&rig, 3), Some((Duty::Reserved, false, 0)), "a new leader repeats it at once");
+        assert_eq!(due(&rig, 3), Some((DesiredService::Reserved, false, 0)), "a new leader repeats it at once");
         rig.ok(step(3, ServiceStep::Unreserve));
         assert_eq!(messages(&mut rig, step(3, ServiceStep::Result { intent, outcome })), NOTHING);
-        assert_eq!(due(&rig, 3), Some((Duty::Works, false, waits)));
+        assert_eq!(due(&rig, 3), Some((DesiredService::Works, false, waits)));
     }
 }
 
@@ -210,11 +210,11 @@ fn a_compute_service_is_disabled_while_its_process_is_stopped() {
     let row = rig.state.notifications().next_back().unwrap().clone();
     let finding = |rig: &Rig, clock| rig.state.finding(&row, ClusterTime(clock));
     assert_eq!((finding(&rig, 0), finding(&rig, 86_400_000)), (None, Some(Finding::Expired)));
-    assert_eq!((due(&rig, 1), rig.state.reported_dead().count()), (Some((Duty::Stopped, false, 0)), 0));
+    assert_eq!((due(&rig, 1), rig.state.reported_dead().count()), (Some((DesiredService::Stopped, false, 0)), 0));
     update(&mut rig, 1, DISABLED);
     assert_eq!(finding(&rig, 0), Some(Finding::NovaKnows));
     report(&mut rig, 1, "nova-compute", "STARTED");
-    assert_eq!(due(&rig, 1), Some((Duty::Works, false, 0)));
+    assert_eq!(due(&rig, 1), Some((DesiredService::Works, false, 0)));
     update(&mut rig, 1, Outcome::Observed(ServiceState::DisabledByOthers));
     assert_eq!(due(&rig, 1), None, "their word stays");
 }
@@ -227,7 +227,7 @@ fn a_host_whose_process_stopped_is_recovered_as_any_other() {
     taken_down(&mut rig, NovaState::Running);
     assert!(matches!(rig.state.work().as_slice(), [Work::Evacuate(work)] if work.not_before.0 == 0));
     back(&mut rig, 11);
-    assert_eq!(due(&rig, 1), Some((Duty::Works, true, 60_000)));
+    assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)));
 }
 
 #[test]
@@ -260,7 +260,7 @@ fn nobody_is_taken_for_up_once_the_cluster_is_disarmed_or_the_rule_is_gone() {
         taken_down(&mut rig, NovaState::Paused);
         back(&mut rig, 11);
         rig.ok(brake);
-        assert_eq!(due(&rig, 1), Some((Duty::Works, false, 60_000)));
+        assert_eq!(due(&rig, 1), Some((DesiredService::Works, false, 60_000)));
     }
 }
 
@@ -275,7 +275,10 @@ fn a_process_is_not_taken_for_stopped_after_another_boot_or_a_start_under_a_brak
     rig.ok(Change::Disarm { reason: "tests".into() });
     report(&mut rig, 2, "nova-compute", "STARTED");
     report(&mut rig, 3, "sshd", "STARTED");
-    assert_eq!([1, 2, 3].map(|number| errand(&rig, number).unwrap().duty), [Duty::Works, Duty::Works, Duty::Stopped]);
+    assert_eq!(
+        [1, 2, 3].map(|number| errand(&rig, number).unwrap().duty),
+        [DesiredService::Works, DesiredService::Works, DesiredService::Stopped]
+    );
 }
 
 #[test]

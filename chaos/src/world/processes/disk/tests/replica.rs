@@ -16,9 +16,9 @@ use quorumfence_machine::{
 };
 use quorumfence_proto::{SNAPSHOT_FORMAT, convert, pb};
 use quorumfence_raft::{
-    CallError, Environment, Expect, Fatal, Folder, Identity, InitializeError, Lane, Options, Passage, Peer,
-    ProposeError, Replica, Request, Response, Rocks, Setup, SnapshotTransfer, SystemClock, TokioRuntime, Transport,
-    Witness,
+    AppliedEntry, ApplyObserver, CallError, Environment, Expect, Fatal, Folder, Identity, InitializeError, Lane,
+    Options, Peer, ProposeError, Replica, Request, Response, Rocks, Setup, SnapshotTransfer, SystemClock, TokioRuntime,
+    Transport,
 };
 
 use super::*;
@@ -78,8 +78,8 @@ impl Diary {
     }
 }
 
-impl Witness for Diary {
-    fn applied(&self, passage: &Passage<'_>) {
+impl ApplyObserver for Diary {
+    fn applied(&self, passage: &AppliedEntry<'_>) {
         self.note(passage.at, passage.state);
     }
 
@@ -131,7 +131,7 @@ async fn open(folder: &Path, node: u64) -> Replica<Alone> {
         transport: Nobody,
         clock: SystemClock,
         fatal: Fatal::new(|error| stop(error)),
-        witness: Some(Arc::new(Diary(folder.join("diary")))),
+        apply_observer: Some(Arc::new(Diary(folder.join("diary")))),
     };
     Replica::open(setup).await.unwrap_or_else(|error| stop(error))
 }

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::lab::{Laboratory, Pace};
+use quorumfence_drivers::lab::{Laboratory, Latencies};
 use quorumfence_machine::{BootId, HostId, LogIndex, Millis, SystemUuid};
 use quorumfence_node_core::message::{Ack, AgentMessage, Beat, ControllerMessage};
 use tokio::sync::mpsc;
@@ -28,7 +28,7 @@ fn agent() -> HostId {
 }
 
 fn open() -> Ends {
-    let laboratory = Laboratory::open(Pace::default());
+    let laboratory = Laboratory::open(Latencies::default());
     let controller: HostId = "controller".parse().unwrap();
     for (name, number) in [(agent(), 1), (controller.clone(), 2)] {
         laboratory.add_host(name, SystemUuid([number; 16]), BOOT);

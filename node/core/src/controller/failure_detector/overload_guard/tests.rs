@@ -8,20 +8,21 @@ use crate::sample::host;
 /// A controller to which `a` and `b` are silent. `a` has no connection; that of `b` is open and empty.
 struct Fixture {
     overload_guard: OverloadGuard,
-    board: Board,
+    local: LocalState,
     unprobed: Option<HostId>,
 }
 
 impl Fixture {
     fn new() -> Self {
-        let mut fixture = Self { overload_guard: OverloadGuard::default(), board: Board::default(), unprobed: None };
-        fixture.board.view.hosts = ["a", "b"].map(|name| (host(name), Sight::default())).into();
+        let mut fixture =
+            Self { overload_guard: OverloadGuard::default(), local: LocalState::default(), unprobed: None };
+        fixture.local.view.hosts = ["a", "b"].map(|name| (host(name), HostObservation::default())).into();
         fixture.add_session("b", Backlog::default());
         fixture
     }
 
     fn add_session(&mut self, name: &str, backlog: Backlog) -> u64 {
-        self.board.add_session(&host(name), mpsc::channel(1).0, backlog)
+        self.local.add_session(&host(name), mpsc::channel(1).0, backlog)
     }
 
     fn others_connect(&mut self, numbers: Range<usize>) {
@@ -31,7 +32,7 @@ impl Fixture {
     }
 
     fn disconnect(&mut self, name: &str, at: u64) {
-        self.board.disconnected.insert(host(name), Disconnect { at: Millis(at), was_kept_waiting: false });
+        self.local.disconnected.insert(host(name), Disconnect { at: Millis(at), was_kept_waiting: false });
     }
 
     /// `a` disconnects at time 0, and `others` more hosts within two seconds.
@@ -45,8 +46,8 @@ impl Fixture {
     /// Returns the hosts for which this verdict is not withheld.
     fn cast(&mut self, verdict: Verdict, now: u64) -> Vec<String> {
         let mut votes = ["a", "b"].map(|name| Vote { host: host(name), verdict, evidence: Evidence::default() });
-        let is_unprobed = |host: &HostId, _: &Sight| Some(host) == self.unprobed.as_ref();
-        self.overload_guard.withhold(votes.iter_mut(), &mut self.board, is_unprobed, Millis(now));
+        let is_unprobed = |host: &HostId, _: &HostObservation| Some(host) == self.unprobed.as_ref();
+        self.overload_guard.withhold(votes.iter_mut(), &mut self.local, is_unprobed, Millis(now));
         let stay = votes.iter().filter(|vote| vote.verdict != Verdict::CannotTell(Uncertainty::CutOff));
         stay.inspect(|vote| assert_eq!(vote.verdict, verdict)).map(|vote| vote.host.to_string()).collect()
     }
@@ -63,7 +64,7 @@ fn a_host_is_not_silent_for_as_long_as_its_data_is_unread_and_is_counted_once() 
     for now in [0, 20_000, 600_000] {
         assert_eq!(fixture.voted_dead(now), ["b"]);
     }
-    assert_eq!(fixture.board.noticed.verdicts_withheld, 1);
+    assert_eq!(fixture.local.local_counters.verdicts_withheld, 1);
 }
 
 #[test]
@@ -82,7 +83,7 @@ fn a_host_is_not_voted_dead_before_it_was_probed() {
 #[test]
 fn an_agent_that_was_kept_waiting_and_disconnected_has_time_to_reconnect() {
     let mut fixture = Fixture::new();
-    fixture.board.disconnected.insert(host("a"), Disconnect { at: Millis::ZERO, was_kept_waiting: true });
+    fixture.local.disconnected.insert(host("a"), Disconnect { at: Millis::ZERO, was_kept_waiting: true });
     assert_eq!(fixture.voted_dead(15_000), ["b"]);
     assert_eq!(fixture.voted_dead(15_001), ["a", "b"]);
 }
@@ -113,7 +114,7 @@ fn an_endless_storm_holds_a_verdict_back_for_five_minutes() {
 fn a_host_without_a_connection_has_time_to_reconnect_after_acceptor_lag() {
     let mut fixture = Fixture::new();
     let ticks = [(0, 500), (0, 501), (5500, 5501), (5500, 5502)].map(|(acceptor_ran_at, now)| {
-        fixture.board.acceptor_ran_at = Some(Millis(acceptor_ran_at));
+        fixture.local.acceptor_ran_at = Some(Millis(acceptor_ran_at));
         fixture.voted_dead(now).concat()
     });
     assert_eq!(ticks, ["ab", "b", "b", "ab"]);
@@ -122,7 +123,7 @@ fn a_host_without_a_connection_has_time_to_reconnect_after_acceptor_lag() {
 #[test]
 fn constant_acceptor_lag_excuses_for_five_minutes_and_a_later_storm_excuses_again() {
     let mut fixture = Fixture::new();
-    fixture.board.acceptor_ran_at = Some(Millis::ZERO);
+    fixture.local.acceptor_ran_at = Some(Millis::ZERO);
     assert_eq!((1..600).find(|second| fixture.voted_dead(second * 1000) == ["a", "b"]), Some(302));
     fixture.others_connect(0..STORM_HOSTS);
     assert_eq!(fixture.voted_dead(303_000), ["b"]);
@@ -158,7 +159,7 @@ fn a_host_that_disconnected_with_fewer_is_voted_dead_at_once() {
 #[test]
 fn a_mass_disconnect_excuses_no_other_host() {
     let mut fixture = Fixture::a_disconnects_with(STORM_HOSTS);
-    fixture.board.disconnected.remove(&host("a"));
+    fixture.local.disconnected.remove(&host("a"));
     assert_eq!(fixture.voted_dead(3000), ["a", "b"]);
 }
 
@@ -168,6 +169,6 @@ fn an_agent_that_got_through_is_excused_no_more() {
     assert_eq!(fixture.voted_dead(3000), ["b"]);
     let session_id = fixture.add_session("a", Backlog::default());
     assert_eq!(fixture.voted_dead(3001), ["a", "b"]);
-    fixture.board.remove_session(&host("a"), session_id);
+    fixture.local.remove_session(&host("a"), session_id);
     assert_eq!(fixture.voted_dead(3002), ["a", "b"]);
 }

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use super::troubles::{answer, login, nova_at, question};
 use super::{ID, host, work};
 use crate::hypervisor::nova::Nova;
-use crate::order::{Evacuator, Sight};
+use crate::order::{EvacuationStatus, Evacuator};
 
 const OF_HOST: &str = "source_compute=CMP-1";
 
@@ -19,7 +19,7 @@ const OF_HOST: &str = "source_compute=CMP-1";
 struct Bench {
     nova: Arc<Nova>,
     asked: mpsc::Receiver<(TcpStream, String)>,
-    looks: JoinSet<Outcome<Sight>>,
+    looks: JoinSet<Outcome<EvacuationStatus>>,
     _server: JoinSet<()>,
 }
 
@@ -48,9 +48,9 @@ impl Bench {
         Self { nova, asked, looks: JoinSet::new(), _server: server }
     }
 
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let nova = Arc::clone(&self.nova);
-        self.looks.spawn(async move { nova.look(&work(), Duration::from_secs(60)).await });
+        self.looks.spawn(async move { nova.poll(&work(), Duration::from_secs(60)).await });
     }
 
     /// Accepts the next request, which MUST be for these evacuations.
@@ -61,18 +61,18 @@ impl Bench {
     }
 }
 
-async fn says_done(stream: &mut TcpStream, to: &str) -> Outcome<Sight> {
+async fn says_done(stream: &mut TcpStream, to: &str) -> Outcome<EvacuationStatus> {
     let row = format!(r#""instance_uuid": "{ID}", "source_compute": "CMP-1", "dest_compute": "{to}""#);
     answer(stream, 200, &format!(r#"{{"migrations": [{{"id": 8, "status": "done", {row}}}]}}"#)).await;
-    Outcome::Observed(Sight::Ended(Ending::On(host(to))))
+    Outcome::Observed(EvacuationStatus::Ended(Ending::On(host(to))))
 }
 
 #[tokio::test]
 async fn looks_that_wait_share_the_next_list_and_never_one_that_was_asked_for_before_them() {
     let mut bench = Bench::open().await;
-    bench.look();
+    bench.poll();
     let mut first = bench.asks(OF_HOST).await;
-    (0..7).for_each(|_| bench.look());
+    (0..7).for_each(|_| bench.poll());
     tokio::task::yield_now().await;
     let early = says_done(&mut first, "early").await;
     let late = says_done(&mut bench.asks(OF_HOST).await, "late").await;
@@ -82,19 +82,19 @@ async fn looks_that_wait_share_the_next_list_and_never_one_that_was_asked_for_be
 #[tokio::test]
 async fn where_the_list_does_not_come_each_asks_for_its_own_instance() {
     let mut bench = Bench::open().await;
-    bench.look();
+    bench.poll();
     let _unanswered = bench.asks(OF_HOST).await;
     for to in ["first", "next"] {
         let to_outcome = says_done(&mut bench.asks(&format!("instance_uuid={ID}")).await, to).await;
         assert_eq!(bench.looks.join_next().await.unwrap().unwrap(), to_outcome);
-        bench.look();
+        bench.poll();
     }
 }
 
 #[tokio::test]
 async fn where_no_list_can_be_had_nobody_is_taken_for_untouched() {
     let mut bench = Bench::open().await;
-    bench.look();
+    bench.poll();
     for filter in [OF_HOST.into(), format!("instance_uuid={ID}")] {
         answer(&mut bench.asks(&filter).await, 500, "{}").await;
     }

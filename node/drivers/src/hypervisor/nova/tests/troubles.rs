@@ -26,7 +26,7 @@ enum Keystone {
 }
 
 /// Reads each host's last heartbeat in turn. Returns the results and the number of logins.
-async fn heard(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usize) {
+async fn last_heartbeat(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usize) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     // Nobody listens on port 1.
     let address =
@@ -36,7 +36,7 @@ async fn heard(keystone: Keystone, hosts: &[&str]) -> (Vec<Outcome<String>>, usi
     let (mut answers, mut logins) = (Vec::new(), 0);
     let ask = async {
         for name in hosts {
-            answers.push(nova.heard(&host(name), deadline).await);
+            answers.push(nova.last_heartbeat(&host(name), deadline).await);
         }
     };
     tokio::select! {
@@ -107,7 +107,7 @@ async fn talk<T>(newest: &str, stale: usize, ask: impl AsyncFnOnce(&Nova) -> T) 
 }
 
 async fn north(nova: &Nova) -> Outcome<String> {
-    nova.heard(&host("cmp-1.north"), Duration::from_secs(60)).await
+    nova.last_heartbeat(&host("cmp-1.north"), Duration::from_secs(60)).await
 }
 
 pub(super) fn nova_at(address: &str) -> Nova {
@@ -152,29 +152,32 @@ async fn answer_with_token(stream: &mut TcpStream, status: u16, body: &str, toke
 async fn a_keystone_that_is_down_slow_or_broken_refuses_nothing_and_is_asked_again() {
     let twice = ["cmp-1.north"; 2];
     let unknown = |doubt| vec![Outcome::Unknown(doubt), Outcome::Unknown(doubt)];
-    assert_eq!(heard(Keystone::Down, &twice).await, (unknown(Doubt::Unreachable), 0));
-    assert_eq!(heard(Keystone::Hangs, &twice).await.0, unknown(Doubt::Timeout));
+    assert_eq!(last_heartbeat(Keystone::Down, &twice).await, (unknown(Doubt::Unreachable), 0));
+    assert_eq!(last_heartbeat(Keystone::Hangs, &twice).await.0, unknown(Doubt::Timeout));
     for busy in [408, 429, 503] {
-        assert_eq!(heard(Keystone::Answers(busy), &twice).await, (unknown(Doubt::Busy), 2), "{busy}");
+        assert_eq!(last_heartbeat(Keystone::Answers(busy), &twice).await, (unknown(Doubt::Busy), 2), "{busy}");
     }
 }
 
 #[tokio::test]
 async fn a_login_that_is_refused_is_not_tried_again_at_once() {
     let refused = vec![Outcome::Refused(Refusal::Credentials); 3];
-    assert_eq!(heard(Keystone::Answers(401), &["cmp-1.north"; 3]).await, (refused, 1));
+    assert_eq!(last_heartbeat(Keystone::Answers(401), &["cmp-1.north"; 3]).await, (refused, 1));
 }
 
 #[tokio::test]
 async fn a_catalog_without_compute_is_a_refusal() {
-    assert_eq!(heard(Keystone::WithoutCompute, &["cmp-1.north"]).await.0, [Outcome::Refused(Refusal::Unsupported)]);
+    assert_eq!(
+        last_heartbeat(Keystone::WithoutCompute, &["cmp-1.north"]).await.0,
+        [Outcome::Refused(Refusal::Unsupported)]
+    );
 }
 
 #[tokio::test]
 async fn a_host_is_known_by_its_whole_name_or_not_at_all_and_one_login_serves_for_all() {
     let (found, refused) = (|when: &str| Outcome::Observed(when.into()), || Outcome::Refused(Refusal::Unsupported));
     assert_eq!(
-        heard(Keystone::Works, &["cmp-1.north", "cmp-1.south", "cmp-1", "cmp-2"]).await,
+        last_heartbeat(Keystone::Works, &["cmp-1.north", "cmp-1.south", "cmp-1", "cmp-2"]).await,
         (vec![found("north"), found("south"), refused(), refused()], 1)
     );
 }

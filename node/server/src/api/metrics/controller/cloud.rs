@@ -15,7 +15,7 @@ pub(super) const REQUESTS: Metric<Scrape> = Metric {
     },
 };
 
-pub(super) const DURATIONS: Metric<Scrape> = Metric {
+pub(super) const DURATION_BUCKETS: Metric<Scrape> = Metric {
     name: "quorumfence_cloud_api_request_duration_seconds",
     kind: MetricType::Histogram,
     help: "How long requests to Nova and Keystone took, until they were answered or given up.",

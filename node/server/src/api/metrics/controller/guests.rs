@@ -42,8 +42,8 @@ pub(super) const COPIES_STOPPED: Metric<Scrape> = Metric {
     kind: MetricType::Counter,
     help: "Copies of guests that were stopped on returning hosts since this controller's start.",
     read: |scrape, samples| {
-        samples.labelled([("copy", "second")], scrape.tally.second_copies_stopped);
-        samples.labelled([("copy", "only")], scrape.tally.only_copies_stopped);
+        samples.labelled([("copy", "second")], scrape.event_counters.second_copies_stopped);
+        samples.labelled([("copy", "only")], scrape.event_counters.only_copies_stopped);
     },
 };
 
@@ -51,7 +51,7 @@ pub(super) const STATE_LEFT: Metric<Scrape> = Metric {
     name: "quorumfence_guest_state_left_behind_total",
     kind: MetricType::Counter,
     help: "Recoveries since this controller's start that left state on a guest's former host.",
-    read: |scrape, samples| samples.value(scrape.tally.state_left_behind),
+    read: |scrape, samples| samples.value(scrape.event_counters.state_left_behind),
 };
 
 pub(super) const WITHOUT_GUARD: Metric<Scrape> = Metric {

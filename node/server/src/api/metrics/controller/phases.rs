@@ -1,16 +1,16 @@
 //! Metrics of recovery duration by phase.
 
-use quorumfence_node_core::controller::{DURATIONS as BOUNDS, Tally};
+use quorumfence_node_core::controller::{DURATION_BUCKETS as BOUNDS, EventCounters};
 
 use super::{Metric, MetricType, Scrape, seconds};
 
-pub(super) const DURATIONS: Metric<Scrape> = Metric {
+pub(super) const DURATION_BUCKETS: Metric<Scrape> = Metric {
     name: "quorumfence_recovery_duration_seconds",
     kind: MetricType::Histogram,
     help: "Phases of recoveries: detect, decide and fence for each host, place and boot for each instance. 'recover' is from a \
            fence's decision until its instances are started or parked, where one was started.",
     read: |scrape, samples| {
-        let Tally { phases, fence_durations, recovery_durations, .. } = &scrape.tally;
+        let EventCounters { phases, fence_durations, recovery_durations, .. } = &scrape.event_counters;
         let phases = [
             ("detect", &phases.detect),
             ("decide", &phases.decide),

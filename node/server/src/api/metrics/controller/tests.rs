@@ -5,11 +5,11 @@ use std::time::SystemTime;
 
 use quorumfence_drivers::hypervisor::nova::traffic::Requests;
 use quorumfence_machine::{
-    Actor, Change, ClusterTime, Evacuation, Evacuee, Host, Instance, InstanceId, InstanceState, Joiner, LOSSES_MAX,
-    LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power, Record, Recovery,
-    RecoveryMethod, Reserve, Role, Segment, Teller, Token, WallMillis, capacity,
+    Actor, Change, ClusterTime, Evacuation, Evacuee, ForceDownIntent, Host, Instance, InstanceId, InstanceState,
+    Joiner, LOSSES_MAX, LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power,
+    Record, Recovery, RecoveryMethod, Reserve, Role, Segment, Token, WallMillis, capacity,
 };
-use quorumfence_node_core::controller::{Board, Readiness};
+use quorumfence_node_core::controller::{LocalState, Readiness};
 use quorumfence_node_core::sample;
 use quorumfence_node_core::sample::{Log, ME, boot, host};
 use quorumfence_raft::{Clock, Follower, Peer, SystemClock, Term};
@@ -46,8 +46,8 @@ fn large() -> Log {
     log
 }
 
-fn board() -> Board {
-    let mut board = Board::default();
+fn board() -> LocalState {
+    let mut board = LocalState::default();
     for name in names() {
         board.view.heard(&name, boot(1), Millis(1000), Millis(1000));
         let outcomes = vec![("192.0.2.1:623".into(), Outcome::Observed(Power::On))];
@@ -94,7 +94,7 @@ fn timed<T>(mut work: impl FnMut() -> T) -> (T, f64) {
 fn a_scrape_covers_ten_thousand_hosts() {
     let (log, board) = (large(), board());
     let (facts, state_held) = timed(|| Facts::of(&log.state));
-    let (sights, board_held) = timed(|| board.glimpses(Millis(2500)));
+    let (health_by_host, board_held) = timed(|| board.health_by_host(Millis(2500)));
     let scrape = Scrape {
         laboratory: false,
         certificate: Validity { signed: SystemTime::UNIX_EPOCH, ends: SystemTime::UNIX_EPOCH + Duration::from_secs(7) },
@@ -102,12 +102,12 @@ fn a_scrape_covers_ten_thousand_hosts() {
         answering: Some(2),
         quorum_silence: Some(Duration::from_millis(20)),
         facts,
-        problems: problems::of_all(&log.state, &sights, Now::default()),
+        problems: problems::of_all(&log.state, &health_by_host, Now::default()),
         knows_boot: true,
-        sights,
+        health_by_host,
         report: Arc::default(),
-        tally: Tally::default(),
-        noticed: Noticed::default(),
+        event_counters: EventCounters::default(),
+        local_counters: LocalCounters::default(),
         snapshot_time: None,
         traffic: [(("GET servers".into(), None), Requests { count: 3, ..Requests::default() })].into(),
     };
@@ -290,7 +290,7 @@ fn what_nova_leaves_on_a_host_is_counted_until_that_is_back() {
         trouble: None,
         not_before: time,
         quiet_from: time,
-        teller: Teller(None),
+        teller: ForceDownIntent(None),
         evacuees: evacuees.collect(),
     };
     for (state, count) in [(HostState::Fenced { token }, 1), (HostState::Up { boot: boot(2) }, 0)] {

@@ -3,7 +3,7 @@
 use quorumfence_machine::{HostId, InstanceId};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::Printed;
-use quorumfence_node_client::view::carried;
+use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::host_drain_plan_reply::guest::Step;
 use quorumfence_proto::{convert, pb};
@@ -71,7 +71,7 @@ pub(super) async fn read(client: &mut Client, host: &HostId, targets: &[HostId])
 
 fn row(guest: pb::host_drain_plan_reply::Guest) -> Result<Row, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
-    let status = match carried(guest.step)? {
+    let status = match required_field(guest.step)? {
         Step::MoveTo(to) => Status::Planned { to: convert::name(to, "move_to").map_err(malformed)? },
         Step::UnderWayTo(to) => Status::Migrating { to: convert::name(to, "under_way_to").map_err(malformed)? },
         Step::Blocked(reason) => Status::Blocked { reason },

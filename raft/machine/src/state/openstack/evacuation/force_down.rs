@@ -8,9 +8,9 @@ use crate::LogIndex;
 
 /// The only force-down intent whose call may still arrive; `None` if there are several, or none.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
-pub struct Teller(pub Option<LogIndex>);
+pub struct ForceDownIntent(pub Option<LogIndex>);
 
-impl Teller {
+impl ForceDownIntent {
     /// Returns whether that call is the one that was answered.
     pub(super) fn is(self, settled: Option<LogIndex>) -> bool {
         self.0.is_some() && self.0 == settled
@@ -18,6 +18,6 @@ impl Teller {
 }
 
 /// Not hashed, so that older releases compute the same digest. A divergence shows in `Evacuation::quiet_from`.
-impl Hash for Teller {
+impl Hash for ForceDownIntent {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
