@@ -126,7 +126,6 @@ struct Judgement {
     network: Vec<network::ProbeRequest>,
     suspects: Vec<HostId>,
     settings: Settings,
-    stagger_ends: Option<Millis>,
 }
 
 impl<E: Environment> FailureDetector<E> {
@@ -176,9 +175,6 @@ impl<E: Environment> FailureDetector<E> {
         self.earliest_judgement = now + JUDGE_PAUSE.max(took.times(1 + BACKOFF_FACTOR));
         self.tick = tick(&judged.settings);
         self.next_judgement = now + self.tick;
-        if let Some(due) = judged.stagger_ends {
-            self.next_judgement = self.next_judgement.min(due.max(self.earliest_judgement));
-        }
         self.note_suspects(judged.suspects, now);
         self.propose(judged.votes);
         let deadline: Duration = judged.settings.device_deadline.into();
@@ -253,8 +249,7 @@ impl<E: Environment> FailureDetector<E> {
             let mut bmc = self.bmc.suspects(&named.collect::<Vec<_>>(), rank, now);
             bmc.extend(self.bmc.sweep(state, rank, now));
             let network = self.network.due(state, view, now);
-            let stagger_ends = self.bmc.stagger_ends(&suspects, rank, now);
-            Judgement { votes, bmc, network, suspects, settings: state.settings(), stagger_ends }
+            Judgement { votes, bmc, network, suspects, settings: state.settings() }
         })
     }
 

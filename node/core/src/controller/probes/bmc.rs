@@ -204,12 +204,6 @@ impl Scheduler {
         requests
     }
 
-    /// Returns when this voter's stagger ends for a new suspect. The next tick may be several times as far away.
-    pub(crate) fn stagger_ends(&self, suspects: &[HostId], rank: u64, now: Millis) -> Option<Millis> {
-        let since = suspects.iter().filter_map(|host| self.hosts.get(host)?.suspect_since);
-        since.map(|since| since + STAGGER.times(rank)).filter(|due| *due > now).min()
-    }
-
     /// Returns the due probes of the sweep, and marks them in flight.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
         let (mut requests, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
@@ -249,9 +243,7 @@ impl Scheduler {
             Trigger::Suspect => now + schedule.pause,
             Trigger::Sweep => now + PAUSE_AFTER_SWEEP,
         };
-        // A device that went silent with its host is checked again as soon as heartbeats resume.
-        let is_in_doubt = result.request.trigger == Trigger::Suspect && !result.is_fenceable();
-        schedule.next_sweep = if is_in_doubt { now } else { now + SWEEP_INTERVAL };
+        schedule.next_sweep = now + SWEEP_INTERVAL;
         schedule.asked = Some(result.request.levels.clone());
         let asked_under = enrolment.filter(|enrolment| enrolment.levels == result.request.levels);
         if result.credentials_refused() {

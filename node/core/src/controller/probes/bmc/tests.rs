@@ -141,22 +141,10 @@ fn level_is_off_only_when_all_its_devices_are() {
 }
 
 #[test]
-fn a_later_voter_wakes_at_the_end_of_its_stagger_and_only_once() {
-    let log = Log::of(&["a"]);
-    let mut scheduler = Scheduler::default();
-    assert_eq!(scheduler.suspects(&[(log.state.host(&host("a")).unwrap(), None)], 2, Millis(100)), []);
-    let wakes = |now| scheduler.stagger_ends(&[host("a")], 2, Millis(now));
-    assert_eq!([wakes(100), wakes(180)], [Some(Millis(180)), None]);
-}
-
-#[test]
-fn a_device_that_went_silent_with_its_host_counts_as_unfenceable_and_is_checked_when_the_host_returns() {
+fn a_device_that_went_silent_with_its_host_counts_as_unfenceable() {
     let log = Log::of(&["a"]);
     let row = log.state.host(&host("a")).unwrap();
     let mut scheduler = Scheduler::default();
     let silent = result(scheduler.suspects(&[(row, None)], 0, Millis(0)).remove(0), Outcome::Unknown(Doubt::Timeout));
     assert!(silent.is_complete() && !silent.is_fenceable());
-    scheduler.ended(&silent, row.enrolment.as_ref(), Millis(0));
-    scheduler.suspects(&[], 0, Millis(1000));
-    assert_eq!(scheduler.sweep(&log.state, 0, Millis(1000)).len(), 1);
 }
