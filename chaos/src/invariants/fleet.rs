@@ -77,6 +77,7 @@ impl Fleet {
     }
 
     /// Takes in one event of a committed entry.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the checkers follow only these events")]
     pub(crate) fn take(&mut self, entry: &Entry<'_>, event: &Event) {
         match event {
             Event::Armed { .. } => {
@@ -106,42 +107,7 @@ impl Fleet {
             Event::FenceNeedsHuman { host, token } => self.host(host).stands(Standing::NeedsHuman(*token)),
             Event::HostFenced { host, .. } => self.host(host).stands(Standing::Fenced),
             Event::SettingsChanged { settings: Some(settings) } => self.settings = (**settings).clone(),
-            Event::ClusterCreated { .. }
-            | Event::SettingsChanged { settings: None }
-            | Event::JoinTokenCreated { .. }
-            | Event::ReasonGiven { .. }
-            | Event::JoinTokenRevoked { .. }
-            | Event::PersonJoined { .. }
-            | Event::CertificatesEnded { .. }
-            | Event::AuthorityChanged { .. }
-            | Event::ControllerJoined { .. }
-            | Event::ControllerRetired { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
-            | Event::VotersChanged { .. }
-            | Event::AgentJoined { .. }
-            | Event::SegmentCreated { .. }
-            | Event::SegmentChanged { .. }
-            | Event::RecoveryChanged { .. }
-            | Event::ServiceChanged { .. }
-            | Event::SegmentDeleted { .. }
-            | Event::HostReported { .. }
-            | Event::NotificationSettled { .. }
-            | Event::VoteCast { .. }
-            | Event::PermitGranted { .. }
-            | Event::FenceAttemptFailed { .. }
-            | Event::InstanceRegistered { .. }
-            | Event::InstanceMoved { .. }
-            | Event::InstanceStray { .. }
-            | Event::RecoveryPlanned { .. }
-            | Event::StartRefused { .. }
-            | Event::InstanceStarted { .. }
-            | Event::EvacuationPlanned { .. }
-            | Event::EvacuationBegun { .. }
-            | Event::InstanceEvacuated { .. }
-            | Event::InstanceStays { .. }
-            | Event::EvacuationUnknown { .. }
-            | Event::RecoveryFinished { .. } => {}
+            _ => {}
         }
     }
 

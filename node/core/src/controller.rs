@@ -45,7 +45,7 @@ pub(crate) use self::local_state::{Disconnect, OrderKey, OutboundMessage, share_
 pub use self::phases::Phases;
 pub(crate) use self::timeline::NewTimelineEvent;
 use self::timeline::Timeline;
-pub use self::timeline::subject;
+
 pub use self::timeline::{TimelineEvent, TimelineKind};
 use crate::environment::{Environment, Stop};
 
@@ -383,14 +383,14 @@ impl<E: Environment> Shared<E> {
                 let silence = self.local().host_health(host, self.clock.now()).heartbeat_age;
                 silence.into_iter().for_each(|silence| self.event_counters().phases.detect.add(silence));
             }
-            match subject(&event) {
+            match event.subject() {
                 Some((host, Some(token))) => {
                     tracing::info!(target: EVENT_TARGET, at = at.0, %host, %token, "{message}")
                 }
                 Some((host, None)) => tracing::info!(target: EVENT_TARGET, at = at.0, %host, "{message}"),
                 None => tracing::info!(target: EVENT_TARGET, at = at.0, "{message}"),
             }
-            if let Some((host, token)) = subject(&event) {
+            if let Some((host, token)) = event.subject() {
                 self.mark(host, token, TimelineKind::Committed { at, event: event.clone() });
             }
         }

@@ -214,6 +214,7 @@ impl Names<'_> {
     }
 
     /// Returns the entry of a committed event, if it belongs to this recovery.
+    #[expect(clippy::wildcard_enum_match_arm, reason = "a recovery has only these steps")]
     fn committed_entry(&self, committed: &Committed) -> Option<Entry> {
         let event = &committed.event;
         let (about, step) = match event {
@@ -227,53 +228,7 @@ impl Names<'_> {
             Event::RecoveryPlanned { from, .. } => (from, Step::StartPlanned),
             Event::InstanceStarted { instance, .. } => (&self.guests.get(instance)?.home, Step::StartConfirmed),
             Event::RecoveryFinished { host, .. } => (host, Step::Finished),
-            Event::VoteCast { .. }
-            | Event::ClusterCreated { .. }
-            | Event::SettingsChanged { .. }
-            | Event::Armed { .. }
-            | Event::Disarmed { .. }
-            | Event::RearmPlanned { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
-            | Event::HostChanged { .. }
-            | Event::PolicyChanged(_)
-            | Event::Rearmed
-            | Event::JoinTokenCreated { .. }
-            | Event::ReasonGiven { .. }
-            | Event::JoinTokenRevoked { .. }
-            | Event::PersonJoined { .. }
-            | Event::CertificatesEnded { .. }
-            | Event::AuthorityChanged { .. }
-            | Event::ControllerJoined { .. }
-            | Event::ControllerRetired { .. }
-            | Event::ClusterUpgraded { .. }
-            | Event::VotersChanged { .. }
-            | Event::AgentJoined { .. }
-            | Event::SegmentCreated { .. }
-            | Event::SegmentChanged { .. }
-            | Event::RecoveryChanged { .. }
-            | Event::ServiceChanged { .. }
-            | Event::SegmentDeleted { .. }
-            | Event::HostReleased { .. }
-            | Event::HostReported { .. }
-            | Event::NotificationSettled { .. }
-            | Event::HostEnrolled { .. }
-            | Event::MaintenanceStarted { .. }
-            | Event::MaintenanceEnded { .. }
-            | Event::HostBooted { .. }
-            | Event::HostAdmitted { .. }
-            | Event::HostRegained { .. }
-            | Event::HostRebooted { .. }
-            | Event::StormBrakeClosed { .. }
-            | Event::InstanceRegistered { .. }
-            | Event::InstanceMoved { .. }
-            | Event::InstanceStray { .. }
-            | Event::EvacuationPlanned { .. }
-            | Event::EvacuationBegun { .. }
-            | Event::InstanceEvacuated { .. }
-            | Event::InstanceStays { .. }
-            | Event::EvacuationUnknown { .. }
-            | Event::StartRefused { .. } => return None,
+            _ => return None,
         };
         if about != self.victim {
             return None;

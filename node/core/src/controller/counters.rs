@@ -81,7 +81,7 @@ pub struct DurationHistogram {
 
 impl EventCounters {
     /// Counts one event. `state` is at least as new.
-    #[expect(clippy::too_many_lines, reason = "one arm per event reads best in one table")]
+    #[expect(clippy::wildcard_enum_match_arm, reason = "few events are counted")]
     pub fn count(&mut self, record: &EventRecord, state: &State) {
         self.phases.count(record, state);
         match &record.event {
@@ -113,56 +113,7 @@ impl EventCounters {
             Event::InstanceChanged { what: GuestEvent::StateLeftBehind(_), .. } => self.state_left_behind += 1,
             Event::StartRefused { .. } => self.starts_refused += 1,
             Event::RecoveryPlanned { to: Destination::Parked(_), .. } | Event::InstanceStays { .. } => self.parked += 1,
-            Event::RecoveryPlanned { to: Destination::Host { .. }, .. }
-            | Event::EvacuationUnknown { .. }
-            | Event::ClusterCreated { .. }
-            | Event::SettingsChanged { .. }
-            | Event::Armed { .. }
-            | Event::Disarmed { .. }
-            | Event::RearmPlanned { .. }
-            | Event::PlacementChanged { .. }
-            | Event::InstanceChanged { .. }
-            | Event::PolicyChanged(_)
-            | Event::HostChanged { .. }
-            | Event::Rearmed
-            | Event::JoinTokenCreated { .. }
-            | Event::ReasonGiven { .. }
-            | Event::JoinTokenRevoked { .. }
-            | Event::PersonJoined { .. }
-            | Event::CertificatesEnded { .. }
-            | Event::AuthorityChanged { .. }
-            | Event::ControllerJoined { .. }
-            | Event::ControllerRetired { .. }
-            | Event::ClusterUpgraded { .. }
-            | Event::VotersChanged { .. }
-            | Event::AgentJoined { .. }
-            | Event::SegmentCreated { .. }
-            | Event::SegmentChanged { .. }
-            | Event::RecoveryChanged { .. }
-            | Event::ServiceChanged { .. }
-            | Event::SegmentDeleted { .. }
-            | Event::HostReleased { .. }
-            | Event::HostReported { .. }
-            | Event::NotificationSettled { .. }
-            | Event::HostEnrolled { .. }
-            | Event::MaintenanceStarted { .. }
-            | Event::MaintenanceEnded { .. }
-            | Event::HostBooted { .. }
-            | Event::HostAdmitted { .. }
-            | Event::VoteCast { .. }
-            | Event::HostLost { .. }
-            | Event::HostRegained { .. }
-            | Event::HostRebooted { .. }
-            | Event::FenceDecided { .. }
-            | Event::FenceNeedsHuman { .. }
-            | Event::PermitGranted { .. }
-            | Event::StormBrakeClosed { .. }
-            | Event::InstanceRegistered { .. }
-            | Event::InstanceMoved { .. }
-            | Event::InstanceStray { .. }
-            | Event::EvacuationPlanned { .. }
-            | Event::EvacuationBegun { .. }
-            | Event::RecoveryFinished { started: 0, .. } => {}
+            _ => {}
         }
     }
 }

@@ -107,6 +107,7 @@ impl Proposals {
     }
 }
 
+#[expect(clippy::wildcard_enum_match_arm, reason = "a leader proposes only these changes")]
 fn about(change: &Change) -> Option<ProposalKey> {
     match change {
         Change::FenceDecide { host, .. } => Some(ProposalKey::Fence(host.clone())),
@@ -118,43 +119,6 @@ fn about(change: &Change) -> Option<ProposalKey> {
         Change::Host { host, .. } => Some(ProposalKey::Lifecycle(host.clone())),
         Change::Rearm => Some(ProposalKey::Rearm),
         Change::HostService { host, .. } => Some(ProposalKey::Reserve(host.clone())),
-        Change::ClusterCreate { .. }
-        | Change::ClusterUpgrade { .. }
-        | Change::ControllerRetire { .. }
-        | Change::SettingsSet { .. }
-        | Change::Arm { .. }
-        | Change::Disarm { .. }
-        | Change::DisarmFor { .. }
-        | Change::JoinTokenCreate { .. }
-        | Change::JoinTokenRevoke { .. }
-        | Change::CertificatesEnd { .. }
-        | Change::Authority(_)
-        | Change::Join { .. }
-        | Change::SegmentCreate { .. }
-        | Change::SegmentSet { .. }
-        | Change::ReasonGive { .. }
-        | Change::SegmentSwitch { .. }
-        | Change::SegmentPlacement { .. }
-        | Change::InstanceRequest { .. }
-        | Change::InstanceForget { .. }
-        | Change::SegmentRecovery { .. }
-        | Change::InstanceRestart { .. }
-        | Change::Policy(_)
-        | Change::SegmentDelete { .. }
-        | Change::HostPlace { .. }
-        | Change::HostRelease { .. }
-        | Change::NotificationCreate { .. }
-        | Change::HostEnrol { .. }
-        | Change::DeviceCredentials { .. }
-        | Change::HostMaintenance { .. }
-        | Change::HostConfirmDead { .. }
-        | Change::Votes { .. }
-        | Change::PermitGrant { .. }
-        | Change::FenceResult { .. }
-        | Change::RecoveryResult { .. }
-        | Change::EvacuationPlan { .. }
-        | Change::EvacuationIntent { .. }
-        | Change::EvacuationTags { .. }
-        | Change::EvacuationResult { .. } => None,
+        _ => None,
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use quorumfence_machine::{Event, EventRecord, Finding, HostId, InstanceId, Notification, State, Token};
-use quorumfence_node_core::controller::subject;
 use schemars::JsonSchema;
 use serde::Serialize;
 
@@ -129,7 +128,7 @@ pub(super) fn history<'a>(state: &'a State, host: &HostId, fence: Token) -> Vec<
         if let Event::InstanceStarted { instance, token, .. } | Event::StartRefused { instance, token, .. } = event {
             return starts.contains(&(*instance, *token));
         }
-        subject(event).is_some_and(|(_, token)| token == Some(fence))
+        event.subject().is_some_and(|(_, token)| token == Some(fence))
     };
     let since = state.events_from(0).skip_while(|record| record.at < fence.0);
     since.take_while(|record| !is_next(&record.event)).filter(|record| belongs(&record.event)).collect()
