@@ -197,6 +197,9 @@ pub async fn start_with<E: DaemonEnvironment>(
     let observer = observer.transpose()?;
     if config.laboratory {
         failpoints::enable(&config.data_dir);
+        let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this controller at any step, \
+                       and agents of simulated hosts are let in; take it out where real hosts are fenced";
+        tracing::warn!(directory = %config.data_dir.display(), "{warning}");
     }
     let apply_observer = observer.clone().map(|observer| observer as Arc<dyn ApplyObserver>);
     let transport = Grpc::new(&renewal::credentials(&identity.get()))?;
@@ -225,6 +228,11 @@ pub async fn start_with<E: DaemonEnvironment>(
         settings_lock: tokio::sync::Mutex::default(),
         read_batcher: ReadBatcher::default(),
     });
+    // Clients wait in the listener's backlog meanwhile, so none is told that the cluster does not exist.
+    if directory.bootstrap_is_due() {
+        bootstrap(&replica, &node.description, config).await?;
+        directory.bootstrap_is_done()?;
+    }
     let (closing, closed) = watch::channel(false);
     let certificates = spawn_certificate_tasks(&node, &directory, transport);
     let server = acceptor::serve(&node, listener, closed).await?;
@@ -234,15 +242,6 @@ pub async fn start_with<E: DaemonEnvironment>(
         Running { node, replica, server, closing, certificates, config: config.clone(), http, _observer: tasks };
     tracing::info!(controller = %running.replica.id(), cluster = running.node.description.cluster_name,
         listen = config.listen, "controller runs");
-    if config.laboratory {
-        let warning = "laboratory = true: anyone who can write to 'stalls' in its directory can pause this controller at any step, \
-                       and agents of simulated hosts are let in; take it out where real hosts are fenced";
-        tracing::warn!(directory = %config.data_dir.display(), "{warning}");
-    }
-    if directory.bootstrap_is_due() {
-        running.bootstrap(config).await?;
-        directory.bootstrap_is_done()?;
-    }
     running.replica.end_if_left().boxed().await;
     Ok(running)
 }
@@ -421,31 +420,34 @@ impl<E: DaemonEnvironment> Running<E> {
         }
         self.replica.shutdown().await;
     }
+}
 
-    /// Initialises the log of a new cluster. Safe to interrupt and repeat.
-    async fn bootstrap(&self, config: &config::Controller) -> Result<(), Error> {
-        match self.replica.initialize_first(config.advertise.clone()).await {
-            Ok(()) | Err(InitializeError::Initialized) => {}
-            Err(error @ InitializeError::Stopped(_)) => return Err(Error::Bootstrap(error.into())),
-        }
-        let description = &self.node.description;
-        let change = Change::ClusterCreate {
-            cluster: description.cluster,
-            name: description.cluster_name.clone(),
-            address: config.advertise.clone(),
-            settings: config.raft_profile.settings(),
-            version: self.replica.speaks(),
-        };
-        let by = Actor::Controller(self.replica.id());
-        // A cluster is created once, so its id serves as the request id.
-        let request = Some(RequestId(description.cluster.0));
-        let mut tries = 1;
-        loop {
-            match self.replica.propose(by.clone(), request, change.clone()).await {
-                Ok(_) | Err(ProposeError::Rejected(Rejected::ClusterExists)) => return Ok(()),
-                Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_)) if tries < BOOTSTRAP_ATTEMPTS => tries += 1,
-                Err(error) => return Err(Error::Bootstrap(error.into())),
-            }
+/// Initialises the log of a new cluster. Safe to interrupt and repeat.
+async fn bootstrap<E: DaemonEnvironment>(
+    replica: &Replica<E>,
+    description: &ControllerDescription,
+    config: &config::Controller,
+) -> Result<(), Error> {
+    match replica.initialize_first(config.advertise.clone()).await {
+        Ok(()) | Err(InitializeError::Initialized) => {}
+        Err(error @ InitializeError::Stopped(_)) => return Err(Error::Bootstrap(error.into())),
+    }
+    let change = Change::ClusterCreate {
+        cluster: description.cluster,
+        name: description.cluster_name.clone(),
+        address: config.advertise.clone(),
+        settings: config.raft_profile.settings(),
+        version: replica.speaks(),
+    };
+    let by = Actor::Controller(replica.id());
+    // A cluster is created once, so its id serves as the request id.
+    let request = Some(RequestId(description.cluster.0));
+    let mut tries = 1;
+    loop {
+        match replica.propose(by.clone(), request, change.clone()).await {
+            Ok(_) | Err(ProposeError::Rejected(Rejected::ClusterExists)) => return Ok(()),
+            Err(ProposeError::NotLeader(_) | ProposeError::Unknown(_)) if tries < BOOTSTRAP_ATTEMPTS => tries += 1,
+            Err(error) => return Err(Error::Bootstrap(error.into())),
         }
     }
 }
