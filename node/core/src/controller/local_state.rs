@@ -247,6 +247,7 @@ impl LocalState {
             self.view.hypervisors_down.remove(host);
             self.hypervisor_down_since.remove(host);
             self.readiness.remove(host);
+            self.probes.remove(host);
             self.sessions.remove(host);
             self.drop_report(host);
         }
