@@ -241,7 +241,7 @@ impl Fleet {
 
     fn storm(&self, at: Millis) -> Option<String> {
         if self.storm_closed {
-            return Some("the storm brake is closed".into());
+            return Some("the storm limit has tripped".into());
         }
         let window = self.settings.storm_window;
         let certain = window - self.storm_doubt();

@@ -37,7 +37,7 @@ fn a_host_that_lives_is_left_alone_and_one_that_died_is_recovered_once_that_is_p
     lab.must(&["arm", "--reason", "drill", "--despite", "the hosts have no BMC"]);
     let settled = api.settled(&taken(&api, &stopped("compute01", 1)));
     assert_eq!(settled["status"], json!("ignored"), "{settled}");
-    assert_eq!(settled["message"], json!("a quorum of controllers hears the host, so nothing is recovered"));
+    assert_eq!(settled["message"], json!("a quorum sees the host alive, so nothing is recovered"));
     assert_eq!(settled["recovery_workflow_details"], json!([]));
     let event = |words: &str| lab.must(&["event", "list"]).contains(words);
     assert!(event("a monitor says of host compute01: it stopped") && !event("host compute01 lost"));
@@ -130,7 +130,7 @@ fn what_nobody_acts_on_is_ignored_and_says_so() {
         let uuid = taken(&api, &notification);
         let settled = api.settled(&uuid);
         assert_eq!((&settled["status"], &settled["source_host_uuid"]), (&json!("ignored"), &json!(host)));
-        assert_eq!(settled["message"], json!("nobody acts on notifications of this type"));
+        assert_eq!(settled["message"], json!("notifications of this type are only recorded"));
         assert_eq!(settled["payload"], notification["notification"]["payload"]);
         assert_eq!(api.get(&format!("/v1/notifications/{uuid}/vmoves")).status, 400);
     }

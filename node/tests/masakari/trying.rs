@@ -56,7 +56,7 @@ fn a_demo_that_is_held_has_a_cloud_with_hosts_and_without_segments() {
         assert_eq!(sent.status, 202, "{sent:?}");
         let settled = api.settled(&text(&sent.body["notification"]["notification_uuid"]));
         assert_eq!(settled["status"], "ignored", "{settled}");
-        let hears = settled["message"] == "a quorum of controllers hears the host, so nothing is recovered";
+        let hears = settled["message"] == "a quorum sees the host alive, so nothing is recovered";
         if !hears {
             std::thread::park_timeout(Duration::from_secs(1));
         }

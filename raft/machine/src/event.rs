@@ -283,7 +283,7 @@ impl fmt::Display for Event {
             Self::HostChanged { host, what } => write!(f, "host {host} {what}"),
             Self::PolicyChanged(what) => what.fmt(f),
             Self::SegmentDeleted { segment } => write!(f, "segment {segment} deleted"),
-            Self::HostReleased { host } => write!(f, "host {host} is in no segment any more, and nobody watches it"),
+            Self::HostReleased { host } => write!(f, "host {host} left its segment and is no longer monitored"),
             Self::HostReported { host, kind } => write!(f, "a monitor says of host {host}: {kind}"),
             Self::NotificationSettled { notification, finding, .. } => {
                 write!(f, "notification {notification} is settled: {finding}")
@@ -317,7 +317,7 @@ impl fmt::Display for Event {
                 )
             }
             Self::HostFenced { host, token, proof } => write!(f, "host {host} fenced, token {token}: {proof}"),
-            Self::StormBrakeClosed { host } => write!(f, "storm brake closed at {host}; 'arm' opens it"),
+            Self::StormBrakeClosed { host } => write!(f, "storm limit tripped at {host}; 'arm' resets it"),
             Self::InstanceRegistered { instance, name, host } => write!(f, "instance {name} ({instance}) on {host}"),
             Self::InstanceMoved { instance, from, to } => write!(f, "instance {instance} moved {from} to {to}"),
             Self::InstanceStray { instance, host, owner } => {

@@ -88,14 +88,14 @@ pub enum Rejected {
     },
     /// The host is alive to at least one controller, or not lost.
     #[error(
-        "host {0} is not lost: the quorum sees no reason to call it dead. 'quorumfence explain host {0}' shows who hears it; if it must not run, switch it off by hand and wait until 'quorumfence host show {0}' says lost"
+        "host {0} is not lost: no majority of controllers votes it dead. 'quorumfence explain host {0}' shows who hears it; if it must not run, switch it off by hand and wait until 'quorumfence host show {0}' says lost"
     )]
     HostLives(HostId),
     /// The voter is not a voter.
     #[error("{0} is not a voter")]
     NotAVoter(ControllerId),
     /// The parent entry is not there or not the right one.
-    #[error("the entry rests on {0}, which does not carry it")]
+    #[error("the entry rests on {0}, which is missing or no longer applies")]
     NoParent(LogIndex),
     /// A limit or a precondition holds the change back.
     #[error("held back: {0}")]

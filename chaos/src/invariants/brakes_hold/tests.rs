@@ -75,7 +75,7 @@ fn more_fences_in_the_window_than_allowed_are_a_breach() {
 #[test]
 fn a_closed_storm_brake_opens_only_by_arming() {
     let story = before().entry(3, vec![Event::StormBrakeClosed { host: host("a") }]);
-    convicts::<BrakesHold>(&fence(story.clone().at(900_000), "a", 6), "the storm brake is closed");
+    convicts::<BrakesHold>(&fence(story.clone().at(900_000), "a", 6), "the storm limit has tripped");
     acquits::<BrakesHold>(&fence(story.entry(4, vec![armed()]), "a", 6));
 }
 

@@ -163,8 +163,8 @@ impl Stay {
 impl fmt::Display for Stay {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::LocalDisk => f.pad("a disk of it is on the dead host, and elsewhere it would begin anew"),
-            Self::State => f.pad("it neither ran nor was stopped, and Nova does not move it so"),
+            Self::LocalDisk => f.pad("a disk of it is on the dead host, so moving it would lose that data"),
+            Self::State => f.pad("it was neither active nor stopped, so Nova cannot move it"),
             Self::Deleted => f.pad("it was deleted"),
             Self::HostIsBack => f.pad("the host came back before it was moved; start it there if it is off"),
             Self::NoHost => f.pad("Nova finds no host for it; it is tried again"),
@@ -182,8 +182,8 @@ impl fmt::Display for Stay {
             Self::Resized => f.pad("its resize is not confirmed, and the host that it came from holds a copy"),
             Self::Shelved => f.pad("it is shelved, so it did not run"),
             Self::NoReservedHost => f.pad("no reserved host can take it; 'quorumfence host reserve' names one"),
-            Self::TagsUnread => f.pad("its image or aggregates decide on it, and cannot be read; they are read again"),
-            Self::HostSpeaks => f.pad("nova-compute speaks on its host, where it may run; it is looked at again"),
+            Self::TagsUnread => f.pad("the tags of its image or aggregates cannot be read; they are read again"),
+            Self::HostSpeaks => f.pad("nova-compute is up on its host, where it may run; it is checked again"),
             Self::Released => f.pad("its host was taken out of its segment before it was moved"),
             Self::WouldStart => f.pad("it was stopped, Nova found no host for it, and would start it at the next try"),
         }

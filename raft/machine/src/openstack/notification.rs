@@ -96,15 +96,15 @@ impl fmt::Display for Finding {
             Self::Parked { parked } => {
                 write!(f, "the host was proven dead; {parked} instance(s) found no place, and are tried again")
             }
-            Self::HostLives => f.write_str("a quorum of controllers hears the host, so nothing is recovered"),
+            Self::HostLives => f.write_str("a quorum sees the host alive, so nothing is recovered"),
             Self::Maintenance => f.write_str("the host is in maintenance, so nothing is recovered"),
             Self::NotWatched => f.write_str("the host is in no segment or was never admitted, so nothing is recovered"),
             Self::EvacuationDisabled => f.write_str("evacuation is switched off for the segment"),
             Self::HostStarted => f.write_str("a host that started needs no recovery"),
-            Self::NotActedOn => f.write_str("nobody acts on notifications of this type"),
-            Self::NovaKnows => f.write_str("Nova knows whether the host takes instances, and it is watched as before"),
+            Self::NotActedOn => f.write_str("notifications of this type are only recorded"),
+            Self::NovaKnows => f.write_str("its compute service is up to date in Nova; the host is still monitored"),
             Self::Instance { instance, ending } => write!(f, "instance {instance} {ending}"),
-            Self::Expired => f.write_str("the host was neither heard nor recovered within a day"),
+            Self::Expired => f.write_str("the host was neither seen alive nor recovered within a day"),
         }
     }
 }

@@ -105,7 +105,7 @@ impl fmt::Display for RestartEnding {
             Self::LeftAlone => "is left alone: somebody stopped or started it, or it is neither active nor stopped",
             Self::Held => "is left alone: recovery is disarmed or switched off, or its host is in maintenance",
             Self::Failed => "does not run after its reboot; 'openstack server event list' says why",
-            Self::Refused => "is not restarted: Nova took no call for it; the leader's log says why",
+            Self::Refused => "is not restarted: Nova accepted no request; the leader's log says why",
             Self::KeepsCrashing => "has had all restarts of this hour; find out why it crashes, and start it by hand",
             Self::TooOld => "is not restarted: the report is over half an hour old, or the monitor's clock is behind",
             Self::HostFailed => "is left to the recovery of its host; if it is off after that, start it by hand",

@@ -135,7 +135,7 @@ impl fmt::Display for ServiceState {
             Self::Disabled => "is disabled",
             Self::DisabledByOthers => "was disabled by somebody else, who has to enable it",
             Self::NotRestarted => "has not removed what was evacuated; it does when nova-compute starts",
-            Self::Silent => "is not heard by Nova; start nova-compute",
+            Self::Silent => "does not report to Nova; start nova-compute",
             Self::ForcedDown => "is forced down; 'openstack compute service set --up' ends that",
         })
     }
@@ -146,7 +146,7 @@ impl fmt::Display for ServiceNews {
         match self {
             Self::Reserve(reserve) => reserve.fmt(f),
             Self::Told(state) => write!(f, "has a compute service that {state}"),
-            Self::Returns => f.write_str("is on probation; then Nova is told that it is up"),
+            Self::Returns => f.write_str("is on probation before it is marked up in Nova"),
             Self::StaysDown => f.write_str(
                 "stays down in Nova, as an instance of it may run elsewhere; settle that, and bring it back by hand",
             ),

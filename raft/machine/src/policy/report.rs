@@ -94,7 +94,7 @@ impl fmt::Display for Reason {
             }
             Self::FencesInFlight { in_flight, max } => write!(f, "{in_flight} of {max} allowed fences are in flight"),
             Self::StormBrake => {
-                f.write_str("the storm brake is closed; look for a common cause, then 'quorumfence arm --reason TEXT' opens it")
+                f.write_str("the storm limit has tripped; look for a common cause, then 'quorumfence arm --reason TEXT' resets it")
             }
             Self::MinimumHealthy { healthy, hosts, percent } => {
                 write!(f, "only {healthy} of {hosts} hosts would stay healthy; the segment keeps {percent} %")
@@ -102,7 +102,7 @@ impl fmt::Display for Reason {
             Self::WaitsForNewBoot => f.write_str("fenced; it rejoins by itself after its next boot. If it is off, run 'quorumfence host power on HOST'"),
             Self::WaitsForPermits => f.write_str("a late order of its fence may still arrive; admission waits"),
             Self::WaitsForInstances { left } => {
-                write!(f, "{left} of its instances have no new home yet; admission waits")
+                write!(f, "{left} of its instances have not left it yet; admission waits")
             }
             Self::WaitsForHeartbeats { heard, needed } => {
                 write!(f, "{heard} controllers hear its present boot and {needed} are needed")
@@ -117,13 +117,13 @@ impl fmt::Display for Reason {
             Self::WaitsForCopies { instances, host } => {
                 write!(
                     f,
-                    "{instances} of its instances may still run on host {host}; they move once its agent lists what runs there, without them. If {host} is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
+                    "{instances} of its instances may still run on host {host}; they move once its agent reports that they do not. If {host} is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
                 )
             }
             Self::NobodyCanTell { host } => {
                 write!(
                     f,
-                    "most controllers do not hear it, and too few can say that it is dead: they have not heard it since they started, or may be cut off themselves. If it hangs, use 'host fence'. If it is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
+                    "most controllers miss its heartbeats, and too few can vote it dead: they have not seen it since they started, or may be cut off themselves. If it hangs, use 'host fence'. If it is off, 'quorumfence host confirm-dead {host} --reason TEXT' says so"
                 )
             }
             Self::BreaksQuorum { remain, needed } => {
@@ -133,22 +133,22 @@ impl fmt::Display for Reason {
                 )
             }
             Self::Parked { instances, why } => write!(f, "{instances} instance(s) parked: {why}"),
-            Self::WaitsForNova { why: Outcome::Observed(()) } => f.write_str("Nova is asked what it has on the host"),
+            Self::WaitsForNova { why: Outcome::Observed(()) } => f.write_str("waiting for Nova to list its instances"),
             Self::WaitsForNova { why: Outcome::Refused(refusal) } => {
-                write!(f, "Nova does not say what it has on the host: {refusal}; the leader's log tells more")
+                write!(f, "Nova refuses to list the host's instances: {refusal}; see the leader's log")
             }
             Self::WaitsForNova { why: Outcome::Unknown(doubt) } => {
-                write!(f, "nobody knows what Nova has on the host: {doubt}; it is asked again")
+                write!(f, "listing its instances in Nova failed: {doubt}; it is asked again")
             }
             Self::WaitsForService { why: Outcome::Observed(state) } => write!(f, "its compute service {state}"),
             Self::WaitsForService { why: Outcome::Refused(Refusal::PermitEnded) } => {
-                f.write_str("Nova did not tell of its compute service, so nothing was changed; it is asked again")
+                f.write_str("its compute service could not be read, so nothing was changed; it is asked again")
             }
             Self::WaitsForService { why: Outcome::Refused(refusal) } => {
-                write!(f, "Nova does not change its compute service: {refusal}; the leader's log tells more")
+                write!(f, "Nova does not change its compute service: {refusal}; see the leader's log")
             }
             Self::WaitsForService { why: Outcome::Unknown(doubt) } => {
-                write!(f, "nobody knows whether Nova changed its compute service: {doubt}; it is asked again")
+                write!(f, "Nova did not confirm the change of its compute service: {doubt}; it is asked again")
             }
             Self::InstancesMove { instances } => {
                 write!(f, "{instances} instance(s) are on their way, or wait for Nova")

@@ -255,8 +255,8 @@ mod tests {
                         A CONTROLLER ASKS TO  ANSWER\nevacuate a server     ok\n\n\
                         IF IT DIES  SERVICE  SERVERS MOVE  AND STAY\nCmp-1       enabled  1             3\n\n\
                         STAYS  ON     BECAUSE THEN\n\
-                        vm2    Cmp-1  a disk of it is on the dead host, and elsewhere it would begin anew\n\
-                        vm3    Cmp-1  it neither ran nor was stopped, and Nova does not move it so\n\
+                        vm2    Cmp-1  a disk of it is on the dead host, so moving it would lose that data\n\
+                        vm3    Cmp-1  it was neither active nor stopped, so Nova cannot move it\n\
                         vm4    Cmp-1  Nova evacuates no server with a vTPM\n\n\
                         MAY LOSE ITS DISKS, AS ITS OWNER ALLOWS  ON\n\
                         vm1                                      Cmp-1\n";

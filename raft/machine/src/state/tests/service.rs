@@ -127,7 +127,7 @@ fn each_state_that_stays_has_its_reason_and_what_did_not_opt_in_is_not_missed() 
 fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until_it_works() {
     let mut rig = ruled(Rules { return_hosts: true, ..Rules::default() });
     taken_down(&mut rig, NovaState::Paused);
-    assert_eq!(back(&mut rig, 11), ["host host1 is on probation; then Nova is told that it is up"]);
+    assert_eq!(back(&mut rig, 11), ["host host1 is on probation before it is marked up in Nova"]);
     let since = LogIndex(rig.index);
     let intent = |life| step(1, ServiceStep::Intent { errand: since, life });
     assert_eq!(rig.refused(intent(LIFE)), Rejected::Held(Reason::WaitsForPermits));
