@@ -341,7 +341,18 @@ impl Desk {
             Event::FenceAttemptFailed { host, .. }
             | Event::FenceNeedsHuman { host, .. }
             | Event::StormBrakeClosed { host } => (host, Kind::Decision, None),
-            _ => (host, Kind::Other, None),
+            Event::MaintenanceStarted { host, .. }
+            | Event::MaintenanceEnded { host }
+            | Event::AgentJoined { host }
+            | Event::HostEnrolled { host, .. }
+            | Event::ServiceChanged { host, .. }
+            | Event::HostReleased { host }
+            | Event::HostChanged { host, .. }
+            | Event::HostReported { host, .. }
+            | Event::NotificationSettled { host, .. }
+            | Event::EvacuationPlanned { host, .. }
+            | Event::EvacuationUnknown { host, .. }
+            | Event::RecoveryFinished { host, .. } => (host, Kind::Other, None),
             Event::PermitGranted { executor, host, .. } => {
                 self.controllers.entry(*executor).or_default().marks.push(mark(Kind::Permit));
                 (host, Kind::Permit, None)
@@ -372,18 +383,7 @@ impl Desk {
             | Event::VotersChanged { .. } => {
                 return self.cluster.marks.push(mark(Kind::Other));
             }
-            Event::ClusterCreated { .. }
-            | Event::JoinTokenCreated { .. }
-            | Event::ReasonGiven { .. }
-            | Event::JoinTokenRevoked { .. }
-            | Event::PersonJoined { .. }
-            | Event::CertificatesEnded { .. }
-            | Event::AuthorityChanged { .. }
-            | Event::ControllerJoined { .. }
-            | Event::SegmentCreated { .. }
-            | Event::SegmentChanged { .. }
-            | Event::RecoveryChanged { .. }
-            | Event::SegmentDeleted { .. } => return,
+            _ => return,
         };
         self.mark_host(host, mark(kind), state);
     }

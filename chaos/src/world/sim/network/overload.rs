@@ -36,7 +36,7 @@ impl Ether {
             let (Some(controller), ether) = (controller, Arc::clone(self)) else { continue };
             node.spawn(async move {
                 loop {
-                    controller.note_listening();
+                    controller.note_acceptor_ran();
                     sleep(TURN).await;
                     ether.wait_for_listener().await;
                 }
