@@ -35,7 +35,8 @@ lane_filter() {
     fencing)
         binaries drivers::ipmi chaos::bmc node::demo_embedded
         tests_of drivers lab::remote::
-        tests_of node controller::tests:: leader::tests::
+        tests_of node-server loop_tests::
+        tests_of node-core controller::leader::tests::
         tests_of node::cli enrolling:: powering::
         ;;
     cli)
