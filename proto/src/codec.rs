@@ -1,4 +1,4 @@
-//! How messages become bytes on a stream.
+//! gRPC codec: protobuf with small initial buffers.
 
 use std::fmt;
 use std::marker::PhantomData;
@@ -7,11 +7,11 @@ use prost::Message;
 use tonic::codec::BufferSettings;
 use tonic_prost::ProstCodec;
 
-/// What a call holds for each direction. Most messages have less than a hundred bytes, and tonic would take 8 KiB for each. A
+/// Initial buffer size of a call, per direction. Most messages are under 100 bytes, and tonic's default is 8 KiB. A
 /// longer message makes its buffer grow.
 const BUFFER_BYTES: usize = 512;
 
-/// Messages that wait are sent together up to this length.
+/// Queued messages are batched up to this length.
 const TOGETHER_BYTES: usize = 32 << 10;
 
 /// Protobuf, in small buffers.
@@ -36,7 +36,7 @@ where
     }
 }
 
-// Derived traits would ask the same of the messages, which are never stored.
+// Deriving would put the same bounds on the message types, which are never stored.
 impl<T, U> Default for Codec<T, U> {
     fn default() -> Self {
         Self(PhantomData)

@@ -68,7 +68,7 @@ pub enum Problem {
     TooLarge {
         /// The largest value.
         max: u64,
-        /// What stands there.
+        /// The actual value.
         actual: u64,
     },
     /// A name breaks the rules for names.
@@ -82,7 +82,7 @@ pub enum Problem {
     Undecodable(String),
 }
 
-/// The words before a problem.
+/// The prefix of an error's message.
 struct Place<'a>(&'a str);
 
 impl fmt::Display for Place<'_> {

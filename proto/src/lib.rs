@@ -1,7 +1,7 @@
 //! Wire and disk contracts, and their conversions to the machine's types.
 //!
-//! [`pb`] is what `fencing/v1/*.proto` says. [`convert`] turns it into the machine's types and back, and refuses what
-//! does not fit: nothing from the wire or the disk is replaced by a default. Nothing here runs.
+//! [`pb`] is generated from `fencing/v1/*.proto`. [`convert`] maps it to the machine's types and back, and rejects
+//! invalid input: nothing from the wire or the disk is replaced by a default. This crate runs no tasks.
 
 pub mod codec;
 pub mod convert;
@@ -11,7 +11,7 @@ pub mod status;
 
 pub use limits::*;
 
-/// The `.proto` files as a `FileDescriptorSet`, for clients that ask what there is to call.
+/// The `.proto` files as a `FileDescriptorSet`, for gRPC reflection.
 pub const DESCRIPTORS: &[u8] = tonic::include_file_descriptor_set!("fencing.v1");
 
 /// The generated messages, clients and servers.

@@ -1,12 +1,12 @@
-//! Limits of messages. Both ends set them, so that neither can exhaust the other.
+//! Message size limits. Both ends enforce them, so that neither can exhaust the other.
 
-/// Largest message of the Cluster service, and largest frame on an agent's line: room for a report of a full host.
+/// Largest message of the Cluster service, and largest frame of the agent protocol: fits the report of a full host.
 pub const CONTROL_MESSAGE_BYTES_MAX: usize = 4 << 20;
 
 /// Largest answer of the Cluster service: the list of a site's hosts comes in one message, and 10,000 of them take 5 MiB.
 pub const CLUSTER_REPLY_BYTES_MAX: usize = 64 << 20;
 
-/// Largest message that somebody without a certificate may send: a signing request and a token fit many times.
+/// Largest message from an unauthenticated peer: a signing request and a join token fit many times.
 pub const JOIN_MESSAGE_BYTES_MAX: usize = 32 << 10;
 
 /// Largest message of the Raft service: a batch of entries, each at most one control message.

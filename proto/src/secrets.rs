@@ -1,4 +1,4 @@
-//! `Debug` of messages that hold a secret in clear: the secret is never written.
+//! Redacting `Debug` implementations for messages that hold a plaintext secret.
 
 use std::fmt::{Debug, Formatter, Result};
 

@@ -1,4 +1,4 @@
-//! Facts in the details of a gRPC status, so that a client need not read the words.
+//! Structured details of a gRPC status, so that a client need not parse its message.
 
 use prost::Message;
 use quorumfence_machine::Rejected;
@@ -7,12 +7,12 @@ use tonic::{Code, Status};
 use crate::pb;
 use crate::pb::error_detail::{Kind, NotLeader};
 
-/// What a status says beyond its code and words.
+/// The details of a status, beyond its code and message.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Detail {
     /// Only the leader can answer.
     NotLeader {
-        /// Who leads, as far as the controller that was asked knows.
+        /// The leader, as far as the responding controller knows.
         leader: Option<pb::Peer>,
     },
     /// The command was applied and refused: asking again gives the same answer until the state changes.
@@ -35,7 +35,7 @@ pub fn rejected(rejected: &Rejected) -> Status {
     with_detail(code(rejected), rejected.to_string(), Kind::Rejected(rejected.clone().into()))
 }
 
-/// Returns what a status says in its details; `None` when it says nothing that this version understands.
+/// Returns the details of a status; `None` if it has none that this version understands.
 pub fn detail(status: &Status) -> Option<Detail> {
     if status.details().is_empty() {
         return None;

@@ -1,4 +1,4 @@
-//! What an agent reports, is ordered and answers.
+//! Conversions of agents' reports, orders and replies.
 
 use quorumfence_machine::{
     Action, Added, AgentReport, Answer, BootId, Holder, Holding, InstanceId, LogIndex, Millis, Order, Stray,

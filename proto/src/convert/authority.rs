@@ -1,4 +1,4 @@
-//! The certificate authority, and the steps by which it is replaced.
+//! Conversions of the certificate authority and its rotation steps.
 
 use quorumfence_machine::{Actor, AuthorityRecord, AuthorityStep, LogIndex, Rotation, SealedAuthority};
 

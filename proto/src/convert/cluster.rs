@@ -1,4 +1,4 @@
-//! The cluster's own record, its controllers and its join tokens.
+//! Conversions of the cluster record, controllers and join tokens.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,7 @@ impl From<Cluster> for pb::ClusterRecord {
             version: version_number(cluster.version),
             disarmed_unarmed: cluster.disarmed_unarmed.0,
             rearm_ms: cluster.rearm.0.map(|at| at.0),
-            // Whoever stores the row adds it: the machine knows no chain.
+            // Added when the row is stored: the machine does not know the chain.
             audit: None,
         }
     }

@@ -1,4 +1,4 @@
-//! Commands, as they stand in the log.
+//! Conversions of commands, and their encoding in the Raft log.
 
 use prost::Message;
 use quorumfence_machine::{

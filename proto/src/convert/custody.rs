@@ -1,4 +1,4 @@
-//! Conversions of what controllers tell an agent about its guests.
+//! Conversions of the guest ownership table that controllers send to an agent.
 
 use quorumfence_machine::{BootId, Custody, GuestRecord, InstanceId, Location, LogIndex, Ownership, Token};
 

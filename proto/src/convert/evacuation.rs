@@ -1,4 +1,4 @@
-//! What Nova has on fenced hosts, and what became of it.
+//! Conversions of Nova evacuations and their results.
 
 use quorumfence_machine::{
     ClusterTime, Ending, Evacuation, EvacuationStage, Evacuee, ForceDownIntent, InstanceId, LogIndex, NovaInstance,

@@ -1,4 +1,4 @@
-//! Events.
+//! Conversions of events.
 
 use quorumfence_machine::{
     Added, BootId, ClusterTime, ControllerId, Driver, Event, EventRecord, HostId, InstanceId, LogIndex, Millis, Token,

@@ -1,4 +1,4 @@
-//! Fences: permits, stages and proofs.
+//! Conversions of fences: permits, stages and proofs.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Hosts: enrolment, agents' facts, and where a host is between admission and fence.
+//! Conversions of hosts: enrolment, agents' facts and fencing state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! Instances and their way to another owner.
+//! Conversions of instances and their recovery state.
 
 use quorumfence_machine::{
     Added, Assignment, BootId, ClusterTime, Death, Instance, InstanceId, InstanceReport, LogIndex, Recovery,

@@ -1,4 +1,4 @@
-//! Host lifecycle: its records, steps and events.
+//! Conversions of host lifecycle records, steps and events.
 
 use quorumfence_machine::{
     Announcement, BootId, ClusterTime, ControllerId, FenceControl, FenceOrder, HostEvent, HostLife, HostStep, LogIndex,

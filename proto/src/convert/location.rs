@@ -1,4 +1,4 @@
-//! Segment policy and locations.
+//! Conversions of segment policies and locations.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Monitors' reports, and what came of them.
+//! Conversions of Masakari notifications and their outcomes.
 
 use quorumfence_machine::{
     ClusterTime, Finding, InstanceId, LogIndex, Notice, Notification, Settled, Token, WallMillis,

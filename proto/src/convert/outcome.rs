@@ -1,4 +1,4 @@
-//! Outcomes: one message per thing that can be observed.
+//! Conversions of outcomes, with one message per observed type.
 
 use quorumfence_machine::{InstanceState, OffSeen, Outcome, Power};
 

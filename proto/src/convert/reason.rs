@@ -1,4 +1,4 @@
-//! Reasons for holding back.
+//! Conversions of the reasons why an action is held back.
 
 use quorumfence_machine::{Hold, LogIndex, Reason, Token};
 

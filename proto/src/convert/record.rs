@@ -1,4 +1,4 @@
-//! Records, as they stand on disk and in snapshots.
+//! Conversions of state records, and their encoding on disk and in snapshots.
 
 use prost::Message;
 use quorumfence_machine::{Actor, LogIndex, Record, RecordKey, RequestId, StoredReply};

@@ -1,4 +1,4 @@
-//! Where instances of a fenced host go.
+//! Conversions of recovery plans: moves, destinations and reasons for parking.
 
 use quorumfence_machine::{BootId, Destination, InstanceId, Move, Parking};
 

@@ -1,4 +1,4 @@
-//! What a proposer is told.
+//! Conversions of the state machine's replies and rejections.
 
 use quorumfence_machine::{ControllerId, InstanceId, LogIndex, Rejected, Reply, Token};
 

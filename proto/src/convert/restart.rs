@@ -1,4 +1,4 @@
-//! Restarts of instances that crashed.
+//! Conversions of restarts of crashed instances.
 
 use quorumfence_machine::{ClusterTime, InstanceId, LogIndex, Millis, Restart, RestartStep, WallMillis};
 

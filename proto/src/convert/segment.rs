@@ -1,4 +1,4 @@
-//! Segments.
+//! Conversions of segments.
 
 use quorumfence_machine::{Added, Change, Label, Millis, Platform, Rules, Segment, WallMillis};
 
@@ -127,7 +127,7 @@ pub(super) fn platform(number: i32) -> Result<Platform, Error> {
     })
 }
 
-/// Returns a label; nothing for one that says nothing, as before there were any.
+/// Returns a label, or `None` for an empty one, which is how older records encode it.
 pub(super) fn label_message(label: Label) -> Option<pb::Label> {
     let Label { kind, text, made, changed } = label.clone();
     let message = pb::Label { kind, text, made_ms: made.0, changed_ms: changed.map(|at| at.0) };

@@ -1,4 +1,4 @@
-//! Whether hosts take instances.
+//! Conversions of the state of hosts' Nova compute services.
 
 use quorumfence_machine::{
     Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceNews, ServiceState, ServiceStep,

@@ -1,4 +1,4 @@
-//! Cluster-wide policy.
+//! Conversions of cluster-wide settings.
 
 use quorumfence_machine::{Millis, Settings};
 

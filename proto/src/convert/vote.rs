@@ -1,4 +1,4 @@
-//! Votes and the evidence under them.
+//! Conversions of votes and their evidence.
 
 use quorumfence_machine::{
     Added, BootId, CastVote, ControllerId, Evidence, LogIndex, Millis, Uncertainty, Verdict, Vote,
