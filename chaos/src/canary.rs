@@ -79,8 +79,8 @@ impl Guilt {
         let breaks = self.breaks().join(", ");
         match promise {
             Some(promise) if self.breaks().contains(&promise) => None,
-            Some(promise) => Some(format!("the canary {self} was convicted by {promise}; it breaks {breaks}")),
-            None => Some(format!("the canary {self} was not convicted; it breaks {breaks}")),
+            Some(promise) => Some(format!("the canary {self} was detected by {promise}; it breaks {breaks}")),
+            None => Some(format!("the canary {self} was not detected; it breaks {breaks}")),
         }
     }
 }
@@ -99,7 +99,7 @@ impl FromStr for Guilt {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let found = Self::ALL.into_iter().find(|guilt| guilt.to_string() == text);
-        found.ok_or_else(|| format!("{text:?} is no canary; there are disks-lie and bmc-lies"))
+        found.ok_or_else(|| format!("{text:?} is not a canary; use disks-lie or bmc-lies"))
     }
 }
 
@@ -124,10 +124,10 @@ mod tests {
             let broken = play(&guilt.run(1)).unwrap().broken;
             assert_eq!(broken, None);
             let complaint = guilt.complaint(None).unwrap();
-            assert!(complaint.starts_with(&format!("the canary {guilt} was not convicted")), "{complaint}");
+            assert!(complaint.starts_with(&format!("the canary {guilt} was not detected")), "{complaint}");
         }
         let other = Guilt::BmcLies.complaint(Some("L3")).unwrap();
-        assert_eq!(other, "the canary bmc-lies was convicted by L3; it breaks S1, S2");
+        assert_eq!(other, "the canary bmc-lies was detected by L3; it breaks S1, S2");
     }
 
     #[test]

@@ -43,7 +43,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The line is no observation.
-    #[error("line {line} of the history is no observation")]
+    #[error("line {line} of the history is not an observation")]
     Line {
         /// Which.
         line: usize,
@@ -157,7 +157,7 @@ mod tests {
     fn a_bad_line_is_named_by_its_number() {
         let check = |text: &str, line: usize| {
             let error = History::read(text.as_bytes()).unwrap_err();
-            assert_eq!(error.to_string(), format!("line {line} of the history is no observation"), "{text}");
+            assert_eq!(error.to_string(), format!("line {line} of the history is not an observation"), "{text}");
             assert!(error.source().is_some());
         };
         let good = r#"{"at":5,"seen":{"seen":"healed"}}"#;

@@ -76,7 +76,7 @@ pub struct Fenced {
     reach: Reach,
     /// How much longer a return may take, as Nova may still do what it was asked for.
     late: Millis,
-    /// When the last controller began to run: one that never saw a host does not condemn it (rule 24).
+    /// When the last controller started: it votes no host dead that it never saw (rule 24 in deploy/docs/safety.md).
     running: Millis,
     judged: u64,
 }

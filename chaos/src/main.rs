@@ -7,7 +7,7 @@ use clap::{Parser, Subcommand};
 
 mod cli;
 
-/// Breaks simulated clusters until a promise breaks.
+/// Injects faults into Quorumfence clusters and checks the safety and liveness promises.
 #[derive(Debug, Parser)]
 #[command(name = "quorumfence-chaos", version)]
 struct Arguments {
@@ -17,25 +17,25 @@ struct Arguments {
 
 #[derive(Debug, Subcommand)]
 enum Verb {
-    /// Plays many seeds, each in a process of its own; stops at the first broken promise.
+    /// Runs many simulated seeds, each in its own process, and stops at the first violation.
     Sim(cli::sweep::Args),
-    /// Plays one seed.
+    /// Runs one seed or scenario, or checks a running cluster.
     Run(cli::run::Args),
-    /// Plays a case that a sweep or a shrink wrote.
+    /// Runs a case file that `sim`, `soak` or `shrink` saved.
     Replay(cli::replay::Args),
-    /// Looks for the fewest faults that still break the promise.
+    /// Reduces a failing run to the fewest faults that still cause the violation.
     Shrink(cli::shrink::Args),
-    /// Plays stories, and shows where one is told in another way than it is written.
+    /// Runs scenarios and compares their logs with the expected ones.
     Stories(cli::stories::Args),
-    /// Checks the fencing protocol in every state within bounds, whole or without one guard.
+    /// Model-checks the fencing protocol within bounds, optionally without one guard.
     Model(cli::model::Args),
-    /// Plays fresh seeds until the time is over or a promise breaks.
+    /// Runs new seeds until the time is up or a promise is violated.
     Soak(cli::soak::Args),
-    /// Draws the timeline of a run as one HTML page.
+    /// Renders the timeline of a run as one HTML page.
     Report(cli::report::Args),
-    /// Plants known bugs in a copy of the tree, and looks how soon each is convicted.
+    /// Builds a copy of the tree with known bugs (mutants), and measures how soon each is detected.
     Mutants(cli::mutants::Args),
-    /// Plays one run in which the world is guilty; every sweep plays them all.
+    /// Runs a seed with lying hardware, which the checkers must detect; `sim` runs every canary first.
     Canary(cli::canary::Args),
 }
 

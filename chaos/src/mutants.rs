@@ -67,7 +67,7 @@ impl Trial {
             Self::Seeds => seeds.to_string(),
             Self::Around(_) => format!("{seeds} around cases"),
             Self::Case(_) => "its case".into(),
-            Self::Story(_) => "its story".into(),
+            Self::Story(_) => "its scenario".into(),
         }
     }
 }
@@ -160,12 +160,12 @@ pub fn read(directory: &Path) -> Result<Vec<Mutant>, Error> {
 
 /// Returns the table of what convicted each bug, by name; a bug without a conviction says so.
 pub fn table(mutants: &[Mutant], convictions: &[Conviction]) -> String {
-    let mut table = String::from("| bug | why it is one | promise | world | seeds | CPU s | violation |\n");
+    let mut table = String::from("| mutant | why it is a bug | promise | world | seeds | CPU s | violation |\n");
     table.push_str("| --- | --- | --- | --- | --- | --- | --- |\n");
     for Mutant { name, reason, trial, .. } in mutants {
         let found = convictions.iter().find(|conviction| conviction.name == *name);
         let row = match found {
-            None => writeln!(table, "| `{name}` | {reason} | not convicted | sim | | | |"),
+            None => writeln!(table, "| `{name}` | {reason} | not detected | sim | | | |"),
             Some(Conviction { promise, seeds, cpu_ms, says, .. }) => {
                 let (seconds, tenths) = (cpu_ms / 1000, cpu_ms % 1000 / 100);
                 let seeds = trial.told(*seeds);
@@ -239,7 +239,7 @@ mod tests {
         };
         let table = table(&[mutant("a"), mutant("b")], &[found]);
         let rows: Vec<&str> = table.lines().skip(2).collect();
-        assert_eq!(rows[0], "| `a` | because | not convicted | sim | | | |");
+        assert_eq!(rows[0], "| `a` | because | not detected | sim | | | |");
         assert_eq!(rows[1], "| `b` | because | S5 | sim | 7 | 2.3 | panicked at c.rs:3 / it is decided |");
         let readme = with_table("before\n<!-- mutants -->\nold\n<!-- end of mutants -->\nafter\n", &table).unwrap();
         assert!(readme.starts_with("before\n") && readme.ends_with("after\n") && !readme.contains("old"), "{readme}");

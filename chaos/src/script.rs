@@ -50,7 +50,7 @@ pub enum Error {
         source: fault::Error,
     },
     /// A line's time is before that of the line above.
-    #[error("line {line}: {at} is before the line above; times only grow")]
+    #[error("line {line}: {at} is before the line above; times must not decrease")]
     Order {
         /// The line, from 1.
         line: usize,
@@ -146,6 +146,6 @@ mod tests {
         let wrong = |text: &str| text.parse::<Script>().unwrap_err().to_string();
         assert_eq!(wrong("1s heal\nheal"), "line 2: 'heal' does not begin with a time such as 500ms or 3s");
         assert_eq!(wrong("\n1s explode"), "line 2");
-        assert_eq!(wrong("2s heal\n1s heal"), "line 2: 1.000 s is before the line above; times only grow");
+        assert_eq!(wrong("2s heal\n1s heal"), "line 2: 1.000 s is before the line above; times must not decrease");
     }
 }

@@ -1,7 +1,7 @@
 //! Stories: directories of small text files that an operator can read, and that are tests.
 //!
 //! ```text
-//! README.md      what happens, what the product does and why; which rules and promises of safety.md it shows
+//! README.md      what happens, what the product does and why; its rules and promises in deploy/docs/safety.md
 //! cluster.toml   the cluster when the script begins
 //! script.txt     what goes wrong and what people do; the last line says how it ends
 //! log.expect     what is seen, line by line; compared without times and log indexes
@@ -42,10 +42,10 @@ pub const BLESS: &str = "QUORUMFENCE_BLESS";
 /// The expected log at the newest cluster version, for a scenario that goes differently there.
 const UPGRADED_LOG: &str = "upgraded.expect";
 
-/// Rules of `safety.md`.
+/// Rules in deploy/docs/safety.md.
 pub const RULES: u8 = 49;
 
-/// Promises of `safety.md`.
+/// Promises in deploy/docs/safety.md.
 const PROMISES: [&str; 15] =
     ["S1", "S2", "S3", "S4", "S5", "S6", "S7", "S8", "S9", "S10", "S11", "L1", "L2", "L3", "L4"];
 
@@ -56,7 +56,7 @@ pub struct Story {
     pub name: String,
     /// Its directory.
     pub place: PathBuf,
-    /// Rules of `safety.md` that it shows.
+    /// Rules in deploy/docs/safety.md that it shows.
     pub rules: BTreeSet<u8>,
     /// Promises that it shows.
     pub promises: BTreeSet<String>,
@@ -109,7 +109,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The cluster is wrong.
-    #[error("{} is wrong", path.display())]
+    #[error("{} is invalid", path.display())]
     Cluster {
         /// Which file.
         path: PathBuf,
@@ -118,7 +118,7 @@ pub enum Error {
         source: ClusterError,
     },
     /// The script is wrong.
-    #[error("{} is wrong", path.display())]
+    #[error("{} is invalid", path.display())]
     Script {
         /// Which file.
         path: PathBuf,
@@ -270,7 +270,7 @@ impl Story {
     /// or the order of simultaneous lines.
     pub fn difference(&self, played: &Played) -> Option<String> {
         let Some(expect) = &self.expect else {
-            return Some(format!("it has no log.expect; {BLESS}=1 writes it, and then it wants to be read\n"));
+            return Some(format!("it has no log.expect; {BLESS}=1 writes one; review it before committing\n"));
         };
         compare::difference(expect, &played.log)
     }
@@ -312,15 +312,15 @@ fn shown(page: &str) -> Result<(BTreeSet<u8>, BTreeSet<String>), String> {
     let mut rules = BTreeSet::new();
     for word in named("Rules: ") {
         let rule = word.parse().ok().filter(|rule| (1..=RULES).contains(rule));
-        rules.insert(rule.ok_or_else(|| format!("'{word}' is no rule from 1 to {RULES}"))?);
+        rules.insert(rule.ok_or_else(|| format!("'{word}' is not a rule from 1 to {RULES}"))?);
     }
     let promises: BTreeSet<String> = named("Promises: ").into_iter().map(String::from).collect();
     if let Some(word) = promises.iter().find(|word| !PROMISES.contains(&word.as_str())) {
-        return Err(format!("'{word}' is no promise"));
+        return Err(format!("'{word}' is not a promise"));
     }
     if rules.is_empty() && promises.is_empty() {
         return Err(
-            "it names no rule ('Rules: 12, 38') and no promise ('Promises: S2, L1') that the story shows".into()
+            "it names no rule ('Rules: 12, 38') and no promise ('Promises: S2, L1') that the scenario shows".into()
         );
     }
     Ok((rules, promises))
@@ -333,7 +333,7 @@ fn ending(lines: &str) -> Result<(String, Ending), String> {
     let ending = match last.trim().split_once(' ').map(|(time, word)| (fault::duration(time), word)) {
         Some((Some(at), "heal")) => Ending::Heal(at),
         Some((Some(at), "end")) => Ending::End(at),
-        Some(_) | None => return Err(format!("its last line is '{last}', and it ends with 'TIME heal' or 'TIME end'")),
+        Some(_) | None => return Err(format!("its last line is '{last}', but must be 'TIME heal' or 'TIME end'")),
     };
     let end = lines.rfind(last).unwrap_or(lines.len());
     Ok((lines[..end].into(), ending))

@@ -30,7 +30,7 @@ fn every_bug_says_why_it_is_one_and_what_should_convict_it() {
         let asleep = format!("planted(\"{}\")", mutant.name);
         assert!(patch.contains(&asleep), "{} is awake for everybody: it never asks {asleep}", mutant.name);
         let outside = patch.lines().find(|line| line.starts_with("+++ b/chaos/"));
-        assert_eq!(outside, None, "{} changes the court", mutant.name);
+        assert_eq!(outside, None, "{} changes the checkers", mutant.name);
     }
 }
 
@@ -60,8 +60,8 @@ fn every_bug_stands_in_the_table_and_nothing_else_does() {
     let names: Vec<String> = mutants::read(&place()).unwrap().into_iter().map(|mutant| mutant.name).collect();
     assert_eq!(mutants::names_in(&readme).unwrap(), names, "`quorumfence-chaos mutants --write-table` writes it");
     let escaped: Vec<&str> =
-        readme.lines().filter(|row| row.starts_with("| `") && row.contains("| not convicted |")).collect();
-    assert_eq!(escaped, Vec::<&str>::new(), "the court must learn to see these");
+        readme.lines().filter(|row| row.starts_with("| `") && row.contains("| not detected |")).collect();
+    assert_eq!(escaped, Vec::<&str>::new(), "the checkers must detect these");
 }
 
 #[test]

@@ -74,10 +74,10 @@ fn every_story_is_told_as_it_is_written_and_together_they_show_every_event_and_r
     assert_eq!(
         missing(&Vec::from_iter(EVENTS.split(' ')), &shown.events),
         Vec::<&str>::new(),
-        "events without a story"
+        "events without a scenario"
     );
-    assert_eq!(missing(REASONS, &shown.reasons), Vec::<&str>::new(), "reasons without a story");
-    assert_eq!(missing(PARKINGS, &shown.parkings), Vec::<&str>::new(), "parkings without a story");
+    assert_eq!(missing(REASONS, &shown.reasons), Vec::<&str>::new(), "reasons without a scenario");
+    assert_eq!(missing(PARKINGS, &shown.parkings), Vec::<&str>::new(), "parkings without a scenario");
 }
 
 #[test]
@@ -88,10 +88,10 @@ fn a_word_that_changed_is_found() {
     assert_eq!(story.difference(&played), None);
     story.expect = Some(expect.replacen("votes", "thinks", 1));
     let difference = story.difference(&played).unwrap();
-    assert!(difference.starts_with("the logs part at line "), "{difference}");
+    assert!(difference.starts_with("the logs differ at line "), "{difference}");
     assert!(difference.contains("thinks") && difference.contains("votes"), "{difference}");
     story.expect = Some(expect.lines().take(3).map(|line| format!("{line}\n")).collect());
-    assert!(story.difference(&played).unwrap().starts_with("the logs part at line 4\n"));
+    assert!(story.difference(&played).unwrap().starts_with("the logs differ at line 4\n"));
 }
 
 #[test]
@@ -131,8 +131,8 @@ fn every_rule_has_its_stories_or_a_sentence() {
         let Ok(rule) = rule.parse::<u8>() else { continue };
         let named: BTreeSet<String> =
             text.split('`').skip(1).step_by(2).filter(|word| word.contains('/')).map(String::from).collect();
-        assert_eq!(named, told.remove(&rule).unwrap_or_default(), "rule {rule}: the table and the stories differ");
-        assert!(!named.is_empty() || text.ends_with('.'), "rule {rule} has neither a story nor a sentence");
+        assert_eq!(named, told.remove(&rule).unwrap_or_default(), "rule {rule}: the table and the scenarios differ");
+        assert!(!named.is_empty() || text.ends_with('.'), "rule {rule} has neither a scenario nor a sentence");
         rules.push(rule);
     }
     assert_eq!(rules, (1..=RULES).collect::<Vec<u8>>());

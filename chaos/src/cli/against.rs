@@ -17,20 +17,20 @@ use super::say;
 #[derive(Debug, clap::Args)]
 #[group(skip)]
 pub(crate) struct Args {
-    /// Asks a real cluster through this controller, and judges whether its answers are those of one cluster. Reads, and
-    /// creates join tokens that nobody is given: never fences, arms, disarms, or touches hosts, segments or settings.
+    /// Checks a running cluster for linearizability through this controller. Only reads and creates unused join tokens:
+    /// never fences, arms, disarms, or changes hosts, segments or settings.
     #[arg(long, value_name = "HOST:PORT", conflicts_with_all = ["trace", "json"])]
     pub(crate) against: Option<String>,
     /// The operator context to use [default: $QUORUMFENCE_CONTEXT or ~/.config/quorumfence/operator.toml].
     #[arg(long, value_name = "FILE", requires = "against")]
     context: Option<PathBuf>,
-    /// How long clients ask, such as 30s or 300s.
+    /// How long the clients run, such as 30s or 300s.
     #[arg(long, value_name = "TIME", requires = "against", default_value = "30s", value_parser = time)]
     time: Duration,
-    /// Clients that ask at the same time.
+    /// Number of concurrent clients.
     #[arg(long, value_name = "COUNT", requires = "against", default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=64))]
     clients: u64,
-    /// Join tokens at most. Each leaves an entry and an event in the log, and ends after a second.
+    /// Maximum number of join tokens. Each adds an entry and an event to the log, and expires after a second.
     #[arg(long, value_name = "COUNT", requires = "against", default_value_t = 100, value_parser = clap::value_parser!(u64).range(0..=500))]
     tokens: u64,
 }
@@ -41,7 +41,7 @@ const BUDGET: u64 = 10_000_000;
 fn time(text: &str) -> Result<Duration, String> {
     let time = fault::duration(text).filter(|time| *time > Millis::ZERO);
     time.map(Duration::from)
-        .ok_or_else(|| format!("'{text}' is no time; write 30s or 500ms, such as 300s for five minutes"))
+        .ok_or_else(|| format!("'{text}' is not a duration; write 30s or 500ms, such as 300s for five minutes"))
 }
 
 pub(crate) fn run(args: &Args, address: &str, seed: u64, history_file: Option<&Path>) -> anyhow::Result<ExitCode> {
@@ -51,8 +51,8 @@ pub(crate) fn run(args: &Args, address: &str, seed: u64, history_file: Option<&P
         let cluster = Cluster::open_through(&path, address).await?;
         let names: Vec<String> = cluster.controllers().iter().map(ToString::to_string).collect();
         say(&format!(
-            "cluster {}, controllers {}: {} clients read for {} s and create at most {} join tokens, which nobody is \
-             given and which end after a second; nothing else is changed\n",
+            "cluster {}, controllers {}: {} clients read for {} s and create at most {} join tokens, which are never \
+             used and expire after a second; nothing else is changed\n",
             cluster.name(),
             names.join(", "),
             args.clients,

@@ -10,7 +10,7 @@ use super::{case, say};
 /// Arguments of `canary`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// What the world does.
+    /// The canary: disks-lie or bmc-lies.
     guilt: Guilt,
     /// The seed.
     #[arg(long, default_value_t = 1)]

@@ -81,7 +81,7 @@ pub(crate) fn judge(run: &Run) -> anyhow::Result<(Ended, Report)> {
 /// The same for a run that is played in some other way.
 pub(crate) fn judge_by(run: &Run, play: impl FnOnce(&Run) -> anyhow::Result<Ended>) -> anyhow::Result<(Ended, Report)> {
     let began = clock();
-    let ended = play(run).with_context(|| format!("seed {}: the world did not open", run.seed))?;
+    let ended = play(run).with_context(|| format!("seed {}: the simulated cluster did not start", run.seed))?;
     sum_up(run.seed, began, ended)
 }
 
@@ -209,7 +209,7 @@ fn trace(history: &[Observation]) -> anyhow::Result<u64> {
 /// Reads a case.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Run> {
     let text = fs::read_to_string(path).with_context(|| format!("{} cannot be read", path.display()))?;
-    serde_json::from_str(&text).with_context(|| format!("{} is no case", path.display()))
+    serde_json::from_str(&text).with_context(|| format!("{} is not a case file", path.display()))
 }
 
 /// Writes a case, so that it can be replayed.

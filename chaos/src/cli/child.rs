@@ -31,7 +31,7 @@ pub(crate) struct Child {
 impl Child {
     /// Returns this very program, with the bug that is awake in it.
     pub(crate) fn this() -> anyhow::Result<Self> {
-        let program = std::env::current_exe().context("this program does not find itself")?;
+        let program = std::env::current_exe().context("the path of this program cannot be determined")?;
         Ok(Self { program, planted: std::env::var(mutants::VARIABLE).ok(), making: Making::default() })
     }
 
@@ -71,7 +71,7 @@ impl Child {
         let Some((status, text)) = self.ended(&format!("seed {seed}"), arguments)? else {
             return Ok(Report::lost(seed, format!("the process did not end within {PATIENCE:?}")));
         };
-        let lost = |_| Report::lost(seed, format!("the process ended with {status} and said {text:?}"));
+        let lost = |_| Report::lost(seed, format!("the process ended with {status} and printed {text:?}"));
         Ok(serde_json::from_str(&text).unwrap_or_else(lost))
     }
 

@@ -38,7 +38,7 @@ pub(crate) fn run(args: &run::Args, seed: u64) -> anyhow::Result<ExitCode> {
     let script = match &args.script {
         Some(path) => {
             let text = fs::read_to_string(path).with_context(|| format!("{} cannot be read", path.display()))?;
-            Some(text.parse::<Script>().with_context(|| format!("{} is no script", path.display()))?)
+            Some(text.parse::<Script>().with_context(|| format!("{} is not a valid script", path.display()))?)
         }
         None => None,
     };
@@ -88,9 +88,9 @@ pub(crate) fn story(args: &run::Args, path: &Path) -> anyhow::Result<ExitCode> {
     }
     let (code, verdict) = match (&ended.broken, &ended.doubt, &disorder) {
         (Some(broken), _, _) => (1, format!("{broken}\n")),
-        (None, Some(doubt), _) => (2, format!("no promise was seen broken, and the rest is not known: {doubt}\n")),
+        (None, Some(doubt), _) => (2, format!("inconclusive, with no violation so far: {doubt}\n")),
         (None, None, Some(disorder)) => (1, disorder.clone()),
-        (None, None, None) => (0, "every promise held, and the order is as written\n".into()),
+        (None, None, None) => (0, "every promise held, and the events are in the expected order\n".into()),
     };
     say(&format!("{}: {verdict}", story.name))?;
     Ok(ExitCode::from(code))
@@ -136,7 +136,7 @@ fn tell(args: &run::Args, seed: u64, ended: &Ended) -> anyhow::Result<()> {
     }
     match (&ended.broken, &ended.doubt) {
         (Some(broken), _) => say(&format!("{broken}\n")),
-        (None, Some(doubt)) => say(&format!("no promise was seen broken, and the rest is not known: {doubt}\n")),
+        (None, Some(doubt)) => say(&format!("inconclusive, with no violation so far: {doubt}\n")),
         (None, None) => say("every promise held\n"),
     }
 }

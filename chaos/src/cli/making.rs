@@ -13,16 +13,16 @@ use super::case;
 /// What is decided before the seed decides the rest.
 #[derive(Debug, Clone, PartialEq, Eq, Default, clap::Args)]
 pub(crate) struct Making {
-    /// The instances are OpenStack Nova's. In the simulation only.
+    /// Lets OpenStack Nova manage the instances. Simulator only.
     #[arg(long)]
     pub(crate) nova: bool,
-    /// The guests are defined, with autostart, saved images and the start guard. In the simulation only.
+    /// Uses persistent guests, with autostart, saved images and the start guard. Simulator only.
     #[arg(long, conflicts_with_all = ["nova", "around"])]
     pub(crate) defined: bool,
-    /// Bends the cases of this directory instead of making everything anew; may be given more than once. In the simulation only.
+    /// Runs variations of the cases in this directory; may be repeated. Simulator only.
     #[arg(long, value_name = "DIR", conflicts_with = "nova")]
     pub(crate) around: Vec<PathBuf>,
-    /// How long faults go on [default: 120 in the simulation, 60 where the world is real].
+    /// How long faults are injected [default: 120 in the simulator, 60 in the real worlds].
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..=86_400))]
     pub(crate) seconds: Option<u64>,
 }
@@ -34,7 +34,7 @@ impl Making {
             [] if self.nova => Run::on_nova(seed),
             [] if self.defined => Run::with_defined_guests(seed),
             [] => Run::of(seed),
-            places => Run::around(seed, &known(places)?).context("no case is known to bend")?,
+            places => Run::around(seed, &known(places)?).context("--around found no case that can be varied")?,
         };
         let chaos = self.seconds.map(|seconds| Millis(seconds * 1000).max(CHAOS_MIN));
         Ok(Run { chaos: chaos.unwrap_or(run.chaos), ..run })
@@ -73,7 +73,7 @@ impl Making {
 
 /// Returns a path as an argument.
 pub(crate) fn readable(path: &Path) -> anyhow::Result<&str> {
-    path.to_str().with_context(|| format!("{} has no readable name", path.display()))
+    path.to_str().with_context(|| format!("the path {} is not UTF-8", path.display()))
 }
 
 /// Returns the cases of some directories, in the order of their names.

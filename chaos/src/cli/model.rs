@@ -9,22 +9,22 @@ use super::say;
 /// Arguments of `model`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Controllers.
+    /// Number of controllers.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=3))]
     controllers: u8,
-    /// Hosts.
+    /// Number of hosts.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=3))]
     hosts: u8,
-    /// Entries of the log.
+    /// Maximum number of log entries.
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u8).range(1..=60))]
     log: u8,
-    /// Faults.
+    /// Maximum number of faults.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(0..=60))]
     faults: u8,
-    /// How often a permit's life passes.
+    /// Maximum number of clock steps, each one permit lifetime long.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(0..=10))]
     steps: u8,
-    /// Boots of a host, the first included.
+    /// Maximum number of boots per host, including the first.
     #[arg(long, default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=10))]
     boots: u8,
     /// Lets agents restart within a boot.
@@ -33,7 +33,7 @@ pub(crate) struct Args {
     /// Begins with the first host off and fenced.
     #[arg(long)]
     first_fenced: bool,
-    /// Takes a guard away, in a world in which that shows; the other arguments are not used.
+    /// Removes this guard, with bounds that expose its absence; the other options are ignored.
     #[arg(long, value_name = "GUARD")]
     without: Option<Guard>,
 }

@@ -20,25 +20,25 @@ use super::say;
 /// Arguments of `mutants`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Only this bug; may be given more than once.
+    /// Runs only this mutant; may be repeated.
     #[arg(long, value_name = "NAME")]
     only: Vec<String>,
-    /// Seeds that a bug may escape.
+    /// Maximum number of seeds per mutant.
     #[arg(long, default_value_t = 1000)]
     seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     from: u64,
-    /// Seeds that must hold while no bug is awake.
+    /// Number of seeds that must pass with no mutant enabled.
     #[arg(long, value_name = "SEEDS", default_value_t = 20)]
     clean: u64,
-    /// Bugs that are tried at the same time; as many as there are cores, unless told otherwise.
+    /// Number of mutants to run in parallel [default: the number of cores].
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
-    /// The checkout whose bugs these are.
+    /// The checkout to copy and mutate.
     #[arg(long, value_name = "DIR", default_value = ".")]
     source: PathBuf,
-    /// The planted program, when it is built already.
+    /// An existing build with the mutants, to use instead of building one.
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
     /// Writes the table into chaos/README.md.
@@ -50,7 +50,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let source = std::path::absolute(&args.source).context("the present directory cannot be read")?;
     let all = mutants::read(&source.join("chaos/mutants"))?;
     let unknown = args.only.iter().find(|name| all.iter().all(|mutant| mutant.name != **name));
-    ensure!(unknown.is_none(), "there is no bug called {}", unknown.map_or("", String::as_str));
+    ensure!(unknown.is_none(), "there is no mutant called {}", unknown.map_or("", String::as_str));
     let wanted = |mutant: &&Mutant| args.only.is_empty() || args.only.contains(&mutant.name);
     let chosen: Vec<Mutant> = all.iter().filter(wanted).cloned().collect();
     let program = match &args.program {
@@ -64,7 +64,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
             holds(&sleeping.seed(seed)?, &sleeping)?;
         }
     }
-    say(&format!("no bug awake: {0} seeds hold, and {0} around cases\n", args.clean))?;
+    say(&format!("no mutant enabled: {0} seeds pass, and {0} around cases\n", args.clean))?;
     let convictions = campaign(args, &court, &chosen)?;
     if args.write_table {
         let path = source.join("chaos/README.md");
@@ -77,14 +77,14 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         chosen.iter().filter(is_convicted).filter(|mutant| is_it(&mutant.trial)).count()
     };
     say(&format!(
-        "{} by seeds, {} by seeds around cases, {} by their case, {} by their story\n",
+        "{} by seeds, {} by seeds around cases, {} by their case, {} by their scenario\n",
         by(|trial| matches!(trial, Trial::Seeds)),
         by(|trial| matches!(trial, Trial::Around(_))),
         by(|trial| matches!(trial, Trial::Case(_))),
         by(|trial| matches!(trial, Trial::Story(_))),
     ))?;
     let cpu_ms: u64 = convictions.iter().map(|conviction| conviction.cpu_ms).sum();
-    say(&format!("{} of {} bugs convicted, {} s of one core\n", convictions.len(), chosen.len(), cpu_ms / 1000))?;
+    say(&format!("{} of {} mutants detected, {} s of CPU time\n", convictions.len(), chosen.len(), cpu_ms / 1000))?;
     Ok(ExitCode::from(u8::from(convictions.len() < chosen.len())))
 }
 
@@ -109,7 +109,7 @@ impl Court {
 fn holds(report: &Report, child: &Child) -> anyhow::Result<()> {
     let again = child.making.arguments()?.join(" ");
     let broken = report.broken.as_deref().unwrap_or_default();
-    ensure!(report.broken.is_none(), "no bug is awake, and seed {} {again} breaks: {broken}", report.seed);
+    ensure!(report.broken.is_none(), "seed {} {again} fails with no mutant enabled: {broken}", report.seed);
     Ok(())
 }
 
@@ -159,7 +159,7 @@ fn convict(args: &Args, court: &Court, mutant: &Mutant) -> anyhow::Result<Option
         if promises.contains(&promise) {
             return Ok(Some(Conviction { name: name.clone(), promise, seeds, cpu_ms, says }));
         }
-        say(&format!("{name}: {promise} is not what convicts it: {says}\n"))?;
+        say(&format!("{name}: ignoring a violation of {promise}, which its patch does not list: {says}\n"))?;
     }
     Ok(None)
 }
@@ -167,8 +167,8 @@ fn convict(args: &Args, court: &Court, mutant: &Mutant) -> anyhow::Result<Option
 fn told(args: &Args, mutant: &Mutant, found: Option<&Conviction>) -> String {
     let name = &mutant.name;
     let Some(Conviction { promise, seeds, cpu_ms, says, .. }) = found else {
-        return format!("{name}: not convicted; seeds: {}\n", mutant.trial.told(args.seeds));
+        return format!("{name}: not detected; seeds: {}\n", mutant.trial.told(args.seeds));
     };
     let seeds = mutant.trial.told(*seeds);
-    format!("{name}: {promise}, seeds: {seeds}, {cpu_ms} ms of one core: {says}\n")
+    format!("{name}: {promise}, seeds: {seeds}, {cpu_ms} ms of CPU time: {says}\n")
 }

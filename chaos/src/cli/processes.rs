@@ -25,7 +25,7 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
     let plan = processes::plan(seed, args.chaos());
     let script = args.script.as_ref().map(|path| {
         let text = std::fs::read_to_string(path).with_context(|| format!("{} cannot be read", path.display()))?;
-        text.parse::<Script>().with_context(|| format!("{} is no script", path.display()))
+        text.parse::<Script>().with_context(|| format!("{} is not a valid script", path.display()))
     });
     let script = script.transpose()?;
     if let Some(stranger) = script.as_ref().and_then(|script| Scene::of(seed, &plan.shape).cast().stranger(script)) {
@@ -43,7 +43,7 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
     }
     let again = args.again("processes", seed);
     let Played { ended, left_out, stalls, clients } = played.with_context(|| {
-        format!("seed {seed} ({again}): nothing can be judged; the files are in {}", place.path().display())
+        format!("seed {seed} ({again}): the run is inconclusive; the files are in {}", place.path().display())
     })?;
     let (ended, mut report) = case::sum_up(seed, began, ended)?;
     for (kind, times) in left_out {
@@ -73,7 +73,7 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
         say(&format!("concurrent clients: {clients}\n"))?;
         let never = processes::never(&report.faults);
         say(&format!("{} kinds of faults, and never: {}\n", report.faults.len(), never.join(", ")))?;
-        say(&format!("stood still at {} stall points: {}\n", report.stalls.len(), counts(&report.stalls)))?;
+        say(&format!("stalled at {} failpoints: {}\n", report.stalls.len(), counts(&report.stalls)))?;
     }
     if report.broken.is_some() {
         say(&format!("the files of all processes are in {}\n  {again}\n", place.path().display()))?;
@@ -85,20 +85,20 @@ pub(crate) fn run(args: &Args, seed: u64) -> anyhow::Result<ExitCode> {
 pub(crate) fn story(args: &Args, path: &Path) -> anyhow::Result<ExitCode> {
     let story = Story::read(path)?;
     if let Some(why) = processes::unable(&story) {
-        anyhow::bail!("{} cannot be played against processes: {why}", story.name);
+        anyhow::bail!("{} cannot run against processes: {why}", story.name);
     }
     if !enclosure::is_inside() {
         return enclosure::run_inside();
     }
     let program = program(args)?;
-    let mut place = tempfile::Builder::new().prefix(PREFIX).tempdir().context("a directory for the story")?;
+    let mut place = tempfile::Builder::new().prefix(PREFIX).tempdir().context("a directory for the scenario")?;
     let staging = Staging { story: &story, place: place.path().into(), program: &program };
     let runtime = processes::runtime()?;
     let told = runtime.block_on(processes::tell(&staging));
     runtime.shutdown_background();
     place.disable_cleanup(true);
     let told = told.with_context(|| {
-        format!("{}: nothing can be judged; the files are in {}", story.name, place.path().display())
+        format!("{}: the run is inconclusive; the files are in {}", story.name, place.path().display())
     })?;
     let log = story.log(&told, told.broken.as_ref());
     if args.trace {
@@ -110,7 +110,9 @@ pub(crate) fn story(args: &Args, path: &Path) -> anyhow::Result<ExitCode> {
     match (&told.broken, &difference) {
         (Some(broken), _) => say(&format!("{}: {broken}\n", story.name))?,
         (None, Some(difference)) => say(&format!("{}: {difference}", story.name))?,
-        (None, None) => say(&format!("{}: every promise held, and the order is as written\n", story.name))?,
+        (None, None) => {
+            say(&format!("{}: every promise held, and the events are in the expected order\n", story.name))?
+        }
     }
     let is_kept = told.broken.is_none() && difference.is_none();
     if is_kept {
@@ -123,7 +125,8 @@ pub(crate) fn story(args: &Args, path: &Path) -> anyhow::Result<ExitCode> {
 
 fn program(args: &Args) -> anyhow::Result<PathBuf> {
     let beside = || std::env::current_exe().map(|own| own.with_file_name("quorumfence"));
-    let program = args.program.clone().map_or_else(beside, Ok).context("this program's own file")?;
+    let program =
+        args.program.clone().map_or_else(beside, Ok).context("the path of this program cannot be determined")?;
     ensure!(
         program.is_file(),
         "{} is not there; build it with './deploy/cargo.sh build --workspace --bins', or name it with --program",

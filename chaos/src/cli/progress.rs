@@ -19,7 +19,7 @@ impl Progress {
         };
         let style = ProgressStyle::with_template(template).expect("the templates above are well formed");
         bar.set_style(style.progress_chars("##-"));
-        bar.set_message("none played yet");
+        bar.set_message("none finished yet");
         if !bar.is_hidden() {
             bar.enable_steady_tick(Duration::from_millis(500));
         }

@@ -8,15 +8,15 @@ use super::{case, run, say};
 /// Arguments of `replay`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The case.
+    /// The case file.
     file: PathBuf,
-    /// Prints everything that was seen.
+    /// Prints every observation.
     #[arg(long)]
     trace: bool,
-    /// Prints one line of JSON for programs.
+    /// Prints the result as one line of JSON.
     #[arg(long, conflicts_with = "trace")]
     json: bool,
-    /// Writes what the simulated log said, one entry a line, as the machine's tests apply it again.
+    /// Writes the simulated Raft log, one entry per line, for the state machine's replay tests.
     #[arg(long, value_name = "FILE")]
     journal: Option<PathBuf>,
 }

@@ -16,10 +16,10 @@ use super::{case, say};
 /// Arguments of `report`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// The case to play and draw.
+    /// The case file to run and render.
     #[arg(value_name = "CASE", required_unless_present = "history", conflicts_with = "history")]
     case: Option<PathBuf>,
-    /// What a run wrote with --history.
+    /// A file written by `run --history`, to render instead of a case.
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
     /// Where to write the page.
@@ -32,7 +32,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let (summary, observations) = match (&args.case, &args.history) {
         (Some(path), _) => of_case(path)?,
         (None, Some(path)) => of_history(path)?,
-        (None, None) => anyhow::bail!("neither a case nor a history is named"),
+        (None, None) => anyhow::bail!("a case file or --history is required"),
     };
     let text = page(&summary, &observations);
     std::fs::write(&args.out, text).with_context(|| format!("{} cannot be written", args.out.display()))?;

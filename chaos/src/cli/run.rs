@@ -20,33 +20,33 @@ pub(crate) struct Args {
     /// The seed.
     #[arg(long, required_unless_present_any = ["story", "against"])]
     pub(crate) seed: Option<u64>,
-    /// Plays the story of this directory, and prints its timeline.
+    /// Runs the scenario in this directory, and prints its log.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["seed", "history", "against"])]
     story: Option<PathBuf>,
     /// Where the cluster runs.
     #[arg(long, value_enum, default_value_t = World::Sim)]
     pub(crate) world: World,
-    /// Faults to play instead of the seed's, where the world is real.
+    /// A script of faults to inject instead of the seed's. Real worlds only.
     #[arg(long, value_name = "FILE")]
     pub(crate) script: Option<PathBuf>,
     #[command(flatten)]
     making: Making,
-    /// The quorumfence program that is to be broken [default: the one beside this program].
+    /// The quorumfence program under test [default: the one beside this program].
     #[arg(long, value_name = "FILE")]
     pub(crate) program: Option<PathBuf>,
-    /// The BMC of this host says off while the host runs, in the world of processes: the court must convict.
+    /// Makes this host's BMC report off while the host runs, which the checkers must detect. Needs --world processes.
     #[arg(long, value_name = "HOST")]
     pub(crate) lie: Option<HostId>,
-    /// Prints everything that was seen.
+    /// Prints every observation.
     #[arg(long)]
     pub(crate) trace: bool,
-    /// Prints one line of JSON for programs.
+    /// Prints the result as one line of JSON.
     #[arg(long, conflicts_with = "trace")]
     pub(crate) json: bool,
-    /// Writes everything that was seen as JSON lines.
+    /// Writes every observation to this file as JSON lines.
     #[arg(long, value_name = "FILE")]
     pub(crate) history: Option<PathBuf>,
-    /// Writes what the simulated log said, one entry a line, as the machine's tests apply it again.
+    /// Writes the simulated Raft log, one entry per line, for the state machine's replay tests.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["world", "against"])]
     pub(crate) journal: Option<PathBuf>,
     #[command(flatten)]
@@ -86,7 +86,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     ensure!(is_simulated_seed || !args.making.needs_the_simulation(), "--nova and --around are for simulated seeds");
     ensure!(
         args.script.is_none() || matches!(world_of_seed, Some(World::Processes | World::Hosts)),
-        "--script is for seeds of processes and of hosts; the simulation plays a script as a story, or as a case with 'replay'"
+        "--script is for seeds of processes and of hosts; the simulation runs a script as a scenario, or as a case with 'replay'"
     );
     ensure!(args.lie.is_none() || world_of_seed == Some(World::Processes), "--lie is for seeds of processes");
     if let Some(address) = &args.against.against {
@@ -95,13 +95,13 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let seed = match (&args.story, args.seed) {
         (Some(place), _) => match args.world {
             World::Sim if args.json => return stories::report(place),
-            World::Processes | World::Hosts if args.json => anyhow::bail!("only a simulated story has a line of JSON"),
+            World::Processes | World::Hosts if args.json => anyhow::bail!("--json with --story needs --world sim"),
             World::Sim => return stories::play(place, args.trace, args.journal.as_deref()),
             World::Processes => return processes::story(args, place),
             World::Hosts => return hosts::story(args, place),
         },
         (None, Some(seed)) => seed,
-        (None, None) => anyhow::bail!("neither a seed nor a story is named"),
+        (None, None) => anyhow::bail!("--seed or --story is required"),
     };
     match args.world {
         World::Sim => {}

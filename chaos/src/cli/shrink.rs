@@ -12,18 +12,18 @@ use super::{case, say};
 /// Arguments of `shrink`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// A seed that breaks a promise.
+    /// A failing seed.
     #[arg(long, required_unless_present = "case")]
     seed: Option<u64>,
-    /// A case that breaks a promise.
+    /// A failing case file.
     #[arg(long, value_name = "FILE", conflicts_with = "seed")]
     case: Option<PathBuf>,
     #[command(flatten)]
     making: Making,
-    /// Where the small case is written.
+    /// Where to write the reduced case.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// Tries in all: each takes about a second.
+    /// Maximum number of runs; each takes about a second.
     #[arg(long, value_name = "COUNT", default_value_t = 400)]
     tries: u32,
 }

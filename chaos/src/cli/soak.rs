@@ -13,24 +13,24 @@ use super::{case, say, sweep};
 /// Arguments of `soak`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// How many hours; parts of one are possible.
+    /// Hours to run; may be a fraction.
     #[arg(long, required_unless_present = "minutes")]
     hours: Option<f64>,
-    /// How many minutes; with hours, so many more.
+    /// Minutes to run, in addition to --hours.
     #[arg(long)]
     minutes: Option<f64>,
-    /// The first seed [default: one that no other soak began with].
+    /// The first seed [default: derived from the current time].
     #[arg(long)]
     from: Option<u64>,
-    /// Processes at the same time; as many as there are cores, unless told otherwise.
+    /// Number of seeds to run in parallel [default: the number of cores].
     #[arg(long)]
     jobs: Option<NonZeroUsize>,
-    /// Goes on after a broken promise, and counts them.
+    /// Continues after a violation, and counts the failing seeds.
     #[arg(long)]
     keep_going: bool,
     #[command(flatten)]
     making: Making,
-    /// Where cases of broken promises are written.
+    /// Directory for the case files of failing seeds.
     #[arg(long, value_name = "DIR", default_value = ".")]
     cases: PathBuf,
 }
@@ -41,7 +41,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         Some(from) => from,
         None => sweep::fresh(SystemTime::now())?,
     };
-    let until = case::clock().checked_add(length).context("that is longer than any clock runs")?;
+    let until = case::clock().checked_add(length).context("the duration is too long")?;
     say(&format!(
         "seeds from {from} on, for {:.1} minutes; again: quorumfence-chaos sim --from {from}{}\n",
         length.as_secs_f64() / 60.0,
@@ -62,7 +62,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
 fn length(hours: Option<f64>, minutes: Option<f64>) -> anyhow::Result<Duration> {
     let seconds = hours.unwrap_or(0.0) * 3600.0 + minutes.unwrap_or(0.0) * 60.0;
     let length = Duration::try_from_secs_f64(seconds).ok().filter(|length| !length.is_zero());
-    length.context("a soak takes some time: give hours or minutes above zero")
+    length.context("--hours and --minutes must add up to more than zero")
 }
 
 #[cfg(test)]

@@ -16,22 +16,22 @@ use super::{run, say};
 /// Arguments of `stories`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
-    /// Plays only stories whose name holds this.
+    /// Runs only scenarios whose name contains this text.
     #[arg(long, value_name = "WORD", default_value = "")]
     filter: String,
-    /// Lists them, and plays none.
+    /// Lists the scenarios without running them.
     #[arg(long)]
     list: bool,
-    /// Where they are played: in the simulation line by line, against processes and on hosts in their order.
+    /// Where to run them. The simulator compares logs line by line; the real worlds compare the order of events.
     #[arg(long, value_enum, default_value_t = World::Sim)]
     world: World,
-    /// Stories that are played at the same time where the world is real.
+    /// Number of scenarios to run in parallel in a real world.
     #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=16))]
     jobs: u64,
     /// The quorumfence program of a real world [default: the one beside this program].
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Where the stories are.
+    /// Directory of the scenarios.
     #[arg(long, value_name = "DIR", default_value = "chaos/scenarios")]
     scenarios: PathBuf,
 }
@@ -39,7 +39,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
     let mut stories = story::all(&args.scenarios)?;
     stories.retain(|story| story.name.contains(&args.filter));
-    ensure!(!stories.is_empty(), "no story of {} has '{}' in its name", args.scenarios.display(), args.filter);
+    ensure!(!stories.is_empty(), "no scenario in {} has '{}' in its name", args.scenarios.display(), args.filter);
     let real = match args.world {
         World::Sim => None,
         World::Processes => Some(Real { word: "processes", place: "against processes", unable: processes::unable }),
@@ -60,7 +60,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         }
     }
     if !args.list {
-        say(&format!("{} stories are told as they are written\n", stories.len()))?;
+        say(&format!("{} scenarios match their expected logs\n", stories.len()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -78,7 +78,7 @@ struct Real {
 /// Lists stories, and why some of them cannot be played there.
 fn list_for(real: &Real, stories: &[Story]) -> anyhow::Result<ExitCode> {
     for story in stories {
-        let why = (real.unable)(story).map_or_else(|| "can be played".into(), |why| format!("cannot be played: {why}"));
+        let why = (real.unable)(story).map_or_else(|| "can run".into(), |why| format!("cannot run: {why}"));
         say(&format!("{}: {why}\n", story.name))?;
     }
     Ok(ExitCode::SUCCESS)
@@ -108,9 +108,9 @@ fn play_in(real: &Real, args: &Args, stories: &[Story]) -> anyhow::Result<ExitCo
         workers.into_iter().try_for_each(done)
     })?;
     let failed = failed.into_inner().unwrap_or_else(PoisonError::into_inner);
-    say(&format!("{} stories were played {}, {} held\n", able.len(), real.place, able.len() - failed.len()))?;
-    failed.iter().try_for_each(|name| say(&format!("  {name} did not\n")))?;
-    say(&format!("{} cannot be played there:\n", unable.len()))?;
+    say(&format!("{} scenarios ran {}, {} passed\n", able.len(), real.place, able.len() - failed.len()))?;
+    failed.iter().try_for_each(|name| say(&format!("  {name} failed\n")))?;
+    say(&format!("{} cannot run there:\n", unable.len()))?;
     for (story, why) in unable {
         say(&format!("  {}: {}\n", story.name, why.unwrap_or_default()))?;
     }
@@ -119,15 +119,15 @@ fn play_in(real: &Real, args: &Args, stories: &[Story]) -> anyhow::Result<ExitCo
 
 /// Plays a story in a process of its own; returns whether it held, and what to tell of it.
 fn play_apart(real: &Real, args: &Args, story: &Story) -> anyhow::Result<(bool, String)> {
-    let own = std::env::current_exe().context("this program's own file")?;
+    let own = std::env::current_exe().context("the path of this program cannot be determined")?;
     let mut command = Command::new(own);
     command.args(["run", "--world", real.word, "--story"]).arg(&story.place);
     if let Some(program) = &args.program {
         command.arg("--program").arg(program);
     }
-    let output = command.stdin(Stdio::null()).output().context("a story's process")?;
+    let output = command.stdin(Stdio::null()).output().context("the scenario's process cannot be started")?;
     if output.status.success() {
-        return Ok((true, format!("{}: every promise held, and the order is as written\n", story.name)));
+        return Ok((true, format!("{}: every promise held, and the events are in the expected order\n", story.name)));
     }
     let told = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     Ok((
@@ -176,7 +176,7 @@ fn judge(story: &Story) -> anyhow::Result<bool> {
             Ok(false)
         }
         (None, None) => {
-            say(&format!("{}: as written\n", story.name))?;
+            say(&format!("{}: passed\n", story.name))?;
             Ok(true)
         }
         (None, Some(difference)) if blesses => {

@@ -25,24 +25,24 @@ use super::say;
 /// Arguments of `sim`.
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Args {
-    /// How many seeds.
+    /// Number of seeds.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]
     pub(super) seeds: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
     pub(super) from: u64,
-    /// Begins with a seed that no other sweep began with, and says which.
+    /// Derives the first seed from the current time, and prints it.
     #[arg(long, conflicts_with = "from")]
     pub(super) fresh: bool,
-    /// Processes at the same time; as many as there are cores, unless told otherwise.
+    /// Number of seeds to run in parallel [default: the number of cores].
     #[arg(long)]
     pub(super) jobs: Option<NonZeroUsize>,
-    /// Goes on after a broken promise, and counts them.
+    /// Continues after a violation, and counts the failing seeds.
     #[arg(long)]
     pub(super) keep_going: bool,
     #[command(flatten)]
     pub(super) making: Making,
-    /// Where cases of broken promises are written.
+    /// Directory for the case files of failing seeds.
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(super) cases: PathBuf,
     /// No seed begins after this.
@@ -104,7 +104,7 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     let complaints = canaries(args, &child)?;
     if !complaints.is_empty() {
         let why = complaints.join("; ");
-        say(&format!("The court sleeps, so this batch would prove nothing: {why}.\n"))?;
+        say(&format!("The checkers failed their self-test, so this batch would prove nothing: {why}.\n"))?;
         return Ok(ExitCode::from(2));
     }
     let (next, stop) = (AtomicU64::new(args.from), AtomicBool::new(false));
@@ -147,15 +147,15 @@ fn sweep(args: &Args) -> anyhow::Result<ExitCode> {
     if let Some(first) = tally.broken.iter().map(|report| report.seed).min() {
         let small = args.cases.join(format!("seed-{first}-small.json"));
         match child.shrink(&args.case_of(first), &small)? {
-            Some(said) => say(&format!("seed {first}, made smaller in {}: {said}", small.display()))?,
+            Some(said) => say(&format!("seed {first}, shrunk to {}: {said}", small.display()))?,
             None => say(&format!(
-                "seed {first} could not be made smaller by itself: quorumfence-chaos shrink --seed {first}{making}\n"
+                "seed {first} could not be shrunk automatically: quorumfence-chaos shrink --seed {first}{making}\n"
             ))?,
         }
     }
     let idle = tally.never_judged();
     if tally.broken.is_empty() && !idle.is_empty() {
-        say(&format!("Never put to the test, so this batch proves nothing of it: {}.\n", idle.join(", ")))?;
+        say(&format!("Inconclusive: this batch never exercised these promises: {}.\n", idle.join(", ")))?;
     }
     Ok(ExitCode::from(tally.code()))
 }
@@ -252,11 +252,11 @@ impl Tally {
         say(&format!("{} of them are repairs; the world declined {} more\n", self.repairs, self.declined))?;
         let all = vocabulary(kinds).into_keys().filter(|kind| !self.faults.contains_key(kind));
         say(&format!("kinds of faults that never happened: {}\n", all.collect::<Vec<_>>().join(", ")))?;
-        say(&format!("stall points at which a task stood\n{}", lines(&self.stood)))?;
+        say(&format!("failpoints hit\n{}", lines(&self.stood)))?;
         let never = Failpoint::ALL.iter().map(Failpoint::to_string).filter(|point| !self.stood.contains_key(point));
-        say(&format!("stall points at which none stood: {}\n", never.collect::<Vec<_>>().join(", ")))?;
+        say(&format!("failpoints never hit: {}\n", never.collect::<Vec<_>>().join(", ")))?;
         say(&format!("events\n{}", lines(&self.events)))?;
-        say(&format!("promises put to the test\n{}", lines(&self.judged)))?;
+        say(&format!("checks per promise\n{}", lines(&self.judged)))?;
         let mut promises: BTreeMap<String, u64> = BTreeMap::new();
         for report in &self.broken {
             *promises.entry(report.promise.clone().unwrap_or_default()).or_default() += 1;
@@ -265,7 +265,7 @@ impl Tally {
             say(&format!("broken\n{}", lines(&promises)))?;
         }
         say(&format!(
-            "trace {:016x}\n{} seeds, {:.1} simulated hours, {} faults, {:.0} seeds a minute, {} ms of one core a seed; {} broken\n",
+            "trace {:016x}\n{} seeds, {:.1} simulated hours, {} faults, {:.0} seeds a minute, {} ms of CPU time a seed; {} broken\n",
             self.trace,
             self.seeds,
             std::time::Duration::from_millis(self.simulated_ms).as_secs_f64() / 3600.0,

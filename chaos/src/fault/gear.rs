@@ -57,7 +57,7 @@ impl FromStr for Gear {
                 (None, Some(name)) => host(name).map(Self::CabledTo),
                 (None, None) => {
                     let known = "bmc, pdu, ipmi, strange-bmc, bmc-of-HOST or cabled-to-HOST";
-                    Err(format!("'{other}' is no fencing device: {known}"))
+                    Err(format!("'{other}' is not a fencing device: {known}"))
                 }
             },
         }

@@ -12,7 +12,7 @@ use super::{
 
 /// A text that is no fault.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{text}' is no fault: {why}")]
+#[error("'{text}' is not a fault: {why}")]
 pub struct Error {
     /// The text.
     pub text: String,
@@ -142,7 +142,7 @@ fn blow(words: &mut Words<'_>) -> Result<Blow, String> {
 
 fn stall(words: &mut Words<'_>, of_agents: bool) -> Result<(Failpoint, Millis), String> {
     let point: Failpoint =
-        words.next("a stall point")?.parse().map_err(|error: quorumfence_raft::UnknownFailpoint| error.to_string())?;
+        words.next("a failpoint")?.parse().map_err(|error: quorumfence_raft::UnknownFailpoint| error.to_string())?;
     match (of_agents, point.is_of_agents()) {
         (true, false) => Err(format!("agents never come by {point}")),
         (false, true) => Err(format!("controllers never come by {point}")),

@@ -1,12 +1,12 @@
 //! S2: nothing of a host is restarted elsewhere before the host is proven unable to run.
 //!
 //! ```text
-//! FenceDecided ── the host was off since then, or runs a newer boot ──▶ HostFenced      rule 1: the proof is true
-//! given to a home ──▶ the home is proven dead ──▶ RecoveryPlanned                       rule 2: the plan rests on it
+//! FenceDecided ── the host was off since then, or runs a newer boot ──▶ HostFenced      check 1: the proof is true
+//! given to a home ──▶ the home is proven dead ──▶ RecoveryPlanned                       check 2: the plan rests on it
 //! target ──▶ admitted in that boot, not proven dead, not being fenced ──▶ RecoveryPlanned
-//! RecoveryPlanned(host, boot, token) ──▶ Started there, in that boot, under that token  rule 3: the start obeys it
-//! given to a home ──▶ was on another host ──▶ InstanceMoved there                       rule 4: it has been there
-//! HostFenced, and not admitted since ──▶ Nova takes it for down, moves its instances      rule 5: the order rests on it
+//! RecoveryPlanned(host, boot, token) ──▶ Started there, in that boot, under that token  check 3: the start obeys it
+//! given to a home ──▶ was on another host ──▶ InstanceMoved there                       check 4: it has been there
+//! HostFenced, and not admitted since ──▶ Nova takes it for down, moves its instances      check 5: the order rests on it
 //! ```
 
 #[cfg(test)]
@@ -149,7 +149,7 @@ impl Promise for FenceFirst {
 }
 
 impl FenceFirst {
-    /// Rule 5. A call that comes late must not meet a host that runs something again.
+    /// Check 5. A call that comes late must not meet a host that runs something again.
     fn nova(&mut self, host: &HostId) -> Result<(), &'static str> {
         self.judged += 1;
         let is_fenced = self.hosts.get(host).is_some_and(|row| row.is_fenced);
@@ -214,7 +214,7 @@ impl FenceFirst {
         Ok(())
     }
 
-    /// Rule 4. Who lives runs it, so it has come there since; with a proven death it may have died at any time, and that it
+    /// Check 4. Who lives runs it, so it has come there since; with a proven death it may have died at any time, and that it
     /// ended elsewhere since is nothing that anybody must know.
     fn moved(&mut self, entry: &Entry<'_>, instance: InstanceId, to: &HostId) -> Result<(), String> {
         let has_been = self.been.get(&instance).is_some_and(|hosts| hosts.contains(to));
@@ -264,7 +264,7 @@ impl FenceFirst {
         }
     }
 
-    /// Rule 1. A person's word counts when the fenced boot is in truth over: no power, or another boot since.
+    /// Check 1. A person's word counts when the fenced boot is in truth over: no power, or another boot since.
     fn proof(&mut self, host: &HostId, token: Token, proof: &Proof) -> Result<(), String> {
         let fence = self.fences.remove(&token).filter(|fence| fence.host == *host);
         let fence = fence.ok_or_else(|| format!("and token {token} is no open decision about it"))?;
@@ -287,7 +287,7 @@ impl FenceFirst {
         }
     }
 
-    /// Rule 2. Both the home and the target of an order that nobody saw the end of may have a copy.
+    /// Check 2. Both the home and the target of an order that nobody saw the end of may have a copy.
     ///
     fn plan(&self, instance: InstanceId, from: &HostId, to: &HostId) -> Result<(), String> {
         let (home, since, is_dead) = match self.homes.get(&instance) {
@@ -305,7 +305,7 @@ impl FenceFirst {
         }
     }
 
-    /// Rule 2, the other end: only a host that may run something takes it. Of one that was never admitted nothing is known.
+    /// Check 2, the other end: only a host that may run something takes it. Of one that was never admitted nothing is known.
     fn target(&self, host: &HostId, boot: BootId) -> Result<(), String> {
         if let Some(token) = self.fences.iter().find(|(_, fence)| fence.host == *host).map(|(token, _)| token) {
             return Err(format!("and {host} itself is being fenced under token {token}"));
@@ -320,7 +320,7 @@ impl FenceFirst {
         }
     }
 
-    /// Rule 3. The boot is compared when it is known, which it is after the host's first loss of power.
+    /// Check 3. The boot is compared when it is known, which it is after the host's first loss of power.
     fn start(&self, instance: InstanceId, host: &HostId, token: Token) -> Result<(), String> {
         let target = self.plans.get(&(instance, token)).ok_or("which no committed recovery ordered")?;
         if target.host != *host {

@@ -1,9 +1,9 @@
 //! Whether anything kept a host from being heard when a majority condemned it.
 //!
 //! Votes are the product's own words. What the world did to hosts, controllers and the network between them is not: a
-//! host that lives and was well is condemned for nothing (rule 21). Judged only in a calm, so that no vote rests on what
-//! happened before; whatever this module does not understand is no calm. On a real machine nobody knows what else kept a
-//! process from running, so there it judges nothing.
+//! host that lives and was well is condemned for nothing (rule 21 in deploy/docs/safety.md). Judged only in a calm, so
+//! that no vote rests on what happened before; whatever this module does not understand is no calm. On a real machine
+//! nobody knows what else kept a process from running, so there it judges nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +26,7 @@ const RETURN: Millis = Millis(3000);
 /// What is left of a length of time on the fastest clock, in percent.
 const FAST_CLOCK_PERCENT: u64 = 95;
 
-/// How long a host is waited for when the others are back: the five seconds of rule 21, on the fastest clock.
+/// Wait for a host once the others are back: the 5 s of rule 21 in deploy/docs/safety.md, on the fastest clock.
 const GRACE: Millis = Millis(5000 / 100 * FAST_CLOCK_PERCENT);
 
 /// What is known of the ways between hosts and controllers.

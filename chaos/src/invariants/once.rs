@@ -56,7 +56,7 @@ impl Promise for Once {
             for event in entry.events {
                 self.take(event);
                 if let Some(told) = Told::by(event).filter(|told| !self.told.insert(*told)) {
-                    return Err(format!("the history tells for the second time: {event} ({told:?})"));
+                    return Err(format!("the history repeats an event: {event} ({told:?})"));
                 }
             }
         } else if let Seen::Started { instance, host, token: Some(token) } = &observation.seen {
@@ -181,7 +181,7 @@ mod tests {
     #[test]
     fn the_history_tells_of_a_start_once() {
         let told = started().entry(8, vec![runs(1, "b", 7)]);
-        convicts::<Once>(&told.clone().entry(9, vec![runs(1, "b", 7)]), "the history tells for the second time");
+        convicts::<Once>(&told.clone().entry(9, vec![runs(1, "b", 7)]), "the history repeats an event");
         acquits::<Once>(&told.clone().entry(9, vec![runs(2, "b", 7)]));
         acquits::<Once>(&told.entry(9, vec![runs(1, "b", 9)]));
     }

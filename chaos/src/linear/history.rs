@@ -132,7 +132,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The line says nothing that a client writes down.
-    #[error("line {line} is no line of a clients' history")]
+    #[error("line {line} of the clients' history is malformed")]
     Line {
         /// Which.
         line: usize,

@@ -344,5 +344,5 @@ fn what_is_written_is_read_back_as_it_was() {
     assert_eq!(bytes.iter().filter(|byte| **byte == b'\n').count(), history.records.len());
     assert_eq!(History::read(bytes.as_slice()).unwrap(), history);
     let error = History::read(&b"{\"at\":1,\"client\":2}\n"[..]).unwrap_err();
-    assert_eq!(error.to_string(), "line 1 is no line of a clients' history");
+    assert_eq!(error.to_string(), "line 1 of the clients' history is malformed");
 }

@@ -64,7 +64,7 @@ struct Fence {
     able: Able,
     /// Whether a device answered otherwise than with its power off: then no line is to blame.
     is_answered: bool,
-    /// Whether a device refused: it is not asked again until the host is enrolled anew (rule 11).
+    /// Whether a device refused: it is not retried until the host is re-enrolled (rule 11 in deploy/docs/safety.md).
     is_refused: bool,
 }
 

@@ -142,7 +142,7 @@ impl fmt::Display for Guard {
 
 /// That no guard has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("'{0}' is no guard; there are {names}", names = Guard::ALL.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
+#[error("'{0}' is not a guard; there are {names}", names = Guard::ALL.iter().map(ToString::to_string).collect::<Vec<_>>().join(", "))]
 pub struct UnknownGuard(String);
 
 impl FromStr for Guard {

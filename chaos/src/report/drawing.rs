@@ -29,8 +29,8 @@ pub(super) const LEGEND: [(Kind, &str); 9] = [
     (Kind::Vote, "vote"),
     (Kind::Decision, "decision or refusal"),
     (Kind::Permit, "permit"),
-    (Kind::Off, "off order, sent and taken"),
-    (Kind::Power, "power switched by a BMC, or on"),
+    (Kind::Off, "power-off sent or accepted"),
+    (Kind::Power, "powered off by a BMC, or powered on"),
     (Kind::Proof, "proof, admission"),
     (Kind::Start, "start"),
     (Kind::Other, "other"),
@@ -40,7 +40,7 @@ pub(super) const LEGEND: [(Kind, &str); 9] = [
 pub(super) const STATES: [(State, &str); 5] = [
     (State::Running, "controller runs"),
     (State::Power, "host has power"),
-    (State::Lost, "lost, says the log"),
+    (State::Lost, "declared lost"),
     (State::Fencing, "fence decided"),
     (State::Fenced, "fenced"),
 ];

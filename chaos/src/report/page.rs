@@ -32,7 +32,7 @@ pub fn page(summary: &Summary, observations: &[Observation]) -> String {
     let again = summary
         .again
         .as_ref()
-        .map_or_else(String::new, |again| format!("<li>again: <code>{}</code></li>", escaped(again)));
+        .map_or_else(String::new, |again| format!("<li>reproduce: <code>{}</code></li>", escaped(again)));
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\">\
          <meta http-equiv=\"Content-Security-Policy\" content=\"default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'\">\
@@ -41,7 +41,7 @@ pub fn page(summary: &Summary, observations: &[Observation]) -> String {
          <ul class=\"facts soft\"><li>{} long</li><li>{faults} faults</li><li>{} observations</li>{again}</ul>\n{}\n\
          <h2>Timeline</h2>\n{}\n<div class=\"chart\"><div class=\"names\">{}</div><div class=\"scroll\">{}</div></div>\n<div id=\"said\"></div>\n\
          <p class=\"soft\">Point at a mark to read it; click it to find its line in the log.</p>\n\
-         <h2>Log</h2>\n<input type=\"checkbox\" id=\"all\"><label for=\"all\"> also clients' calls, and entries that other controllers apply again</label>\n\
+         <h2>Log</h2>\n<input type=\"checkbox\" id=\"all\"><label for=\"all\"> also show client calls, and each entry on every controller</label>\n\
          <table>\n{}</table>\n<script>{SCRIPT}</script>\n</body></html>\n",
         verdict(summary, breach),
         timeline.end,
@@ -75,11 +75,11 @@ fn judged(summary: &Summary) -> String {
         return String::new();
     }
     let items = summary.judged.iter().map(|(promise, times)| {
-        let asked = if *times == 0 { "not put to the test".into() } else { times.to_string() };
+        let asked = if *times == 0 { "not exercised".into() } else { times.to_string() };
         format!("<li><b>{}</b> {asked}</li>", escaped(promise))
     });
     format!(
-        "<details><summary class=\"soft\">How often each promise was put to the test</summary><ul class=\"facts\">{}</ul></details>",
+        "<details><summary class=\"soft\">How often each promise was checked</summary><ul class=\"facts\">{}</ul></details>",
         items.collect::<String>()
     )
 }

@@ -111,7 +111,7 @@ pub enum Error {
         known: Vec<String>,
     },
     /// A section's value is of the wrong kind.
-    #[error("[{section}] holds a value that does not fit")]
+    #[error("[{section}] has an invalid value")]
     Value {
         /// The section.
         section: &'static str,
@@ -450,7 +450,10 @@ mod tests {
                 "[host.host2] controller: 4 is none of the 3 controllers",
             ),
             ("seed = 1\nhosts = 2\n[host.host3]\nmemory_mib = 1", "host3 is none of the 2 hosts"),
-            ("seed = 1\nhosts = 2\n[host.host2]\nlevels = ['axe']", "[host.host2] levels: 'axe' is no fencing device"),
+            (
+                "seed = 1\nhosts = 2\n[host.host2]\nlevels = ['axe']",
+                "[host.host2] levels: 'axe' is not a fencing device",
+            ),
         ] {
             let error = Scene::read(text).unwrap_err();
             let chain = format!("{error}: {}", error.source().map(ToString::to_string).unwrap_or_default());

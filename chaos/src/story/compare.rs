@@ -44,7 +44,7 @@ fn without_indexes(text: &str) -> String {
 /// Shows where two logs part; `None` if they are equal.
 pub(super) fn difference(expect: &str, found: &str) -> Option<String> {
     let part = first_mismatch(&entries(expect), &entries(found))?;
-    let mut shown = format!("the logs part at line {}\n", part + 1);
+    let mut shown = format!("the logs differ at line {}\n", part + 1);
     let mut show = |mark: &str, log: &str, from: usize, to: usize| {
         shown.extend(log.lines().take(to).skip(from).map(|line| format!("{mark}{line}\n")));
     };

@@ -19,7 +19,7 @@ const CRASH: &str = "the laboratory saw this process crash";
 /// What [`note`] writes for every other one.
 const END: &str = "the laboratory saw this process end";
 
-/// A store says so before it aborts, as it must (rule 46).
+/// A store says so before it aborts, as it must (rule 46 in deploy/docs/safety.md).
 const DISK_FAILED: &str = "The disk failed.";
 
 /// Writes behind the words of a process how it ended.

@@ -47,12 +47,12 @@ pub(super) fn listen(
                     let (keep, count) = (keep.clone(), Arc::clone(&count));
                     connections.spawn(async move {
                         if let Err(error) = hear(connection, |line| keep(Ok(line))).await {
-                            keep(Err(format!("a line of a witness: {error}")));
+                            keep(Err(format!("a line from a controller's observer: {error}")));
                         }
                         count.fetch_sub(1, Ordering::SeqCst);
                     });
                 }
-                Err(error) => keep(Err(format!("the connection of a witness: {error}"))),
+                Err(error) => keep(Err(format!("the connection of a controller's observer: {error}"))),
             }
             while connections.try_join_next().is_some() {}
         }

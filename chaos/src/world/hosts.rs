@@ -248,7 +248,7 @@ impl World {
 
     /// Keeps the files of a run that came to no verdict, and says where.
     fn failed(&mut self, error: anyhow::Error) -> anyhow::Error {
-        error.context(format!("nothing can be judged; the files are in {}", self.cluster.keep().display()))
+        error.context(format!("the run is inconclusive; the files are in {}", self.cluster.keep().display()))
     }
 
     /// Lets faults happen for as long as the run says, and returns them, and those that this world cannot do.

@@ -190,7 +190,7 @@ impl Processes {
         let mut tasks = JoinSet::new();
         let runs = laboratory.clone();
         tasks.spawn(async move { runs.run().await });
-        let ears = record.listen(&place.join("witness")).context("the witness's socket")?;
+        let ears = record.listen(&place.join("witness")).context("the observer's socket")?;
         let mut processes = Self {
             place: place.into(),
             program: program.into(),

@@ -45,7 +45,7 @@ pub(super) fn build(source: &Path) -> anyhow::Result<PathBuf> {
         .env("CARGO_BUILD_BUILD_DIR", &target)
         .status()
         .context("cargo cannot be started")?;
-    ensure!(built.success(), "the planted copy in {} does not build", tree.display());
+    ensure!(built.success(), "the mutated copy in {} does not build", tree.display());
     Ok(place.join("debug/quorumfence-chaos"))
 }
 
@@ -74,8 +74,8 @@ fn copy(source: &Path, to: &Path) -> anyhow::Result<()> {
         .current_dir(source)
         .output()
         .context("git cannot be started")?;
-    ensure!(listed.status.success(), "{} is no checkout; name one with --source", source.display());
-    let names = String::from_utf8(listed.stdout).context("a file has no readable name")?;
+    ensure!(listed.status.success(), "{} is not a git checkout; name one with --source", source.display());
+    let names = String::from_utf8(listed.stdout).context("a file name is not UTF-8")?;
     for name in names.split_terminator('\0') {
         let (from, to) = (source.join(name), to.join(name));
         if from.is_file() {

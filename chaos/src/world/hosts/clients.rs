@@ -56,7 +56,7 @@ impl Clients {
     /// The controllers did not answer them at the end, or their history cannot be written.
     pub(super) fn report(self) -> anyhow::Result<Report> {
         let history = self.working.join().map_err(|_| anyhow!("the clients panicked"))?;
-        linear::keep_and_judge(&self.place, &history.context("the last word of the clients")?, BUDGET)
+        linear::keep_and_judge(&self.place, &history.context("the clients' final read")?, BUDGET)
     }
 }
 

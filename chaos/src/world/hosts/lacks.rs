@@ -42,10 +42,10 @@ fn cannot_set(scene: &Scene) -> Option<&'static str> {
         (scene.profile().is_none(), "its cluster is founded with the product's own settings, and nobody changes them"),
         (!scene.reserved.is_empty(), "this world reserves no host"),
         (*clients, "this world has no clients"),
-        (*founding, "this world is there when a story begins"),
+        (*founding, "this world creates its cluster before a scenario starts"),
         (drift.iter().any(|drift| *drift != 0), "everything runs on one machine with one clock"),
         (*snapshot_after != SNAPSHOT_AFTER, "its controllers take snapshots when the product does"),
-        (machines.iter().any(is_other), "an agent tells the memory of the machine that it runs on"),
+        (machines.iter().any(is_other), "an agent reports the memory of the machine that it runs on"),
         (machines.iter().any(has_other_levels), "every host is fenced by its BMC alone"),
         (machines.iter().any(has_controller), "the controllers run beside the hosts, and not on them"),
         (vms().any(is_odd), "its guests all opt in, and need the same memory"),
@@ -110,10 +110,10 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
             | Deed::Report(_)
             | Deed::Regroup(_),
         ) => Some("the people of this world do not"),
-        Fault::Controller(_, Blow::Stall(..)) | Fault::Host(_, HostBlow::Stall(..)) => Some("it has no stall points"),
-        Fault::Controller(_, Blow::Wipe) => Some("nobody would replace the controller"),
-        Fault::Member(_) => Some("nobody here changes the members; the world of processes does"),
-        Fault::Instance(..) => Some("nobody here touches the guests"),
+        Fault::Controller(_, Blow::Stall(..)) | Fault::Host(_, HostBlow::Stall(..)) => Some("it has no failpoints"),
+        Fault::Controller(_, Blow::Wipe) => Some("it cannot replace a controller"),
+        Fault::Member(_) => Some("it cannot change the members; use --world processes"),
+        Fault::Instance(..) => Some("it cannot start, stop or move guests by hand"),
         Fault::Lifecycle(..)
         | Fault::SwitchReboot(..)
         | Fault::Probes { .. }
@@ -123,7 +123,9 @@ pub fn lacks(fault: &Fault) -> Option<&'static str> {
         Fault::Controller(_, Blow::PowerCut) => {
             Some("a controller is a process of this machine, whose kernel keeps what it wrote; kill it instead")
         }
-        Fault::Controller(_, Blow::Snapshot | Blow::HandOver) => Some("nobody outside of the process can ask for it"),
+        Fault::Controller(_, Blow::Snapshot | Blow::HandOver) => {
+            Some("it cannot be triggered from outside the process")
+        }
         Fault::Disk(_, _) => Some("the controllers share the disk of this machine"),
         Fault::WallClock(_, _) => Some("everything runs on one machine with one clock"),
         Fault::Host(_, HostBlow::Watchdog(_)) => Some("a namespace has no watchdog"),
@@ -155,7 +157,7 @@ mod tests {
         let why = |text: &str| lacks(&text.parse::<Fault>().unwrap_or_else(|error| panic!("{text}: {error}")));
         assert_eq!(why("cut host host1 -> controller 1"), Some("cables are pulled as a whole"));
         assert_eq!(why("bmc host1 stale"), Some("a BMC here answers, is silent or is gone"));
-        assert_eq!(why("controller 1 snapshot"), Some("nobody outside of the process can ask for it"));
+        assert_eq!(why("controller 1 snapshot"), Some("it cannot be triggered from outside the process"));
     }
 
     #[test]
@@ -186,7 +188,7 @@ mod tests {
             ("evidence/five-controllers-need-three", "this world has three controllers"),
             (
                 "recovery/by-priority-as-far-as-there-is-room",
-                "an agent tells the memory of the machine that it runs on",
+                "an agent reports the memory of the machine that it runs on",
             ),
             ("fencing/second-level-when-the-bmc-is-gone", "every host is fenced by its BMC alone"),
             ("fencing/no-session-free", "'5s bmc host2 busy': a BMC here answers, is silent or is gone"),

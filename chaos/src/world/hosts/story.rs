@@ -40,7 +40,7 @@ pub struct Staged {
 /// This world cannot play it, the machine lacks something, or the rig could not be built.
 pub fn tell(story: &Story, program: Option<&Path>) -> anyhow::Result<Staged> {
     if let Some(why) = unable(story) {
-        return Err(anyhow!("{} cannot be played on hosts: {why}", story.name));
+        return Err(anyhow!("{} cannot run on hosts: {why}", story.name));
     }
     // Nobody sees a BMC take an order here, only who sends it and what comes of it.
     let story = story.clone().without_orders();
@@ -86,7 +86,7 @@ impl World {
             world.look()?;
             pause(TICK);
         }
-        ensure!(world.leader.is_some(), "nobody leads when the story is to begin");
+        ensure!(world.leader.is_some(), "there is no leader at the start of the scenario");
         Ok(world)
     }
 

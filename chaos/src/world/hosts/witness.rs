@@ -36,7 +36,7 @@ pub(super) struct Witness {
 
 impl Witness {
     pub(super) fn open() -> anyhow::Result<Self> {
-        let place = tempfile::tempdir().context("a directory for the witness's socket")?;
+        let place = tempfile::tempdir().context("a directory for the observer's socket")?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_io().build()?;
         let heard = Arc::new(Mutex::new(Vec::new()));
         let kept = Arc::clone(&heard);
@@ -51,9 +51,9 @@ impl Witness {
 
     /// Waits for the last words of controllers that are all dead.
     pub(super) fn hear_out(&self) -> anyhow::Result<()> {
-        ensure!(soon(|| self.ears.heard_all()), "a controller that was killed still talks to the witness");
+        ensure!(soon(|| self.ears.heard_all()), "a controller that was killed still sends observations");
         let step = booted()?.abs_diff(self.booted);
-        ensure!(step <= STEP_MAX, "this machine's wall clock was set by {step:?}, so nobody knows what came first");
+        ensure!(step <= STEP_MAX, "this machine's wall clock was set by {step:?}, so the order of events is unknown");
         Ok(())
     }
 
@@ -66,7 +66,10 @@ impl Witness {
                 | ObserverEvent::Installed { index } => line.controller == *id && index >= *last,
                 ObserverEvent::OffSent { .. } => false,
             };
-            ensure!(soon(|| self.heard().iter().flatten().any(reaches)), "{id} lists {last} and told no witness of it");
+            ensure!(
+                soon(|| self.heard().iter().flatten().any(reaches)),
+                "{id} lists {last} but never reported applying it"
+            );
         }
         Ok(())
     }
@@ -78,7 +81,7 @@ impl Witness {
     /// Returns what was said so far, in the order of its time.
     pub(super) fn facts(&self) -> anyhow::Result<Vec<Fact>> {
         let seen: Result<Vec<_>, _> = self.heard().into_iter().map(|line| line.map(ear::seen)).collect();
-        let mut seen = seen.map_err(|lost| anyhow!("the history has holes, so nothing can be judged: {lost}"))?;
+        let mut seen = seen.map_err(|lost| anyhow!("the history has gaps, so the run is inconclusive: {lost}"))?;
         seen.sort_by_key(|(at, _)| *at);
         let wall = |at| u64::try_from((self.booted + Duration::from_nanos(at)).as_millis()).map(WallMillis);
         seen.into_iter().map(|(at, seen)| Ok(Fact { at: wall(at)?, seen })).collect()

@@ -25,7 +25,7 @@ pub fn is_inside() -> bool {
 ///
 /// It could not be started: namespaces need root, and `setpriv` and `unshare` are in the package util-linux.
 pub fn run_inside() -> anyhow::Result<ExitCode> {
-    let program = std::env::current_exe().context("this program's own file")?;
+    let program = std::env::current_exe().context("the path of this program cannot be determined")?;
     let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
     let status = Command::new(TIE[0])
         .args(&TIE[1..])

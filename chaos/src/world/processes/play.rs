@@ -134,8 +134,8 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let mut ended = Ended { declined, ..processes.close(script).await? };
     let clients = match history {
         Ok(Some(history)) => linear::keep_and_judge(place, &history, BUDGET)?,
-        Err(why) if ended.broken.is_none() => return Err(why.context("the last word of the clients")),
-        Ok(None) if ended.broken.is_none() => anyhow::bail!("the clients had no last word before the run ended"),
+        Err(why) if ended.broken.is_none() => return Err(why.context("the clients' final read")),
+        Ok(None) if ended.broken.is_none() => anyhow::bail!("the run ended before the clients' final read"),
         Ok(None) | Err(_) => linear::Report::default(),
     };
     if ended.broken.is_none() {
@@ -144,7 +144,7 @@ pub async fn play(wanted: &Wanted) -> anyhow::Result<Played> {
     let stalls = stalls_hit(place).context("what the processes said")?;
     ensure!(
         ended.broken.is_some() || !is_suspected,
-        "the run was ended for a breach that the whole history does not show"
+        "the run was ended for a violation that the whole history does not show"
     );
     Ok(Played { ended, left_out, stalls, clients })
 }
@@ -333,7 +333,7 @@ impl Processes {
                 sleep(Duration::from_millis(10)).await;
             }
         });
-        heard.await.context("the witnesses of dead controllers were not heard to their end")?;
+        heard.await.context("the last observations of stopped controllers did not arrive")?;
         let judged = self.record.judge(&self.laboratory)?;
         self.stop_agents();
         Ok(Ended {

@@ -165,7 +165,7 @@ impl Record {
             let inner = self.lock();
             ensure!(
                 inner.lost.is_empty(),
-                "the history has holes, so nothing can be judged: {}",
+                "the history has gaps, so the run is inconclusive: {}",
                 inner.lost.join("; ")
             );
             inner.seen.clone()

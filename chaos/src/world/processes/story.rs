@@ -74,7 +74,7 @@ pub fn unable(story: &Story) -> Option<String> {
 pub async fn tell(staging: &Staging<'_>) -> anyhow::Result<Told> {
     let Staging { story, place, program } = staging;
     let unable = unable(story);
-    ensure!(unable.is_none(), "{} cannot be played against processes: {}", story.name, unable.unwrap_or_default());
+    ensure!(unable.is_none(), "{} cannot run against processes: {}", story.name, unable.unwrap_or_default());
     let Story { scene, script, ending, .. } = story;
     let is_of_clocks = script.actions.iter().any(|action| matches!(action.fault, Fault::WallClock(..)));
     let bends_clocks = is_of_clocks || scene.drift.iter().any(|drift| *drift != 0);

@@ -11,7 +11,7 @@ const NEW_PASSWORD: [u8; 1] = [1];
 impl Sim {
     /// Operators see what holds fences back, and open it; and turn the settings back that they had turned. A host that was
     /// left without a fencing level on its way to another segment is enrolled again, and devices that refused get a new
-    /// password: under the old one nobody asks them any more (rule 11).
+    /// password: under the old one nobody asks them any more (rule 11 in deploy/docs/safety.md).
     pub(super) async fn attend(&mut self) {
         let Some(leader) = self.leader() else { return };
         let wanted = self.read(leader, |state| {

@@ -45,7 +45,8 @@ impl Platters {
         };
         let (candidate, term) = (ControllerId(vote.node_id), vote.term);
         let is_kept = self.excused.contains(&voter) || kept.is_some_and(binds);
-        (!is_kept).then(|| format!("{voter} grants {candidate} its vote in term {term}, which is not on its platter"))
+        (!is_kept)
+            .then(|| format!("{voter} grants {candidate} its vote in term {term}, which is not in its durable storage"))
     }
 
     /// Says so when an entry is applied that no quorum has synced.
@@ -72,7 +73,8 @@ impl Platters {
             self.voters.iter().any(has_majority)
         };
         let (holders, voters) = (copies.keys(), &self.voters);
-        (!is_kept).then(|| format!("{at} is applied, and is on the platters of {holders:?}: no quorum of {voters:?}"))
+        (!is_kept)
+            .then(|| format!("{at} is applied, and is in the durable storage of {holders:?}: no quorum of {voters:?}"))
     }
 
     fn read<M: Message + Default>(&self, id: ControllerId, column: Column, key: &[u8], skip: usize) -> Option<M> {

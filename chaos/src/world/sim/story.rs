@@ -51,7 +51,7 @@ pub fn tell(scene: &Scene, script: &Script, ending: Ending) -> anyhow::Result<To
     let (scene, script) = (scene.clone(), script.clone());
     run(scene.seed, |mut sim| async move {
         sim.operator = Person { name: "operator", reason: "by hand" };
-        sim.set(&scene).await.context("the cluster of the story cannot be founded")?;
+        sim.set(&scene).await.context("the scenario's cluster cannot be created")?;
         sleep(Duration::from_secs(2)).await;
         let over = Millis(sim.laboratory().now().0 % ROUND.0);
         sleep((ROUND - over).into()).await;

@@ -49,9 +49,12 @@ fn group(sets: &[&[u64]]) -> Platters {
 fn an_applied_entry_is_on_the_platters_of_most_voters() {
     assert!(!group(THREE).with(2, &[], &[1, 3]).convicts(2));
     let why = group(THREE).with(2, &[], &[1, 4]).lacks_entry(LogIndex(2), Term(1));
-    assert_eq!(why.as_deref(), Some("#2 is applied, and is on the platters of [1, 4]: no quorum of [[1, 2, 3]]"));
+    assert_eq!(
+        why.as_deref(),
+        Some("#2 is applied, and is in the durable storage of [1, 4]: no quorum of [[1, 2, 3]]")
+    );
     let why = group(THREE).with(2, &[], &[1, 2, 3]).lacks_entry(LogIndex(2), Term(2));
-    assert_eq!(why.as_deref(), Some("#2 is applied, and is on the platters of []: no quorum of [[1, 2, 3]]"));
+    assert_eq!(why.as_deref(), Some("#2 is applied, and is in the durable storage of []: no quorum of [[1, 2, 3]]"));
 }
 
 #[test]
@@ -109,7 +112,9 @@ fn verdict(liars: &[u64], killed: Option<u64>) -> Option<String> {
 
 #[test]
 fn replicas_that_answer_what_is_not_synced_are_convicted_without_a_power_cut() {
-    for (killed, why) in [(None, "is on the platters of [1]: no quorum"), (Some(1), "which is not on its platter")] {
+    for (killed, why) in
+        [(None, "is in the durable storage of [1]: no quorum"), (Some(1), "which is not in its durable storage")]
+    {
         assert_eq!(verdict(&[], killed), None);
         let broken = verdict(&[2, 3], killed).unwrap_or_default();
         assert!(broken.starts_with("S6") && broken.contains(why), "{broken:?}");
