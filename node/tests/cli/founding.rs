@@ -41,6 +41,15 @@ fn a_founded_cluster_prints_what_to_do_next() {
 }
 
 #[test]
+fn the_first_request_to_a_new_controller_finds_the_cluster() {
+    let mut lab = Lab::empty();
+    lab.found();
+    lab.start_controller("c1");
+    lab.must(&["token", "create", "--role", "controller"]);
+    assert_eq!(lab.items(&["token", "list"]).as_array().map(Vec::len), Some(1));
+}
+
+#[test]
 fn a_cluster_is_not_founded_over_another() {
     let lab = Lab::empty();
     let address = lab.found();
