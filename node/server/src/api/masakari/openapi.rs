@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn the_copy_in_the_repository_is_what_the_code_says() {
-        let path = "../proto/openapi/masakari.json";
+        let path = "../../proto/openapi/masakari.json";
         let made = document(&operations::all::<Production>().map(|(operation, _)| operation).collect::<Vec<_>>());
         if std::env::var_os("QUORUMFENCE_BLESS").is_some_and(|value| value == "1") {
             std::fs::write(path, &made).unwrap();
