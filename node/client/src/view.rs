@@ -3,15 +3,25 @@
 //! Names and meanings here are a promise to scripts. They are written by hand rather than derived from the machine's
 //! types, so that a change inside does not show.
 
+pub mod authority;
+pub mod certificate;
+pub mod controller;
+pub mod dry_run;
 pub mod event;
+pub mod explanation;
 pub mod fence;
+pub mod fence_test;
+pub mod forecast;
 pub mod host;
+pub mod host_details;
 pub mod instance;
+pub mod join_token;
 pub mod location;
 pub mod member;
 pub mod problem;
 pub mod segment;
 pub mod settings;
+pub mod status;
 pub mod targets;
 
 pub use quorumfence_drivers::calendar::instant;

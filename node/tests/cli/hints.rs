@@ -7,7 +7,7 @@ use std::path::Path;
 use clap::{CommandFactory, Parser};
 use quorumfence_node::cli::Cli;
 
-const SOURCES: [&str; 10] = [
+const SOURCES: [&str; 11] = [
     "../deploy/monitoring/alerts.yaml",
     "server/src/service/problems.rs",
     "src/cli/commands/arm",
@@ -18,6 +18,7 @@ const SOURCES: [&str; 10] = [
     "src/cli/commands/status.rs",
     "client/src/view/fence.rs",
     "client/src/view/host.rs",
+    "client/src/view/status.rs",
 ];
 
 fn read(path: &Path) -> String {

@@ -1,5 +1,7 @@
 //! Segments as the command line shows them.
 
+use std::collections::BTreeMap;
+
 use quorumfence_machine::{LocationId, Millis, Platform, PolicyField, Segment, SegmentId};
 use serde::Serialize;
 
@@ -88,4 +90,24 @@ impl Listed for SegmentView {
         }),
     ];
     const NONE: &'static str = "No segment exists; 'quorumfence segment create NAME' makes one.";
+}
+
+/// A segment's current recovery method and rules.
+#[derive(Debug, Serialize)]
+pub struct RecoveryRulesView {
+    segment: SegmentId,
+    method: &'static str,
+    /// Empty where the instances are not Nova's.
+    pub rules: BTreeMap<&'static str, String>,
+}
+
+impl Printed for RecoveryRulesView {
+    const KIND: &'static str = "SegmentRecovery";
+}
+
+impl From<Segment> for RecoveryRulesView {
+    fn from(segment: Segment) -> Self {
+        let rules: BTreeMap<_, _> = segment.rules.named().into_iter().filter(|_| segment.platform.is_nova()).collect();
+        Self { segment: segment.id, method: segment.method.name(), rules }
+    }
 }

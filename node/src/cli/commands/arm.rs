@@ -9,6 +9,7 @@ use quorumfence_machine::{Change, LogIndex};
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::output::progress::Pause;
 use quorumfence_node_client::output::{Format, Printed};
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::{Exit, Failure, output, view};
 use quorumfence_proto::pb::foresee_request::Wish;
 use serde::Serialize;
@@ -18,8 +19,7 @@ use self::preview::Preview;
 use super::super::Globals;
 use super::doctor::{self, Devices};
 use super::status;
-use crate::cli::dry_run;
-use crate::cli::dry_run::{DryRun, DryRunReport, dry_run_with_effects};
+use crate::cli::dry_run::{DryRun, dry_run_with_effects};
 use crate::cli::request_id::RequestIdArgs;
 
 /// How long a cluster that was armed before waits for the doctor: guests may be down meanwhile.
@@ -66,7 +66,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let report = preview_effects(&mut client, &reason, &mut preview).await;
     if args.dry_run.is_wanted {
         let document = report?;
-        let text = dry_run::text(&document) + &preview.text(globals.output);
+        let text = view::dry_run::text(&document) + &preview.text(globals.output);
         return output::print(globals.output, &[WithPreview { document, preview: &preview }], |_| text);
     }
     // The findings may differ on a retry, so they are not part of the request id.

@@ -52,8 +52,3 @@ async fn listed(client: &mut Client, local: bool) -> Result<Vec<pb::CertificateR
         client.read(request, |mut client, request| async move { client.certificate_list(request).await }).await?;
     Ok(reply.certificates)
 }
-
-fn holder(report: &pb::CertificateReport) -> Result<Peer, Failure> {
-    let of = quorumfence_node_client::view::required_field(report.of.clone())?;
-    quorumfence_node_client::client::from_proto::<_, quorumfence_machine::Actor>(of).map(Peer::from)
-}

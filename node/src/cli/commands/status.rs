@@ -2,25 +2,15 @@
 
 use std::cell::Cell;
 
-use quorumfence_machine::{Cluster, ControllerId, Fence, GuestProblem, InstanceId, Millis, ProblemKind, Version};
-use quorumfence_node_client::client::{Client, from_proto};
-use quorumfence_node_client::output::columns::listing;
-use quorumfence_node_client::output::{Format, Printed, facts};
-use quorumfence_node_client::view::dash;
-use quorumfence_node_client::view::fence::FenceView;
-use quorumfence_node_client::view::member::MemberView;
-use quorumfence_node_client::view::problem::{HostProblemGroupView, named};
-use quorumfence_node_client::view::settings::SettingsView;
+use quorumfence_machine::Cluster;
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::status::{StatusView, record, text};
 use quorumfence_node_client::{Exit, Failure};
-use quorumfence_proto::{convert, pb};
-use serde::Serialize;
+use quorumfence_proto::pb;
 
 use super::super::Globals;
 use super::super::listing::WatchArgs;
 use super::member::listed;
-
-/// Guests and fences that the table names; `-o wide` names all.
-const PROBLEMS_SHOWN: usize = 10;
 
 /// Arguments of `status`.
 #[derive(Debug, clap::Args)]
@@ -36,68 +26,6 @@ pub struct Args {
     display: WatchArgs,
 }
 
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct StatusView {
-    cluster: String,
-    cluster_id: String,
-    armed: bool,
-    armed_reason: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    rearm_in_ms: Option<u64>,
-    storm_brake_closed: bool,
-    laboratory: bool,
-    answered_by: u64,
-    leader: Option<u64>,
-    term: u64,
-    applied: u64,
-    digest: String,
-    version: String,
-    cluster_version: u32,
-    members: Vec<MemberView>,
-    members_changing: bool,
-    hosts: HostsView,
-    instances: u32,
-    parked: u32,
-    guest_problems: Vec<ProblemView>,
-    hypervisors_down: Vec<String>,
-    host_problems: Vec<HostProblemGroupView>,
-    segments_off: Vec<String>,
-    /// What `--check` fails for.
-    needs_person: Vec<String>,
-    fences: Vec<FenceView>,
-    settings: SettingsView,
-}
-
-#[derive(Debug, Default, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct HostsView {
-    new: u32,
-    up: u32,
-    lost: u32,
-    fencing: u32,
-    fenced: u32,
-    maintenance: u32,
-}
-
-#[derive(Debug, Serialize)]
-struct ProblemView {
-    instance: InstanceId,
-    name: String,
-    problem: &'static str,
-    message: String,
-}
-
-impl From<GuestProblem> for ProblemView {
-    fn from(GuestProblem { instance, name, kind, text }: GuestProblem) -> Self {
-        Self { instance, message: format!("{name} {text}"), name, problem: kind.name() }
-    }
-}
-
-impl Printed for StatusView {
-    const KIND: &'static str = "Status";
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let causes = Cell::new(Vec::new());
     let fetch = async |client: &mut Client| {
@@ -106,7 +34,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
             // A follower's cluster clock stands still between entries. By now the client has found the leader.
             reply.host_problems = read_any(client, false).await?.host_problems;
         }
-        let status = view(reply)?;
+        let status = StatusView::of(reply)?;
         causes.set(status.needs_person.clone());
         Ok(vec![status])
     };
@@ -131,11 +59,6 @@ pub(super) async fn cluster(client: &mut Client) -> Result<Cluster, Failure> {
     record(read_any(client, false).await?.cluster)
 }
 
-fn record(cluster: Option<pb::ClusterRecord>) -> Result<Cluster, Failure> {
-    let none = "the cluster does not exist yet: its first controller has not finished its first start; try again";
-    from_proto(cluster.ok_or_else(|| Failure::new(Exit::Failed, none))?)
-}
-
 /// As [`read_any`], with what the leader knows of the other controllers. Remembers where they are.
 pub(super) async fn read_with_members(client: &mut Client, local: bool) -> Result<pb::StatusReply, Failure> {
     let mut reply = read_any(client, local).await?;
@@ -146,140 +69,4 @@ pub(super) async fn read_with_members(client: &mut Client, local: bool) -> Resul
     let peers: Vec<pb::Peer> = reply.members.iter().filter_map(|member| member.peer.clone()).collect();
     client.learn(&peers);
     Ok(reply)
-}
-
-fn view(reply: pb::StatusReply) -> Result<StatusView, Failure> {
-    let cluster = record(reply.cluster)?;
-    let fences: Vec<Fence> =
-        convert::list(reply.fences, "fences").map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let hosts = reply.hosts.unwrap_or_default();
-    let absent =
-        reply.members.iter().filter(|member| member.role() == pb::MemberRole::Voter && member.answers == Some(false));
-    let absent: Vec<ControllerId> = absent.filter_map(|member| Some(ControllerId(member.peer.as_ref()?.id))).collect();
-    let status = StatusView {
-        cluster: cluster.name,
-        cluster_id: cluster.id.to_string(),
-        armed: cluster.armed,
-        armed_reason: cluster.armed_reason,
-        rearm_in_ms: reply.rearm_in_ms,
-        storm_brake_closed: cluster.storm.is_some(),
-        laboratory: reply.laboratory,
-        answered_by: reply.controller,
-        leader: reply.leader.map(|leader| leader.id),
-        term: reply.term,
-        applied: reply.applied,
-        digest: reply.digest,
-        version: reply.version,
-        cluster_version: cluster.version.0,
-        members: reply.members.into_iter().map(MemberView::from).collect(),
-        members_changing: reply.members_changing,
-        hosts: HostsView {
-            new: hosts.new,
-            up: hosts.up,
-            lost: hosts.lost,
-            fencing: hosts.fencing,
-            fenced: hosts.fenced,
-            maintenance: hosts.maintenance,
-        },
-        instances: reply.instances,
-        parked: reply.parked,
-        guest_problems: reply
-            .guest_problems
-            .into_iter()
-            .map(|row| from_proto::<_, GuestProblem>(row).map(Into::into))
-            .collect::<Result<_, _>>()?,
-        hypervisors_down: reply.hypervisors_down,
-        host_problems: reply.host_problems.into_iter().map(Into::into).collect(),
-        segments_off: reply.segments_off,
-        needs_person: Vec::new(),
-        fences: fences.into_iter().map(|fence| FenceView::of(fence, &reply.paused_fences)).collect(),
-        settings: cluster.settings.into(),
-    };
-    Ok(StatusView { needs_person: needs_person(&status, &absent), ..status })
-}
-
-fn needs_person(status: &StatusView, absent_voters: &[ControllerId]) -> Vec<String> {
-    let hosts = status.host_problems.iter().filter(|group| group.first.needs_person);
-    let mut causes: Vec<String> = hosts.map(HostProblemGroupView::sentence).collect();
-    // A controller of release 0.1.0 reports no problems, only counts.
-    let lost = status.hosts.lost + status.hosts.fencing;
-    causes.extend((lost > 0 && status.host_problems.is_empty()).then(|| format!("{lost} host(s) are lost")));
-    for (kind, what) in [(ProblemKind::RunsTwice, "are running twice"), (ProblemKind::Down, "are down")] {
-        let guests = status.guest_problems.iter().filter(|guest| guest.problem == kind.name());
-        let guests: Vec<String> = guests.map(|guest| guest.name.clone()).collect();
-        causes.extend((!guests.is_empty()).then(|| format!("{} guest(s) {what}: {}", guests.len(), named(&guests))));
-    }
-    causes.extend(status.storm_brake_closed.then(|| "the storm limit has tripped".into()));
-    causes.extend(status.leader.is_none().then(|| "no controller leads".into()));
-    causes.extend(absent_voters.iter().map(|voter| format!("{voter} does not answer the leader")));
-    causes
-}
-
-/// Returns the lines about hosts and segments. Their number does not depend on the size of the cluster.
-fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
-    let mut lines = Vec::new();
-    for group in &status.host_problems {
-        lines.extend([(group.first.label(), group.sentence()), ("", group.advice())]);
-    }
-    if !status.host_problems.iter().all(HostProblemGroupView::names_all) {
-        lines.push(("note", "'quorumfence host list --columns host,problems' lists every host".into()));
-    }
-    if let Some(first) = status.segments_off.first() {
-        lines.push(("note", format!("HA is OFF for segment {}: no host is fenced there", named(&status.segments_off))));
-        lines.push(("", format!("'quorumfence segment set {first} --ha on' switches it on.")));
-    }
-    lines
-}
-
-fn text(status: &StatusView, format: Format) -> String {
-    let armed = if status.armed { "armed" } else { "DISARMED: it monitors hosts but fences nothing" };
-    let reason = if status.armed_reason.is_empty() { String::new() } else { format!(" ({})", status.armed_reason) };
-    let rearm = status.rearm_in_ms.map_or_else(String::new, |left| format!("; it arms itself in {}", Millis(left)));
-    let hosts = &status.hosts;
-    let mut lines = vec![
-        ("cluster", status.cluster.clone()),
-        ("fencing", format!("{armed}{reason}{rearm}")),
-        ("leader", dash(status.leader.map(ControllerId))),
-        ("log", format!("#{} applied at {}, term {}", status.applied, ControllerId(status.answered_by), status.term)),
-        (
-            "hosts",
-            format!(
-                "{} up, {} new, {} lost, {} fencing, {} fenced; {} in maintenance",
-                hosts.up, hosts.new, hosts.lost, hosts.fencing, hosts.fenced, hosts.maintenance
-            ),
-        ),
-        ("instances", format!("{}, {} parked", status.instances, status.parked)),
-        ("version", format!("{}, cluster version {}", status.version, status.cluster_version)),
-    ];
-    if status.cluster_version < Version::NEWEST.0 {
-        let what = "pending: run 'quorumfence cluster upgrade' once every controller runs this release";
-        lines.push(("upgrade", what.into()));
-    }
-    lines.extend(host_lines(status));
-    let shown = if format == Format::Wide { usize::MAX } else { PROBLEMS_SHOWN };
-    lines.extend(status.guest_problems.iter().take(shown).map(|problem| ("attention", problem.message.clone())));
-    if let more @ 1.. = status.guest_problems.len().saturating_sub(shown) {
-        lines.push(("attention", format!("{more} more; '-o wide' lists them")));
-    }
-    if status.storm_brake_closed {
-        lines.insert(2, ("storm limit", "TRIPPED: too many fences; 'quorumfence arm --reason TEXT' resets it".into()));
-    }
-    if status.members_changing {
-        let what = "CHANGING: until that ends, decisions need a majority of both the old and the new voters";
-        lines.push(("members", what.into()));
-    }
-    if status.laboratory {
-        lines.insert(
-            0,
-            ("laboratory", "YES: controllers can be paused by tests, and simulated hosts are accepted".into()),
-        );
-    }
-    let mut text = facts(&lines) + "\n" + &listing(format, &status.members);
-    if !status.fences.is_empty() {
-        text += &("\n".to_string() + &listing(format, &status.fences[..shown.min(status.fences.len())]));
-    }
-    if let more @ 1.. = status.fences.len().saturating_sub(shown) {
-        text += &format!("{more} more; 'quorumfence fence status' lists them\n");
-    }
-    text
 }

@@ -40,7 +40,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut request = pb::AuthorityRotateRequest { mutation: None, brought };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::AuthorityRotate(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::AuthorityRotate(request)).await?.print(globals.output);
     }
     let certificate = request.brought.as_ref().map_or("", |own| &own.ca_pem);
     request.mutation = Some(args.request_id.mutation_of(&mut client, "authority rotate", &certificate).await?);

@@ -2,13 +2,14 @@
 
 use quorumfence_machine::{CertificatesEnd, Change};
 use quorumfence_node_client::Failure;
+use quorumfence_node_client::view::certificate::holder;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_pki::identity::Peer;
 use quorumfence_proto::pb;
 
 use super::super::super::Globals;
 use super::super::super::confirm::{ReasonArgs, confirm_by_name};
-use super::{end, holder, listed, member};
+use super::{end, listed, member};
 use crate::cli::dry_run::{DryRun, print_dry_run};
 use crate::cli::request_id::RequestIdArgs;
 

@@ -7,6 +7,7 @@ use std::time::SystemTime;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::{ClusterId, HostId};
 use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_node_pki::authority::Authority;
 use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory};
@@ -22,7 +23,6 @@ use super::super::super::Globals;
 use super::super::super::confirm::confirm_by_name;
 use super::dead::DeadArgs;
 use super::trust::{self, TrustMode};
-use crate::cli::dry_run::DryRunReport;
 
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";

@@ -47,7 +47,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let known = offline::survivor(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
     let rebuild = Rebuild::new(data_dir, known, TrustMode::SameCluster)?;
     if args.dry_run.is_wanted {
-        return rebuild.dry_run(&args.options).await?.print(globals);
+        return rebuild.dry_run(&args.options).await?.print(globals.output);
     }
     rebuild.confirm(&args.options, "what is on this controller's disk", globals).await?;
 

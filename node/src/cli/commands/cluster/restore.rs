@@ -39,7 +39,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         let report = rebuild.dry_run(&args.options).await?;
         place.require_empty().map_err(|error| Failure::of(Exit::Failed, &error))?;
-        return report.print(globals);
+        return report.print(globals.output);
     }
     rebuild.confirm(&args.options, "this backup", globals).await?;
     let how = if args.new_cluster { " as a new cluster" } else { "" };

@@ -36,7 +36,9 @@ impl Printed for Upgrade {
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {})).await?.print(globals);
+        return dry_run_report(&mut client, pb::foresee_request::Wish::Upgrade(pb::Unit {}))
+            .await?
+            .print(globals.output);
     }
     let meaning = "This enables the features of the installed release. From then on no controller can go back to an \
                    older release.";

@@ -50,7 +50,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostCredentials(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostCredentials(request)).await?.print(globals.output);
     }
     request.mutation = Some(
         args.request_id

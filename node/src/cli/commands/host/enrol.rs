@@ -62,7 +62,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut request = pb::HostEnrolRequest { levels: levels(&args)?, ..args.edit.request(&args.host) };
     let mut client = globals.client()?;
     if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);
     }
     request.mutation =
         Some(args.request_id.mutation_of(&mut client, "host enrol", &args).await.map_err(note_password_not_compared)?);

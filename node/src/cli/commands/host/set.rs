@@ -51,7 +51,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     }
     let mut request = pb::HostEnrolRequest { add_probes: true, ..edit.request(&host) };
     if dry_run.is_wanted {
-        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals);
+        return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);
     }
     request.mutation = Some(request_id.mutation_of(&mut client, &format!("host set {host}"), &edit).await?);
     let edited = edit::send(&mut client, globals, &host, request).await?;

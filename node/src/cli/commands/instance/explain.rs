@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::hypervisor::nova::diagnostics::{DISKS_GIVEN_UP, Explanation, TPM_STAYS};
-use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment, SegmentId};
+use quorumfence_machine::{Evacuee, Host, HostId, InstanceId, Parking, Segment};
 use quorumfence_node_client::client::{Client, from_proto};
-use quorumfence_node_client::output::{Printed, facts};
+use quorumfence_node_client::output::facts;
+use quorumfence_node_client::view::forecast::RecoveryForecast;
 use quorumfence_node_client::view::instance::instance_facts;
 use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
-use serde::Serialize;
 use tokio::time::timeout;
 
 use super::super::super::Globals;
@@ -28,28 +28,6 @@ pub struct Args {
     /// The controller's configuration, which names the cloud. Run this on a controller's machine.
     #[arg(long, value_name = "FILE", default_value = paths::CONTROLLER_CONFIG)]
     config: PathBuf,
-}
-
-/// What would become of a server.
-#[derive(Debug, Serialize)]
-#[serde(rename_all = "camelCase")]
-struct RecoveryForecast {
-    name: String,
-    host: HostId,
-    segment: SegmentId,
-    method: &'static str,
-    /// Null where it would be moved.
-    stays: Option<String>,
-    /// Whether its owner accepts the loss of its local disks in an evacuation.
-    gives_up_disks: bool,
-    /// The tag or rule that decides whether it is protected.
-    decided_by: String,
-    priority: u16,
-    priority_by: String,
-}
-
-impl Printed for RecoveryForecast {
-    const KIND: &'static str = "ServerFate";
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {

@@ -49,7 +49,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     let mut request = pb::LeaderTransferRequest { mutation: None, wish: Some(wish) };
     if args.dry_run.is_wanted {
-        return dry_run_report(&mut client, pb::foresee_request::Wish::LeaderTransfer(request)).await?.print(globals);
+        return dry_run_report(&mut client, pb::foresee_request::Wish::LeaderTransfer(request))
+            .await?
+            .print(globals.output);
     }
     let to = args.controller.map_or_else(String::new, |controller| controller.to_string());
     request.mutation = Some(args.request_id.mutation_to(&mut client, &format!("leader transfer {to}"), "").await?);

@@ -58,5 +58,5 @@ async fn print_dry_run(args: &Args, globals: &Globals) -> Result<(), Failure> {
         let when = if args.wait { "once it has caught up" } else { "if it has caught up at once; --wait waits for it" };
         added.events.push(format!("{} votes, {when}", args.controller));
     }
-    added.print(globals)
+    added.print(globals.output)
 }

@@ -1,13 +1,14 @@
 //! `quorumfence member promote`
 
 use quorumfence_machine::ControllerId;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::member_wish::Wish;
 
 use super::super::super::Globals;
 use super::vote::{self, CatchUp, Vote};
-use crate::cli::dry_run::{DryRun, DryRunReport, member_dry_run};
+use crate::cli::dry_run::{DryRun, member_dry_run};
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `member promote`.
@@ -40,8 +41,8 @@ pub(super) async fn print_dry_run(controller: ControllerId, waits: bool, globals
     match member_dry_run(globals, Wish::Promote(controller.0)).await {
         Err(failure) if waits && failure.exit == Exit::Conflict => {
             let events = vec![format!("{controller} votes, once this has changed: {}", failure.message)];
-            DryRunReport { events, ..DryRunReport::default() }.print(globals)
+            DryRunReport { events, ..DryRunReport::default() }.print(globals.output)
         }
-        report => report?.print(globals),
+        report => report?.print(globals.output),
     }
 }

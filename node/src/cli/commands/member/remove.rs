@@ -55,7 +55,7 @@ async fn print_dry_run(args: &Args, globals: &Globals) -> Result<(), Failure> {
         && !demoted.events.is_empty()
     {
         demoted.events.push(format!("{} leaves the cluster for good", args.controller));
-        return demoted.print(globals);
+        return demoted.print(globals.output);
     }
     print_member_dry_run(globals, Wish::Remove(args.controller.0)).await
 }

@@ -1,11 +1,10 @@
 //! `quorumfence segment recovery`
 
-use std::collections::BTreeMap;
-
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId};
-use quorumfence_node_client::output::{Printed, facts};
+use quorumfence_node_client::output::facts;
 use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::view::segment::RecoveryRulesView;
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -86,19 +85,6 @@ impl Selection {
     }
 }
 
-/// A segment's current recovery method and rules.
-#[derive(Debug, Serialize)]
-struct RecoveryRulesView {
-    segment: SegmentId,
-    method: &'static str,
-    /// Empty where the instances are not Nova's.
-    rules: BTreeMap<&'static str, String>,
-}
-
-impl Printed for RecoveryRulesView {
-    const KIND: &'static str = "SegmentRecovery";
-}
-
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut client = globals.client()?;
     let segment = args.segment.clone();
@@ -137,10 +123,9 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
 }
 
 fn show(segment: Segment, globals: &Globals) -> Result<(), Failure> {
-    let rules: BTreeMap<_, _> = segment.rules.named().into_iter().filter(|_| segment.platform.is_nova()).collect();
     let mut lines = vec![("segment", segment.id.to_string()), ("method", segment.method.to_string())];
-    lines.extend(rules.clone());
-    let shown = RecoveryRulesView { segment: segment.id, method: segment.method.name(), rules };
+    let shown = RecoveryRulesView::from(segment);
+    lines.extend(shown.rules.clone());
     output::print(globals.output, &[shown], |_| facts(&lines))
 }
 

@@ -6,6 +6,7 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use quorumfence_machine::{Change, Inheritable, Placement, PolicyChange, PolicyField, SegmentId, SegmentPatch};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::view::segment::INHERITABLE;
 use quorumfence_proto::pb;
@@ -16,7 +17,7 @@ use super::placement::PlacementArgs;
 use super::values::{ValueArgs, in_force};
 use crate::cli::Globals;
 use crate::cli::confirm::ReasonArgs;
-use crate::cli::dry_run::{DryRun, DryRunReport, dry_run_report};
+use crate::cli::dry_run::{DryRun, dry_run_report};
 use crate::cli::request_id::RequestIdArgs;
 
 /// Arguments of `segment set`.
@@ -74,7 +75,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         location::find(&mut client, id).await?;
     }
     if args.dry_run.is_wanted {
-        return args.dry_run_report(&mut client, &steps).await?.print(globals);
+        return args.dry_run_report(&mut client, &steps).await?.print(globals.output);
     }
     policy::confirm(globals, "segment", args.segment.as_str(), patch.own)?;
     let mutation = if earlier.is_empty() {

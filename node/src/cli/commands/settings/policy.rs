@@ -7,6 +7,7 @@ use std::str::FromStr;
 use prost::Message;
 use quorumfence_machine::{Change, Millis, ProofClass, Settings};
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::{Failure, duration};
 use quorumfence_proto::pb;
@@ -16,7 +17,7 @@ use sha2::{Digest, Sha256};
 use toml::Table;
 
 use super::super::super::Globals;
-use crate::cli::dry_run::{DryRunReport, dry_run_report};
+use crate::cli::dry_run::dry_run_report;
 
 /// The key under which a file says from which settings it was exported.
 const REVISION: &str = "revision";
@@ -210,7 +211,7 @@ pub(super) async fn print_settings_dry_run(
 ) -> Result<(), Failure> {
     let events = differences(&from, &to);
     let report = dry_run_report(client, Wish::Change(Change::SettingsSet { settings: to }.into())).await?;
-    DryRunReport { events, ..report }.print(globals)
+    DryRunReport { events, ..report }.print(globals.output)
 }
 
 /// Returns which settings change, one a line.

@@ -1,13 +1,14 @@
 //! `quorumfence store compact`
 
 use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::view::dry_run::DryRunReport;
 use quorumfence_node_client::{Failure, output};
 use quorumfence_raft::offline;
 use serde::Serialize;
 
 use super::super::super::Globals;
 use super::StoreArgs;
-use crate::cli::dry_run::{DryRun, DryRunReport};
+use crate::cli::dry_run::DryRun;
 
 /// Arguments of `store compact`.
 #[derive(Debug, clap::Args)]
@@ -34,7 +35,7 @@ pub(super) fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     if args.dry_run.is_wanted {
         let bytes = offline::may_compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
         let step = format!("compact the database of {}, which has {bytes} bytes", files.description.controller);
-        return DryRunReport { events: vec![step], next: Vec::new() }.print(globals);
+        return DryRunReport { events: vec![step], next: Vec::new() }.print(globals.output);
     }
     let compacted = offline::compact(&files.place, &files.identity).map_err(|error| files.failure(&error))?;
     let compaction = Compaction { bytes_before: compacted.before, bytes_after: compacted.after };
