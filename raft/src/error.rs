@@ -105,7 +105,7 @@ pub enum MembershipError {
     NoVote(ControllerId),
     /// No other voter can take over.
     #[error(
-        "no other voter answers and has caught up, so nobody can take the leadership; start one, wait for it, or add a voter"
+        "no other voter answers and has caught up, so leadership cannot be transferred; start one, wait for it, or add a voter"
     )]
     NoSuccessor,
     /// The member to replace is not a voter.

@@ -145,7 +145,7 @@ impl fmt::Display for Failpoint {
 
 /// No point has this name.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("there is no stall point '{0}'")]
+#[error("there is no failpoint '{0}'")]
 pub struct UnknownFailpoint(pub String);
 
 impl FromStr for Failpoint {

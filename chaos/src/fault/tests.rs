@@ -137,7 +137,7 @@ fn what_is_no_fault_is_refused_with_the_word_that_is_wrong() {
         ("cut host host1 host host2", "'host' stands where '->' belongs"),
         ("weather loss 101% duplicate 0% delay 0s", "'101%' is above 100%"),
         ("clock 1 500", "'500' is no jump such as +500ms"),
-        ("controller 1 stall nowhere 5s", "there is no stall point 'nowhere'"),
+        ("controller 1 stall nowhere 5s", "there is no failpoint 'nowhere'"),
         ("controller 1 stall agent-before-start 5s", "controllers never come by agent-before-start"),
         ("host host1 stall fence-after-permit 5s", "agents never come by fence-after-permit"),
         ("disk 1 flip coin", "no disk holds 'coin': log, meta, records or snapshot"),

@@ -27,7 +27,7 @@ fn a_founded_cluster_prints_what_to_do_next() {
     let context = lab.path("operator.toml").display().to_string();
     let (first, rest) = out.split_once("\n  ").expect("the fingerprint stands on a line of its own");
     let (fingerprint, rest) = rest.split_once('\n').expect("more lines follow");
-    assert_eq!(first, "Cluster lab founded. This machine is controller-1; its authority's fingerprint is");
+    assert_eq!(first, "Cluster lab created. This machine is controller-1; its authority's fingerprint is");
     assert_eq!(fingerprint.len(), 64);
     let expected = format!(
         "\n1. Start this controller:\n     quorumfence controller run --config c1/controller.toml\n\
@@ -56,7 +56,7 @@ fn a_cluster_is_not_founded_over_another() {
     let init = ["cluster", "init", "--data-dir", "c1", "--listen", &address, "--advertise", &address];
     let context = lab.path("operator.toml").display().to_string();
     let expected = format!(
-        "error: {context} exists already, so nothing was written; a cluster is founded once. Name another file, or move \
+        "error: {context} exists already, so nothing was written; a cluster is created once. Name another file, or move \
          this one away\n"
     );
     assert_eq!(lab.run(&init), failed(7, &expected));

@@ -254,7 +254,7 @@ fn the_leadership_is_given_to_a_voter_that_answers() {
 #[test]
 fn a_leader_alone_keeps_the_leadership() {
     let (lab, _) = Lab::with_one_controller();
-    let alone = "error: no other voter answers and has caught up, so nobody can take the leadership; start one, wait for it, or \
+    let alone = "error: no other voter answers and has caught up, so leadership cannot be transferred; start one, wait for it, or \
                  add a voter\n";
     assert_eq!(lab.run(&["leader", "transfer"]), failed(4, alone));
     assert!(lab.must(&["leader", "transfer", "1"]).starts_with("controller-1 leads in term "));

@@ -210,7 +210,7 @@ async fn caller<E: Environment>(
 /// carry no `Origin`, but its own name in `Host`.
 fn anonymous(uri: &Uri, headers: &HeaderMap) -> Result<Caller, Fault> {
     if headers.contains_key(ORIGIN) || !targets_loopback(uri, headers) {
-        let why = "Pages of a browser may not use this API, which asks nobody for a token. Ask for localhost or a loopback address.";
+        let why = "This API has no authentication, so it refuses requests from browser pages. Use localhost or a loopback address.";
         return Err(Fault::new(StatusCode::FORBIDDEN, why));
     }
     Ok(Caller::Peer(Peer::Operator(ACTOR_NAME.into())))

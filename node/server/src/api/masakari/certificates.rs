@@ -30,7 +30,7 @@ impl ClientCertificate {
     /// Returns the certificate's subject.
     pub(super) fn holder(&self) -> Result<Holder, Fault> {
         let refused =
-            |why: &str| Fault::new(StatusCode::FORBIDDEN, format!("Your certificate says nobody's name: {why}."));
+            |why: &str| Fault::new(StatusCode::FORBIDDEN, format!("Your certificate has no usable name: {why}."));
         let (_, certificate) = X509Certificate::from_der(&self.0).map_err(|_| refused("it cannot be read"))?;
         let subject = certificate.subject();
         let name = subject.iter_common_name().next().and_then(|name| name.as_str().ok());

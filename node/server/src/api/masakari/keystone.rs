@@ -58,7 +58,7 @@ impl Keystone {
         // The name is recorded in the history.
         let name: String = user.name.chars().filter(|letter| !letter.is_control()).take(64).collect();
         if !user.is_admin {
-            let why = format!("'{name}' has no role 'admin' in this project, and this API is for nobody else.");
+            let why = format!("'{name}' has no role 'admin' in this project, which this API requires.");
             return Err(Fault::new(StatusCode::FORBIDDEN, why));
         }
         Ok(name)

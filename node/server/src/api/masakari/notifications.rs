@@ -214,7 +214,7 @@ pub(super) async fn create<E: Environment>(
     }
     let generated = moment(&generated_time);
     let generated =
-        generated.ok_or_else(|| Fault::invalid("generated_time", "It is no moment such as 2026-11-21T01:38:50."))?;
+        generated.ok_or_else(|| Fault::invalid("generated_time", "It is not a time such as 2026-11-21T01:38:50."))?;
     let kind = subject.notice(&payload)?;
     let new = notifications::NewNotification { hostname, kind, generated, payload };
     let report = notifications::create(&app.node, &caller, new).await?;

@@ -42,7 +42,7 @@ pub enum Error {
     },
     /// The file has no token.
     #[error(
-        "{} has no token, so nobody could use Masakari's API; write a name, a space and a token, which 'openssl rand -hex 32' \
+        "{} has no token, so no client could use Masakari's API; write a name, a space and a token, which 'openssl rand -hex 32' \
          makes", path.display()
     )]
     Empty {

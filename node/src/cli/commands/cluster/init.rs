@@ -146,7 +146,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
         return Ok(());
     }
     let message = format!(
-        "{} exists already, so nothing was written; a cluster is founded once. Name another file, or move this one away",
+        "{} exists already, so nothing was written; a cluster is created once. Name another file, or move this one away",
         path.display()
     );
     Err(Failure::new(Exit::Conflict, message))
@@ -154,7 +154,7 @@ fn refuse_existing(path: &Path) -> Result<(), Failure> {
 
 fn next_steps(founded: &ClusterCreated) -> String {
     format!(
-        "Cluster {} founded. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
+        "Cluster {} created. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
          1. Start this controller:\n     quorumfence controller run --config {}\n\
          2. Add two more controllers; each needs its own join token:\n     \
          quorumfence token create --role controller --context {}\n\
