@@ -368,10 +368,10 @@ fn read_records(contents: &Contents<Rocks>, survey: &mut StoreReport) -> Option<
     }
     if survey.damages.len() == before && !survey.installing {
         let state = State::from_records(rows);
-        let flaws = state.check().into_iter();
-        survey.damages.extend(flaws.map(|flaw| Damage {
+        let violations = state.check().into_iter();
+        survey.damages.extend(violations.map(|violation| Damage {
             place: "the state".into(),
-            reason: flaw.to_string(),
+            reason: violation.to_string(),
             harm: DamageImpact::Replica,
         }));
         survey.state = Some(state);

@@ -112,19 +112,19 @@ impl Remote {
     /// Returns all timeline events since `from`, sorted by wall clock.
     pub(super) fn timeline(&self, from: WallMillis) -> Vec<(ControllerId, TimelineEvent)> {
         let timelines = lock(&self.timelines);
-        let recent = timelines.iter().filter(|(_, moment)| moment.wall >= from);
-        let mut timeline: Vec<_> = recent.map(|((id, _), moment)| (*id, moment.clone())).collect();
-        timeline.sort_by_key(|(id, moment)| (moment.wall, *id, moment.sequence));
+        let recent = timelines.iter().filter(|(_, event)| event.wall >= from);
+        let mut timeline: Vec<_> = recent.map(|((id, _), event)| (*id, event.clone())).collect();
+        timeline.sort_by_key(|(id, event)| (event.wall, *id, event.sequence));
         timeline
     }
 
     /// Returns the entries about hosts that were committed since `from`, each event once, in the order of the log.
     pub(super) fn committed(&self, from: WallMillis) -> Vec<Committed> {
         let mut entries: Vec<Committed> = Vec::new();
-        for (_, moment) in self.timeline(from) {
-            let TimelineKind::Committed { at, event } = moment.kind else { continue };
-            if !entries.iter().any(|known| known.at == at && known.event == event) {
-                entries.push(Committed { at, wall: moment.wall, event });
+        for (_, event) in self.timeline(from) {
+            let TimelineKind::Committed { at, event: committed } = event.kind else { continue };
+            if !entries.iter().any(|known| known.at == at && known.event == committed) {
+                entries.push(Committed { at, wall: event.wall, event: committed });
             }
         }
         entries.sort_by_key(|entry| entry.at);
@@ -201,9 +201,9 @@ async fn listen(context: &Context, id: ControllerId, timelines: &Mutex<Timelines
     let from = lock(timelines).range((id, 0)..=(id, u64::MAX)).next_back().map_or(0, |((_, newest), _)| newest + 1);
     let request = pb::MomentListRequest { from, follow: true };
     let mut timeline = TimingClient::new(channel).moment_list(request).await?.into_inner();
-    while let Some(moment) = timeline.message().await? {
-        let moment = from_wire(moment)?;
-        lock(timelines).insert((id, moment.sequence), moment);
+    while let Some(event) = timeline.message().await? {
+        let event = from_wire(event)?;
+        lock(timelines).insert((id, event.sequence), event);
     }
     Ok(())
 }

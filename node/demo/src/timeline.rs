@@ -109,7 +109,7 @@ pub(super) fn of<S: Testbed>(demo: &Demo<S>, record: &LessonRecord) -> Result<Ve
     let timeline = demo.remote.timeline(since);
     let mut entries = record.notes.clone();
     entries.extend(last_heartbeat(&timeline, &names, record.fault));
-    entries.extend(timeline.iter().filter_map(|(id, moment)| names.local_entry(*id, moment)));
+    entries.extend(timeline.iter().filter_map(|(id, event)| names.local_entry(*id, event)));
     entries.extend(demo.remote.committed(record.fault).iter().filter_map(|entry| names.committed_entry(entry)));
     if let Some(off) = demo.testbed.off_at(&demo.victim)? {
         // Two clocks are rounded to milliseconds: the chassis may seem to go off right before the fault.
@@ -157,10 +157,10 @@ fn causes_come_first(entries: &mut [Entry]) {
 fn last_heartbeat(timeline: &[(ControllerId, TimelineEvent)], names: &Names<'_>, fault: WallMillis) -> Option<Entry> {
     let heard: Vec<&(ControllerId, TimelineEvent)> = timeline
         .iter()
-        .filter(|(_, moment)| moment.host == *names.victim && moment.kind == TimelineKind::LastHeartbeat)
+        .filter(|(_, event)| event.host == *names.victim && event.kind == TimelineKind::LastHeartbeat)
         .collect();
     let by: BTreeSet<ControllerId> = heard.iter().map(|(id, _)| *id).collect();
-    let last = heard.iter().map(|(_, moment)| moment.wall).max()?;
+    let last = heard.iter().map(|(_, event)| event.wall).max()?;
     let what = format!("last heartbeat of {}, heard by {} controllers", names.victim, by.len());
     // One that was under way when the fault began is the last one before it.
     let at = last.min(WallMillis(fault.0.max(last.0)));
@@ -179,12 +179,12 @@ impl Names<'_> {
     }
 
     /// Returns the entry for one controller's local event; committed entries come from the log.
-    fn local_entry(&self, id: ControllerId, moment: &TimelineEvent) -> Option<Entry> {
-        if moment.host != *self.victim {
+    fn local_entry(&self, id: ControllerId, event: &TimelineEvent) -> Option<Entry> {
+        if event.host != *self.victim {
             return None;
         }
-        let entry = |step, what: String| Some(Entry { who: id.to_string(), ..Entry::note(moment.wall, step, &what) });
-        match &moment.kind {
+        let entry = |step, what: String| Some(Entry { who: id.to_string(), ..Entry::note(event.wall, step, &what) });
+        match &event.kind {
             TimelineKind::BmcRead(outcome) => {
                 let description = match outcome {
                     Outcome::Observed(Power::Off) => "off, in two sessions".to_string(),
@@ -303,8 +303,8 @@ impl Figures {
         let timeline = demo.remote.timeline(record.fault);
         let mut vote_to_order: Option<Millis> = None;
         let mut proof_to_start: Option<Millis> = None;
-        for (_, moment) in timeline.iter().filter(|(_, moment)| moment.host == demo.victim) {
-            match &moment.kind {
+        for (_, event) in timeline.iter().filter(|(_, event)| event.host == demo.victim) {
+            match &event.kind {
                 TimelineKind::OffSent { since_lost, .. } => vote_to_order = vote_to_order.or(*since_lost),
                 TimelineKind::StartOrdered { since_proof, .. } => proof_to_start = proof_to_start.max(*since_proof),
                 TimelineKind::LastHeartbeat

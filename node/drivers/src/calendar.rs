@@ -22,7 +22,7 @@ pub fn instant(wall: WallMillis) -> String {
 /// Parses an ISO 8601 timestamp, with a space or a 'T' in the middle. Without an offset it is in UTC.
 ///
 /// Returns `None` for invalid text and for times before 1970.
-pub fn moment(text: &str) -> Option<WallMillis> {
+pub fn parse_time(text: &str) -> Option<WallMillis> {
     let (date, time) = text.split_once(['T', ' '])?;
     let (time, offset) = match time.find(['Z', '+', '-']) {
         Some(at) => (&time[..at], minutes_east(&time[at..])?),
@@ -61,7 +61,7 @@ mod tests {
     fn a_moment_is_written_in_utc_and_reads_back() {
         let check = |millis: u64, text: &str| {
             assert_eq!(instant(WallMillis(millis)), text);
-            assert_eq!(moment(text), Some(WallMillis(millis)), "{text}");
+            assert_eq!(parse_time(text), Some(WallMillis(millis)), "{text}");
         };
         check(0, "1970-01-01T00:00:00.000Z");
         check(951_782_399_999, "2000-02-28T23:59:59.999Z");
@@ -80,10 +80,10 @@ mod tests {
             "2025-11-21T00:00:01.234-0530",
         ];
         for text in texts {
-            assert_eq!(moment(text), Some(WallMillis(1_763_703_001_234)), "{text}");
+            assert_eq!(parse_time(text), Some(WallMillis(1_763_703_001_234)), "{text}");
         }
-        assert_eq!(moment("2025-11-21T05:30:01"), Some(WallMillis(1_763_703_001_000)));
-        assert_eq!(moment("2025-11-21T05:30:01.5"), Some(WallMillis(1_763_703_001_500)));
+        assert_eq!(parse_time("2025-11-21T05:30:01"), Some(WallMillis(1_763_703_001_000)));
+        assert_eq!(parse_time("2025-11-21T05:30:01.5"), Some(WallMillis(1_763_703_001_500)));
     }
 
     #[test]
@@ -115,7 +115,7 @@ mod tests {
             "1969-12-31T23:59:59",
         ];
         for text in texts {
-            assert_eq!(moment(text), None, "{text}");
+            assert_eq!(parse_time(text), None, "{text}");
         }
     }
 }

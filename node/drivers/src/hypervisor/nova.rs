@@ -70,7 +70,7 @@ impl From<TokenInfo> for User {
                 None => found.user.name,
             },
             is_admin: found.roles.iter().any(|role| role.name == "admin"),
-            expires: found.expires_at.as_deref().and_then(crate::calendar::moment),
+            expires: found.expires_at.as_deref().and_then(crate::calendar::parse_time),
         }
     }
 }
@@ -311,8 +311,8 @@ impl Nova {
     async fn try_poll(&self, work: &EvacuateWork) -> Result<EvacuationStatus, Error> {
         // Read migrations first: one that ends between the two requests then appears in progress, and is polled again.
         let migrations = self.evacuations_of(work).await?;
-        if let Some(sight) = plain(work, &migrations) {
-            return Ok(sight);
+        if let Some(observed) = plain(work, &migrations) {
+            return Ok(observed);
         }
         let server = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
             Ok(OneServer { server }) => server,

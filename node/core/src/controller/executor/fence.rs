@@ -137,10 +137,10 @@ fn kind<E: Environment>(
     shared: &Shared<E>,
     work: &FenceWork,
     device: &Device,
-    moment: sequence::OffStep,
+    step: sequence::OffStep,
 ) -> TimelineKind {
     let device = device.address.clone();
-    match moment {
+    match step {
         sequence::OffStep::OffSent => {
             let lost = shared.timeline.committed_at(&work.host, |event| matches!(event, Event::HostLost { .. }));
             let since_lost = lost.map(|lost| shared.clock.now() - lost);

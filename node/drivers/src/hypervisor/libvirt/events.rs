@@ -133,7 +133,7 @@ impl Connection {
         let event = c_int::try_from(event).expect("libvirt has fewer than 2^31 kinds of events");
         let opaque = opaque(event_state);
         // SAFETY: the connection is open and referenced by `self`; a null domain means all domains; `callback` has the
-        // signature that belongs to `event`; `opaque` is an Arc<News> that `release` gives back exactly once, when
+        // signature that belongs to `event`; `opaque` is an Arc<EventState> that `release` gives back exactly once, when
         // libvirt drops the registration.
         let id = unsafe {
             sys::virConnectDomainEventRegisterAny(
@@ -209,7 +209,7 @@ fn generic_metadata() -> sys::virConnectDomainEventGenericCallback {
 fn generic_device() -> sys::virConnectDomainEventGenericCallback {
     type Device = unsafe extern "C" fn(sys::virConnectPtr, sys::virDomainPtr, *const c_char, *mut c_void);
     unsafe extern "C" fn on_device(_: sys::virConnectPtr, _: sys::virDomainPtr, _: *const c_char, opaque: *mut c_void) {
-        // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+        // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
         unsafe { event_state(opaque) }.change.notify_one();
     }
     // SAFETY: libvirt casts it back to this type before it calls it for a device that was added or removed.
@@ -228,7 +228,7 @@ fn generic_block_job() -> sys::virConnectDomainEventGenericCallback {
         _: c_int,
         opaque: *mut c_void,
     ) {
-        // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+        // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
         unsafe { event_state(opaque) }.change.notify_one();
     }
     // SAFETY: libvirt casts it back to this type before it calls it for VIR_DOMAIN_EVENT_ID_BLOCK_JOB_2.
@@ -249,7 +249,7 @@ unsafe extern "C" fn on_lifecycle(
     // SAFETY: libvirt passes a domain that lives as long as the call, and writes VIR_UUID_BUFLEN bytes, which are 16. It
     // reads them from the local handle, without a remote call.
     let is_known = unsafe { sys::virDomainGetUUID(domain, uuid.0.as_mut_ptr().cast::<c_uchar>()) } == 0;
-    // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+    // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
     let event_state = unsafe { event_state(opaque) };
     if is_known {
         event_state.lifecycle(uuid, event, detail);
@@ -266,19 +266,19 @@ unsafe extern "C" fn on_metadata(
     _: *const c_char,
     opaque: *mut c_void,
 ) {
-    // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+    // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
     unsafe { event_state(opaque) }.change.notify_one();
 }
 
 #[expect(unsafe_code, reason = "called by libvirt")]
 unsafe extern "C" fn on_close(_: sys::virConnectPtr, _: c_int, opaque: *mut c_void) {
-    // SAFETY: `opaque` is the Arc<News> of the registration, alive until `release`.
+    // SAFETY: `opaque` is the Arc<EventState> of the registration, alive until `release`.
     unsafe { event_state(opaque) }.change.notify_one();
 }
 
 #[expect(unsafe_code, reason = "reads the pointer that libvirt hands back")]
 unsafe fn event_state<'a>(opaque: *mut c_void) -> &'a EventState {
-    // SAFETY: the caller guarantees a live Arc<News>; it is borrowed, not consumed.
+    // SAFETY: the caller guarantees a live Arc<EventState>; it is borrowed, not consumed.
     unsafe { &*opaque.cast::<EventState>() }
 }
 

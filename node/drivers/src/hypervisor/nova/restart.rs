@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use super::messages::{OneServer, Server};
 use super::session::Error;
 use super::{Nova, called, tags, to_outcome};
-use crate::calendar::moment;
+use crate::calendar::parse_time;
 use crate::order::{CallOutcome, Condition, Restarter, SendDeadline};
 
 /// Actions after which a server has booted anew, and how their tasks begin.
@@ -94,7 +94,7 @@ fn judge(work: &RestartWork, server: &Server, actions: &[Action]) -> Condition {
     let stopped_by = last_of_power.filter(|action| action.kind == "stop").map(|action| &action.user_id);
     let was_found_off = server.vm_state.as_deref() == Some("stopped") && stopped_by == Some(&None);
     let boots = actions.iter().filter(|action| BOOTS.contains(&&*action.kind));
-    let has_booted = boots.filter_map(|boot| moment(boot.updated_at.as_ref()?)).any(|ended| ended > work.crashed);
+    let has_booted = boots.filter_map(|boot| parse_time(boot.updated_at.as_ref()?)).any(|ended| ended > work.crashed);
     // Its owner may take the tag away up to the call.
     let is_untouched = since(&BOOTS).or_else(|| since(&["live-migration"]).filter(|_| !is_here)).is_none();
     Condition::Ended(match work.restart.remedy {
@@ -147,7 +147,7 @@ mod tests {
             not_before: ClusterTime(0),
             rebooted: None,
         };
-        let (host, crashed) = ("here".parse().unwrap(), moment("2026-12-24T01:38:50").unwrap());
+        let (host, crashed) = ("here".parse().unwrap(), parse_time("2026-12-24T01:38:50").unwrap());
         let work = RestartWork { notification: LogIndex(1), host, crashed, restart, rules: Rules::default() };
         judge(&work, &server, &actions.rsplit(' ').map(action).collect::<Vec<_>>())
     }

@@ -164,8 +164,8 @@ impl Authenticated {
     fn needs_endpoint_lookup(&self) -> bool {
         let mut sought = self.sought.lock().unwrap_or_else(PoisonError::into_inner);
         sought.get_or_insert_with(Instant::now);
-        let patience = if self.has_answered() { MOVED_AFTER } else { WRONG_AFTER };
-        sought.take_if(|since| since.elapsed() >= patience).is_some()
+        let timeout = if self.has_answered() { MOVED_AFTER } else { WRONG_AFTER };
+        sought.take_if(|since| since.elapsed() >= timeout).is_some()
     }
 
     /// Sends a request, and notes whether Nova is still there. A server's error may be that of a proxy with nothing behind it.

@@ -77,7 +77,7 @@ impl<E: Environment> Node<E> {
     fn no_device_answers(&self) -> Option<String> {
         let health_by_host = self.controller.health_by_host();
         let results: Vec<bool> =
-            health_by_host.values().filter_map(|sight| Some(sight.readiness.as_ref()?.is_fenceable())).collect();
+            health_by_host.values().filter_map(|health| Some(health.readiness.as_ref()?.is_fenceable())).collect();
         let none_answers = !results.is_empty() && !results.contains(&true);
         none_answers.then(|| {
             format!("none of {} host(s) passed the last fencing device check; check the BMC network", results.len())

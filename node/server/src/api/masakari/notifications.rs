@@ -11,7 +11,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_drivers::calendar::moment;
+use quorumfence_drivers::calendar::parse_time;
 use quorumfence_machine::{ClusterId, Finding, Notification, RestartEnding};
 use quorumfence_node_core::environment::Environment;
 use schemars::JsonSchema;
@@ -177,7 +177,7 @@ pub(super) async fn list<E: Environment>(
     let wanted = ListQuery::of(query.as_deref())?;
     let since = wanted
         .filter("generated-since")
-        .map(|text| moment(text).ok_or_else(|| Fault::bad("Invalid generated-since value")));
+        .map(|text| parse_time(text).ok_or_else(|| Fault::bad("Invalid generated-since value")));
     let since = since.transpose()?;
     let mut reports = notifications::list(&app.node, &caller).await?;
     reports.retain(|report| since.is_none_or(|since| report.row.notice.generated >= since));
@@ -212,7 +212,7 @@ pub(super) async fn create<E: Environment>(
     if !(1..=HOSTNAME_BYTES_MAX).contains(&hostname.len()) || !hostname.bytes().all(is_hostname) {
         return Err(Fault::invalid("hostname", "It has 1 to 255 letters, digits, '-', '.' and '_'."));
     }
-    let generated = moment(&generated_time);
+    let generated = parse_time(&generated_time);
     let generated =
         generated.ok_or_else(|| Fault::invalid("generated_time", "It is not a time such as 2026-11-21T01:38:50."))?;
     let kind = subject.notice(&payload)?;

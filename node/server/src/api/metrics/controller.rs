@@ -294,7 +294,7 @@ const METRICS: &[Metric<Scrape>] = &[
         help: "A host's heartbeat age divided by its failure timeout. Above 1 this controller may vote it dead.",
         read: |scrape, samples| {
             for host in &scrape.facts.hosts {
-                if let Some(age) = scrape.health_by_host.get(&host.id).and_then(|sight| sight.heartbeat_age) {
+                if let Some(age) = scrape.health_by_host.get(&host.id).and_then(|health| health.heartbeat_age) {
                     let share = seconds(age) / seconds(host.silence_max);
                     samples.labelled([("host", host.id.as_str()), ("channel", "heartbeat")], share);
                 }
@@ -306,8 +306,8 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "Time since this controller last received a host's heartbeat.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.health_by_host {
-                if let Some(age) = sight.heartbeat_age {
+            for (host, health) in &scrape.health_by_host {
+                if let Some(age) = health.heartbeat_age {
                     samples.labelled([("host", host.as_str())], seconds(age));
                 }
             }
@@ -330,8 +330,8 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "1 if all devices of some fencing level passed this controller's last check, which runs once a minute.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.health_by_host {
-                if let Some(readiness) = &sight.readiness {
+            for (host, health) in &scrape.health_by_host {
+                if let Some(readiness) = &health.readiness {
                     samples.labelled([("host", host.as_str())], u8::from(readiness.is_fenceable()));
                 }
             }
@@ -342,8 +342,8 @@ const METRICS: &[Metric<Scrape>] = &[
         kind: MetricType::Gauge,
         help: "When this controller last found a host fenceable since its start, in seconds since 1970.",
         read: |scrape, samples| {
-            for (host, sight) in &scrape.health_by_host {
-                if let Some(at) = sight.readiness.as_ref().and_then(|readiness| readiness.fenceable_at) {
+            for (host, health) in &scrape.health_by_host {
+                if let Some(at) = health.readiness.as_ref().and_then(|readiness| readiness.fenceable_at) {
                     samples.labelled([("host", host.as_str())], at.0 / 1000);
                 }
             }

@@ -97,8 +97,8 @@ impl<E: DaemonEnvironment> HttpServices<E> {
         self.masakari = ports.masakari.map(|port| {
             let MasakariPort { binding, platform, asks_keystone, takes_certificates, tokens, files } = port;
             let keystone = self.cloud.clone().filter(|_| asks_keystone).map(Keystone::of);
-            let doors = Authenticators { tokens, takes_certificates, keystone };
-            let routes = masakari::routes(AppState::new(Arc::clone(&self.node), doors, platform));
+            let authenticators = Authenticators { tokens, takes_certificates, keystone };
+            let routes = masakari::routes(AppState::new(Arc::clone(&self.node), authenticators, platform));
             let site = match files {
                 Some(files) => Site::secured(routes, http::ClientKind::Clients, CertificateReloader::open(files)),
                 None => Site::plain(routes, http::ClientKind::Clients),
