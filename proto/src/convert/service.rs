@@ -1,7 +1,7 @@
 //! Conversions of the state of hosts' Nova compute services.
 
 use quorumfence_machine::{
-    Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceNews, ServiceState, ServiceStep,
+    Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceChange, ServiceState, ServiceStep,
 };
 
 use super::outcome::outcome;
@@ -129,20 +129,20 @@ impl TryFrom<pb::ServiceStep> for ServiceStep {
     }
 }
 
-impl From<ServiceNews> for pb::ServiceNews {
-    fn from(value: ServiceNews) -> Self {
+impl From<ServiceChange> for pb::ServiceNews {
+    fn from(value: ServiceChange) -> Self {
         use pb::service_news::Kind;
         let kind = match value {
-            ServiceNews::Reserve(reserve) => Kind::Reserve(reserve.into()),
-            ServiceNews::Told(state) => Kind::Told(pb::ServiceState::from(state).into()),
-            ServiceNews::Returns => Kind::Returns(pb::Unit {}),
-            ServiceNews::StaysDown => Kind::StaysDown(pb::Unit {}),
+            ServiceChange::Reserve(reserve) => Kind::Reserve(reserve.into()),
+            ServiceChange::Told(state) => Kind::Told(pb::ServiceState::from(state).into()),
+            ServiceChange::Returns => Kind::Returns(pb::Unit {}),
+            ServiceChange::StaysDown => Kind::StaysDown(pb::Unit {}),
         };
         Self { kind: Some(kind) }
     }
 }
 
-impl TryFrom<pb::ServiceNews> for ServiceNews {
+impl TryFrom<pb::ServiceNews> for ServiceChange {
     type Error = Error;
     fn try_from(message: pb::ServiceNews) -> Result<Self, Error> {
         use pb::service_news::Kind;

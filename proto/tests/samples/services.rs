@@ -3,7 +3,7 @@
 use quorumfence_machine::{
     Availability, Change, ClusterTime, Errand, Evacuation, Evacuee, Event, Finding, ForceDownIntent, Host, LogIndex,
     Millis, NovaInstance, NovaState, Outcome, Platform, Record, RecoveryMethod, Reserve, Route, Rules, Segment,
-    ServiceNews, ServiceState, ServiceStep, Stay,
+    ServiceChange, ServiceState, ServiceStep, Stay,
 };
 
 use super::changes::segment;
@@ -56,9 +56,9 @@ pub(super) fn events() -> Vec<Event> {
         Event::RecoveryChanged { segment: segment_id(), method: RecoveryMethod::RhPriority, rules },
         Event::NotificationSettled { host: host(), notification: LogIndex(4711), finding: Finding::NovaKnows },
     ];
-    let mut news = vec![ServiceNews::Returns, ServiceNews::StaysDown];
-    news.extend(reserves().map(ServiceNews::Reserve));
-    news.extend(STATES.map(ServiceNews::Told));
+    let mut news = vec![ServiceChange::Returns, ServiceChange::StaysDown];
+    news.extend(reserves().map(ServiceChange::Reserve));
+    news.extend(STATES.map(ServiceChange::Told));
     events.extend(news.into_iter().map(|news| Event::ServiceChanged { host: host(), news }));
     let stays = [Stay::NotOptedIn, Stay::Broken, Stay::Paused, Stay::Resized, Stay::Shelved, Stay::NoReservedHost];
     events.extend(stays.map(|why| Event::InstanceStays { instance: INSTANCE, host: host(), token: TOKEN, why }));

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Actor, Added, AuthorityStage, BootId, CertificatesEnd, ClusterTime, ControllerId, Destination, Driver, Finding,
     GuestEvent, HostEvent, HostId, InstanceId, JoinTokenId, LogIndex, Millis, NoticeKind, Outcome, Placement,
-    PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceNews, Settings, Stay, Token, Verdict,
+    PolicyEvent, Proof, RecoveryMethod, Refusal, Rules, SegmentId, ServiceChange, Settings, Stay, Token, Verdict,
     Version, WallMillis,
 };
 
@@ -141,7 +141,7 @@ pub enum Event {
     /// A segment's recovery method or rules changed.
     RecoveryChanged { segment: SegmentId, method: RecoveryMethod, rules: Rules },
     /// Something changed about whether a host takes instances.
-    ServiceChanged { host: HostId, news: ServiceNews },
+    ServiceChanged { host: HostId, news: ServiceChange },
     /// The cluster arms itself again after so long.
     RearmPlanned { after: Millis },
     /// A timed disarm ended.

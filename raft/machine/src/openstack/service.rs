@@ -107,7 +107,7 @@ pub enum ServiceState {
 
 /// What changed about whether a host takes instances.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum ServiceNews {
+pub enum ServiceChange {
     /// Whether it is reserved.
     Reserve(Reserve),
     /// Its compute service was updated, and has this state.
@@ -141,7 +141,7 @@ impl fmt::Display for ServiceState {
     }
 }
 
-impl fmt::Display for ServiceNews {
+impl fmt::Display for ServiceChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reserve(reserve) => reserve.fmt(f),

@@ -11,7 +11,7 @@ use super::apply::Effect;
 use super::host::Group;
 use super::openstack::service;
 use super::{EvacuationStage, State};
-use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceNews};
+use crate::{Availability, Event, HostId, LogIndex, Reason, Rejected, Reply, Reserve, ServiceChange};
 
 /// Applies an operator's choice, which overrides a monitor's report. Repeating it updates Nova again.
 pub(super) fn set(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Effect {
@@ -67,5 +67,5 @@ fn is_used(state: &State, name: &HostId) -> bool {
 fn mark(state: &mut State, at: LogIndex, name: &HostId, reserve: Reserve) -> Option<Event> {
     service::schedule_update(state, at, name);
     let before = std::mem::replace(&mut state.hosts.get_mut(name)?.service.reserve, reserve.clone());
-    (before != reserve).then(|| Event::ServiceChanged { host: name.clone(), news: ServiceNews::Reserve(reserve) })
+    (before != reserve).then(|| Event::ServiceChanged { host: name.clone(), news: ServiceChange::Reserve(reserve) })
 }

@@ -12,7 +12,7 @@ use crate::state::apply::Effect;
 use crate::state::{Host, State, reserve};
 use crate::{
     ClusterTime, DesiredService, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome, Reason,
-    Rejected, Reply, Reserve, Segment, ServiceNews, ServiceState, ServiceStep, ServiceWork, Stay, Work,
+    Rejected, Reply, Reserve, Segment, ServiceChange, ServiceState, ServiceStep, ServiceWork, Stay, Work,
 };
 
 /// A readmitted host must stay up this long before it returns to Nova: a fault often recurs at once.
@@ -72,11 +72,11 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId)
     let news =
         if row.planned_at.is_none() || row.evacuees.values().any(|evacuee| evacuee.stays() == Some(Stay::Unclear)) {
             service.errand = None;
-            ServiceNews::StaysDown
+            ServiceChange::StaysDown
         } else {
             service.returns = true;
             service.errand = Some(Errand { since: at, not_before: clock.after(PROBATION), ..Errand::default() });
-            ServiceNews::Returns
+            ServiceChange::Returns
         };
     events.push(Event::ServiceChanged { host: name.clone(), news });
     events
@@ -179,7 +179,7 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
         && ends(seen)
     {
         (service.errand, service.returns) = (None, false);
-        return Ok((Reply::Done, vec![Event::ServiceChanged { host: name.clone(), news: ServiceNews::Told(seen) }]));
+        return Ok((Reply::Done, vec![Event::ServiceChanged { host: name.clone(), news: ServiceChange::Told(seen) }]));
     }
     errand.not_before = clock.after(pause.times(1 << errand.failures.min(DOUBLINGS_MAX)));
     errand.failures = errand.failures.saturating_add(1);
