@@ -133,8 +133,8 @@ impl Connection {
         let event = c_int::try_from(event).expect("libvirt has fewer than 2^31 kinds of events");
         let opaque = opaque(event_state);
         // SAFETY: the connection is open and referenced by `self`; a null domain means all domains; `callback` has the
-        // signature that belongs to `event`; `opaque` is an Arc<EventState> that `release` gives back exactly once, when
-        // libvirt drops the registration.
+        // signature that belongs to `event`; `opaque` is an Arc<EventState> that `release` gives back exactly once,
+        // when libvirt drops the registration.
         let id = unsafe {
             sys::virConnectDomainEventRegisterAny(
                 self.connect.as_ptr(),
