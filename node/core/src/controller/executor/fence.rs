@@ -114,7 +114,7 @@ async fn switch_off<E: Environment>(
             return Outcome::Refused(Refusal::PermitEnded);
         }
         let order = OffOrder { expected: Expected::of(device.identity, work.identity), deadline, answer };
-        let progress = |moment, _| shared.note(&work.host, Some(work.token), kind(shared, work, device, moment));
+        let progress = |step, _| shared.note(&work.host, Some(work.token), kind(shared, work, device, step));
         ensure_off(&driver, order, &is_permitted, progress).await
     };
     let mut seen = sequence().await;
