@@ -36,7 +36,7 @@ pub struct Announcement {
 pub struct HostLife {
     /// The agent's latest announcement.
     pub announcement: Option<Announcement>,
-    /// When that reached the log.
+    /// When its grace began: when it reached the log, or when maintenance ended since.
     pub announced: ClusterTime,
     /// An operator's order to fence it, until the fence is proven or withdrawn.
     pub order: Option<FenceOrder>,

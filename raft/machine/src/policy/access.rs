@@ -29,7 +29,9 @@ pub(crate) struct VoteCount {
     silent: usize,
     /// Voters that read it Off.
     off: usize,
-    /// The others, by what speaks against a power-off.
+    /// Voters that may be cut off themselves, or have not seen it since they started.
+    unclear: usize,
+    /// The voters that do not see it dead, by what speaks against a power-off.
     objections: BTreeMap<Hold, usize>,
 }
 
@@ -45,6 +47,9 @@ impl VoteCount {
         let needs_off = host.announced_stop().is_none()
             && state.lost_at(host).is_some()
             && state.cluster().is_some_and(|cluster| !cluster.settings.proofs.contains(&ProofClass::NewBootId));
+        // An unclear vote may have replaced an objection, so it must not complete a majority for a power-off (rules 21 and
+        // 24 in deploy/docs/safety.md).
+        let unclear_objects = state.protects_hosts() && state.lost_at(host).is_some();
         for vote in host.votes.values() {
             let objection = match vote.verdict {
                 Verdict::Alive { boot } if needs_off && Some(boot) != votes.boot => None,
@@ -56,9 +61,11 @@ impl VoteCount {
                 Verdict::CannotTell(Uncertainty::Booting) => {
                     (clock.since(vote.clock) < state.stop_grace(host)).then_some(Hold::Booting)
                 }
-                Verdict::CannotTell(Uncertainty::CutOff | Uncertainty::NeverSeen)
-                | Verdict::Unreachable
-                | Verdict::PoweredOff => None,
+                Verdict::CannotTell(Uncertainty::CutOff | Uncertainty::NeverSeen) => {
+                    votes.unclear += 1;
+                    unclear_objects.then_some(Hold::Waiting)
+                }
+                Verdict::Unreachable | Verdict::PoweredOff => None,
             };
             match objection {
                 Some(hold) => *votes.objections.entry(hold).or_default() += 1,
@@ -133,7 +140,11 @@ pub(crate) fn to_host(state: &State, host: &Host, clock: ClusterTime) -> Result<
     match state.planned_stop(host, clock) {
         Some(StopKind::Agent) | None if votes.reads_off() => Ok(Access::Read),
         Some(_) => Err(Reason::Host(Hold::PlannedStop)),
-        None => votes.objection().map_or(Ok(Access::Order), |hold| Err(Reason::Host(hold))),
+        None => match votes.objection() {
+            None => Ok(Access::Order),
+            Some(Hold::Waiting) if votes.unclear > 0 => Err(Reason::NobodyCanTell { host: host.id.clone() }),
+            Some(hold) => Err(Reason::Host(hold)),
+        },
     }
 }
 

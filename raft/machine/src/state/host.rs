@@ -146,7 +146,7 @@ impl Host {
 }
 
 pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, reason: Option<&str>) -> Effect {
-    let pauses_fences = state.protects_hosts();
+    let (pauses_fences, clock) = (state.protects_hosts(), state.clock());
     if reason.is_none() {
         certificates::check_heard(state, name)?;
     }
@@ -165,6 +165,10 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
         }
         (None, Some(_)) => {
             host.maintenance = None;
+            // The work may have used up the grace, and the host may be booting right now.
+            if host.announced_stop().is_some() {
+                host.life.announced = clock;
+            }
             Event::MaintenanceEnded { host: name.clone() }
         }
         (Some(_), Some(_)) | (None, None) => return Ok((Reply::Done, Vec::new())),

@@ -223,6 +223,12 @@ pub(super) fn release(state: &mut State, at: LogIndex, name: &HostId) -> Effect 
     if host.enrolment.is_none() {
         return Ok((Reply::Done, Vec::new()));
     }
+    if state.fenced_but_alive(host).is_some() {
+        return Err(Rejected::Conflict(format!(
+            "host {name} was declared fenced but is still running, so its guests may run twice; power it off first with \
+             'quorumfence host fence {name} --force --reason TEXT'"
+        )));
+    }
     if is_needed(state, host) {
         return Err(Rejected::Conflict(format!(
             "host {name} is lost, or instances of it have no other home yet, or are on their way to it; 'quorumfence explain \

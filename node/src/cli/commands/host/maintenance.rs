@@ -15,6 +15,8 @@ use crate::cli::request_id::RequestIdArgs;
     after_help = "Guests stay where they are; 'quorumfence host drain' moves them first. A fence that is under way is paused and \
                         then withdrawn. The host does not count towards its segment's minimum of healthy hosts. \
                         'quorumfence host fence' and 'quorumfence host power' still work.\n\n\
+                        When maintenance ends, a host that announced a stop gets its grace again. One that fell silent \
+                        without announcing it is fenced at once, so wait until it is up.\n\n\
                         Example:\n  quorumfence host maintenance on host2 --reason \"new firmware\""
 )]
 pub struct Args {

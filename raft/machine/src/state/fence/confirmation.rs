@@ -79,6 +79,11 @@ pub(in crate::state) fn confirm_dead(
             VOTE_TTL.0 / 1000,
         )));
     }
+    if state.protects_hosts() && state.lost_at(host).is_some() && silent_since(state, host).is_none() {
+        return Err(Rejected::Invalid(format!(
+            "host {name} answers probes or runs a controller, so its guests may be running; power it off by hand, then try again"
+        )));
+    }
     let mut events = Vec::new();
     let token = match (lost, host.fence()) {
         (Some((boot, lost_at)), _) => {

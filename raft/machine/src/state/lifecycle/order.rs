@@ -3,7 +3,7 @@
 use super::{power, store};
 use crate::policy::access::{self, VoteCount};
 use crate::state::{Host, HostState, State, vote};
-use crate::{BootId, ClusterTime, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, Rejected};
+use crate::{BootId, ClusterTime, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected};
 
 /// Makes a host lost by an operator's order. The leader then decides its fence like any other.
 pub(super) fn fence(
@@ -37,10 +37,10 @@ pub(super) fn fence(
             )));
         }
         HostState::Fenced { .. } => {
-            return Ok([host.event(ordered)]
-                .into_iter()
-                .chain(power::open(state, at, &name, Power::Off, true))
-                .collect());
+            host.life.cancelled = false;
+            let mut events = store(state, host, ordered);
+            events.extend(power::open(state, at, &name, Power::Off, true));
+            return Ok(events);
         }
         HostState::Up { boot } => host.state = HostState::Lost { boot, at },
         HostState::Lost { .. } => {}
@@ -59,6 +59,7 @@ pub(super) fn fence(
 pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &str) -> Result<Vec<Event>, Rejected> {
     let (name, cancelled) = (host.id.clone(), HostEvent::FenceCancelled { reason: reason.into() });
     if host.life.power.take_if(|job| job.power == Power::Off).is_some() {
+        host.life.cancelled = state.fenced_but_alive(&host).is_some();
         return Ok(store(state, host, cancelled));
     }
     match host.state {
@@ -100,7 +101,12 @@ pub(crate) fn withdrawal(state: &State, host: &Host, clock: ClusterTime) -> Opti
 
 pub(super) fn withdraw(state: &mut State, at: LogIndex, mut host: Host) -> Vec<Event> {
     let Some(what) = withdrawal(state, &host, state.clock()) else { return Vec::new() };
-    host.life.power.take_if(|job| job.power == Power::Off);
+    if let Some(job) = host.life.power.take_if(|job| job.power == Power::Off)
+        && state.fenced_but_alive(&host).is_some()
+    {
+        // The order had replaced the automatic power-off, which is still due.
+        host.life.power = Some(PowerJob { by_operator: false, ..job });
+    }
     if let HostState::Fencing { token } = host.state {
         let Some((boot, lost_at)) = state.fence(&token).and_then(|fence| Some((fence.boot?, fence.lost_at))) else {
             return Vec::new();

@@ -9,7 +9,7 @@ use crate::state::openstack::evacuation;
 use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fence, recovery, vote};
 use crate::{
     ClusterTime, ControllerId, Event, HostEvent, HostId, LogIndex, Millis, Outcome, Power, PowerJob, PowerWork, Reason,
-    Refusal, Rejected, Reply, Verdict, Work,
+    Refusal, Rejected, Reply, StopKind, Verdict, Work,
 };
 
 /// A heartbeat that arrives this long after a proof was not merely on its way.
@@ -37,7 +37,9 @@ impl State {
             Power::Off if job.by_operator => (self.is_armed_for(&host.id), job.not_before),
             Power::Off => {
                 let has_rebooted = vote::another_boot_is_heard(self, &host.id, host.agent.as_ref()?.boot);
-                (is_automatic && self.fenced_but_alive(host).is_some() && !has_rebooted, job.not_before)
+                let is_rebooting = self.planned_stop(host, self.clock()) == Some(StopKind::Host);
+                let is_running = self.fenced_but_alive(host).is_some() && !has_rebooted && !is_rebooting;
+                (is_automatic && is_running, job.not_before)
             }
         };
         let level = host.enrolment.as_ref()?.levels.get(usize::from(job.level)).filter(|_| may_act)?;
@@ -117,7 +119,7 @@ pub(in crate::state) fn proven_again(state: &mut State, mut host: Host) -> Vec<E
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
         (fence.control.heard_again, fence.control.proven) = (None, clock);
     }
-    host.life.power = None;
+    (host.life.power, host.life.cancelled) = (None, false);
     store(state, host, HostEvent::PowerChanged(Power::Off))
 }
 
@@ -221,9 +223,11 @@ pub(super) fn result(
     Ok(store(state, host, HostEvent::PowerFailed { power: job.power, why: outcome.clone() }))
 }
 
-/// Restarts a host's power job on its new devices. A host that still runs after its fence gets another job.
+/// Restarts a host's power job on its new devices. A host that still runs after its fence gets another job,
+/// unless an operator cancelled that.
 pub(in crate::state) fn devices_changed(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
-    let again = state.fenced_but_alive(state.host(name)?).map(|_| (Power::Off, false));
+    let host = state.host(name)?;
+    let again = state.fenced_but_alive(host).filter(|_| !host.life.cancelled).map(|_| (Power::Off, false));
     let job = state.hosts.get_mut(name)?.life.power.take();
     let (power, by_operator) = job.map(|job| (job.power, job.by_operator)).or(again)?;
     open(state, at, name, power, by_operator)

@@ -220,3 +220,100 @@ fn a_host_that_stays_silent_in_maintenance_needs_a_person_only_if_guests_were_le
     };
     assert_eq!([needs_person(&[1], 14), needs_person(&[1], 16), needs_person(&[], 16)], [false, true, false]);
 }
+
+fn confirmation() -> Change {
+    Change::HostConfirmDead { host: host(1), reason: "it looks dark".into(), boot: None }
+}
+
+/// Returns a cluster whose first host was wrongly confirmed dead, and is heard again.
+fn fenced_but_alive() -> Rig {
+    let mut rig = rig();
+    rig.report(1, 1, &[]);
+    rig.vote_all(1, Verdict::CannotTell(Uncertainty::Waiting));
+    rig.ok(confirmation());
+    rig.clock = 3000;
+    rig.vote_all(1, Verdict::Alive { boot: boot(1) });
+    assert!(is_powering_off(&rig));
+    rig
+}
+
+fn is_powering_off(rig: &Rig) -> bool {
+    rig.state.power_work(first(rig)).is_some_and(|work| work.power == Power::Off)
+}
+
+#[test]
+fn a_lost_host_is_not_confirmed_dead_while_it_answers_probes() {
+    for is_decided in [false, true] {
+        let mut rig = rig();
+        rig.lose(1);
+        if is_decided {
+            rig.ok(decision(&rig, 1));
+        }
+        rig.vote_all(1, Verdict::CannotTell(Uncertainty::AgentSilent));
+        assert!(rig.refused(confirmation()).to_string().contains("answers probes"));
+        rig.vote_all(1, Verdict::CannotTell(Uncertainty::Waiting));
+        assert!(matches!(rig.ok(confirmation()), Reply::Fence(_)));
+    }
+}
+
+#[test]
+fn the_grace_of_a_stop_begins_again_when_maintenance_ends() {
+    let mut rig = rig();
+    rig.ok(Change::HostMaintenance { host: host(1), reason: Some("new memory".into()) });
+    announce(&mut rig, 5, Some(StopKind::Host));
+    rig.clock = 3_600_000;
+    rig.lose(1);
+    rig.ok(Change::HostMaintenance { host: host(1), reason: None });
+    rig.clock = 4_499_999;
+    assert_eq!(rig.refused(decision(&rig, 1)), held(Hold::PlannedStop));
+    rig.clock = 4_500_000;
+    rig.ok(decision(&rig, 1));
+}
+
+#[test]
+fn controllers_that_cannot_tell_do_not_get_a_lost_host_powered_off() {
+    for why in [Uncertainty::CutOff, Uncertainty::NeverSeen] {
+        let mut rig = rig();
+        rig.lose(1);
+        rig.vote_all(1, Verdict::CannotTell(Uncertainty::AgentSilent));
+        rig.vote_all(1, Verdict::CannotTell(why));
+        assert_eq!(rig.refused(decision(&rig, 1)), Rejected::Held(Reason::NobodyCanTell { host: host(1) }));
+        rig.vote_all(1, Verdict::Unreachable);
+        rig.ok(decision(&rig, 1));
+    }
+}
+
+#[test]
+fn a_cancelled_second_power_off_is_not_revived_by_a_change_of_the_enrolment() {
+    let mut rig = fenced_but_alive();
+    rig.ok(step(HostStep::Cancel { reason: "its copy is the good one".into() }));
+    rig.ok(rig.enrolment(1, 1));
+    assert!(!is_powering_off(&rig));
+    rig.ok(order(true));
+    assert_eq!((is_powering_off(&rig), first(&rig).life.cancelled), (true, false));
+}
+
+#[test]
+fn a_second_power_off_waits_for_an_announced_reboot_but_not_for_a_stopped_agent() {
+    for (stop, is_wanted) in [(StopKind::Host, false), (StopKind::Agent, true)] {
+        let mut rig = fenced_but_alive();
+        announce(&mut rig, 5, Some(stop));
+        assert_eq!(is_powering_off(&rig), is_wanted);
+    }
+}
+
+#[test]
+fn a_second_power_off_outlasts_an_order_that_lapsed() {
+    let mut rig = fenced_but_alive();
+    rig.ok(order(true));
+    rig.ok(Change::Disarm { reason: "work".into() });
+    lead(&mut rig, 123_000);
+    rig.ok(Change::Arm { reason: "done".into() });
+    assert_eq!((is_powering_off(&rig), first(&rig).life.power.map(|job| job.by_operator)), (true, Some(false)));
+}
+
+#[test]
+fn a_host_that_survived_its_fence_is_not_released() {
+    let mut rig = fenced_but_alive();
+    assert!(rig.refused(Change::HostRelease { host: host(1) }).to_string().contains("still running"));
+}
