@@ -189,6 +189,11 @@ impl Scheduler {
                 schedule.pause = Millis::ZERO;
             }
         }
+        let mut suspects = suspects.to_vec();
+        if suspects.len() > IN_FLIGHT_MAX {
+            // Longest wait first, or a rack of silent devices would keep every slot from the hosts named after it.
+            suspects.sort_by_cached_key(|(host, _)| self.hosts.get(&host.id).map(|schedule| schedule.not_before));
+        }
         let mut requests = Vec::new();
         for (host, off) in suspects {
             let schedule = self.hosts.entry(host.id.clone()).or_default();

@@ -148,3 +148,14 @@ fn a_device_that_went_silent_with_its_host_counts_as_unfenceable() {
     let silent = result(scheduler.suspects(&[(row, None)], 0, Millis(0)).remove(0), Outcome::Unknown(Doubt::Timeout));
     assert!(silent.is_complete() && !silent.is_fenceable());
 }
+
+#[test]
+fn silent_devices_do_not_keep_a_later_suspect_from_being_probed() {
+    let log = Log::of(&["a", "b", "c", "d", "e", "f", "g", "h", "z"]);
+    let suspects: Vec<_> = log.state.hosts().map(|row| (row, None)).collect();
+    let mut scheduler = Scheduler::default();
+    for request in scheduler.suspects(&suspects, 0, Millis(0)) {
+        scheduler.ended(&result(request, Outcome::Unknown(Doubt::Timeout)), None, Millis(2000));
+    }
+    assert_eq!(scheduler.suspects(&suspects, 0, Millis(3000))[0].host, host("z"));
+}
