@@ -7,8 +7,10 @@ use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::conformance::{self, Subject};
 use quorumfence_drivers::hypervisor::libvirt::{CALLS_MAX, Libvirt};
-use quorumfence_drivers::order::{Hypervisor, StartOrder};
-use quorumfence_machine::{Doubt, InstanceId, InstanceState, LogIndex, Outcome, Refusal, Token};
+use quorumfence_drivers::order::{GuestControl, Hypervisor, MigrationPlan, Operation, StartOrder};
+use quorumfence_machine::{
+    ClusterTime, Doubt, InstanceId, InstanceState, LogIndex, Migration, Millis, Outcome, Refusal, Token,
+};
 use tokio::time::Instant;
 use virt::connect::Connect;
 
@@ -85,6 +87,30 @@ async fn a_start_that_the_hypervisor_cannot_carry_out_is_refused() {
     let other = subject().definition.replace(UUID, "6b8b4567-327b-43c6-8643-3c9869b39f2e");
     operator.create_domain_xml(&other, 0).unwrap();
     assert_eq!(hypervisor.start(start_order(), TIMEOUT).await, Outcome::Refused(Refusal::Hypervisor));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_migration_of_a_missing_guest_is_refused_unless_it_had_begun() {
+    let migration = Migration {
+        to: "host2".parse().unwrap(),
+        uri: "qemu+ssh://host2/system".into(),
+        copy_files: Vec::new(),
+        timeout: Millis(30_000),
+        tls: false,
+        allow_unsafe: false,
+        requested_at: ClusterTime(0),
+        target_ready: true,
+    };
+    let hypervisor = Libvirt::new("test:///default");
+    for (has_begun, outcome) in [(false, Outcome::Refused(Refusal::Hypervisor)), (true, Outcome::Observed(()))] {
+        let plan = MigrationPlan {
+            migration: migration.clone(),
+            definition: subject().definition,
+            files: Vec::new(),
+            has_begun,
+        };
+        assert_eq!(hypervisor.operate(subject().instance, Operation::Migrate(Box::new(plan)), TIMEOUT).await, outcome);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

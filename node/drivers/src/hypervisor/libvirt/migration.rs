@@ -56,7 +56,11 @@ fn run(
     plan: &MigrationPlan,
     is_over: &impl Fn() -> bool,
 ) -> Result<(), Failure> {
-    let Some(guest) = still_here(session.connect(), instance)? else { return Ok(()) };
+    let Some(guest) = still_here(session.connect(), instance)? else {
+        // A transient guest leaves no trace, but only a migration that has begun can have taken it away.
+        let has_left = plan.has_begun || find(session.connect(), instance)?.is_some();
+        return if has_left { Ok(()) } else { Err(Failure::Refused("libvirt does not know it on this host".into())) };
+    };
     let reason = match (plan.has_begun, has_job(&guest)) {
         (true, true) => {
             supervise(&guest, is_over, || !has_job(&guest));
