@@ -77,16 +77,20 @@ pub(crate) struct Problem {
     pub(crate) needs_person: bool,
     /// What to do; `{host}` stands for the host's name.
     advice: &'static str,
+    /// What remains of the grace of a planned stop.
+    grace_left: Option<Millis>,
 }
 
 impl Problem {
     pub(crate) fn message(&self, host: &HostId) -> pb::HostProblem {
+        let grace =
+            self.grace_left.map(|left| format!(" The grace of {host} ends in {} min.", left.0.div_ceil(60_000)));
         pb::HostProblem {
             kind: self.kind.name().into(),
             for_ms: self.lasted.map(|lasted| lasted.0),
             needs_person: self.needs_person,
             text: self.kind.text().into(),
-            advice: self.advice.replace("{host}", host.as_str()),
+            advice: self.advice.replace("{host}", host.as_str()) + grace.as_deref().unwrap_or_default(),
         }
     }
 }
@@ -152,6 +156,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
         lasted: Some(now.cluster.since(condition.since)),
         needs_person: condition.needs_person,
         advice: advice(state, host, condition),
+        grace_left: grace_left(state, host, condition, now),
     });
     let mut problems = Vec::from_iter(logged.or_else(|| fenced(state, host, now)));
     if matches!(host.state, HostState::Fenced { .. }) {
@@ -161,7 +166,7 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     // A BMC that shares its port with the host loses its link during a reboot.
     let is_planned = host.maintenance.is_some() || kind == Some(ConditionKind::Rebooting);
     let mut add = |kind, lasted, is_due: bool, advice| {
-        problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice });
+        problems.push(Problem { kind, lasted, needs_person: is_due && !is_planned, advice, grace_left: None });
     };
     // Without heartbeats, the last reported hypervisor status is stale.
     let has_heartbeats = host.up_boot().is_some() && kind.is_none_or(|kind| kind == ConditionKind::Quarantined);
@@ -210,7 +215,14 @@ fn fenced(state: &State, host: &Host, now: Now) -> Option<Problem> {
         };
         (!is_expected, advice)
     };
-    Some(Problem { kind: ProblemKind::Fenced, lasted: Some(lasted), needs_person, advice })
+    Some(Problem { kind: ProblemKind::Fenced, lasted: Some(lasted), needs_person, advice, grace_left: None })
+}
+
+/// Maintenance holds a fence for as long as it lasts, so the grace does not matter then.
+fn grace_left(state: &State, host: &Host, condition: HostCondition, now: Now) -> Option<Millis> {
+    let is_stop = matches!(condition.kind, ConditionKind::Rebooting | ConditionKind::AgentStopped);
+    state.planned_stop(host, now.cluster).filter(|_| is_stop && host.maintenance.is_none())?;
+    Some(state.stop_grace(host) - now.cluster.since(host.life.announced))
 }
 
 fn advice(state: &State, host: &Host, condition: HostCondition) -> &'static str {

@@ -92,6 +92,19 @@ fn a_planned_reboot_needs_no_person_until_its_grace_ends() {
 }
 
 #[test]
+fn the_advice_for_a_planned_stop_says_how_much_grace_is_left() {
+    let mut log = admitted(&["a"]);
+    vote(&mut log, "a", Verdict::CannotTell(Uncertainty::Stopping));
+    let mut host = log.state.hosts().next().unwrap().clone();
+    host.life.announcement = Some(Announcement { boot: boot(1), sent: Millis(1), stop: Some(StopKind::Host) });
+    let advice =
+        |host: &Host| of_host(&log.state, host, &HostHealth::default(), after(200))[0].message(&host.id).advice;
+    assert!(advice(&host).ends_with(" The grace of a ends in 12 min."), "{}", advice(&host));
+    host.maintenance = Some(Maintenance { reason: "disk".into(), since: LogIndex(9) });
+    assert!(!advice(&host).contains("grace"));
+}
+
+#[test]
 fn ten_thousand_lost_hosts_are_one_group() {
     let mut log = admitted(&["a"]);
     vote(&mut log, "a", Verdict::Unreachable);

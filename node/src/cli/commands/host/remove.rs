@@ -32,6 +32,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if dry_run.is_wanted {
         return order.print_dry_run(&mut client, globals).await;
     }
+    if !globals.yes {
+        // A mistyped name is refused before the operator has to type it again.
+        super::shown(&mut client, &host).await?;
+    }
     let meaning = format!(
         "The cluster forgets host {host}, its fencing devices and the guests left on it, and revokes its agent's certificates."
     );
