@@ -204,7 +204,7 @@ const CHANCE: [&str; 16] = [
     // A BMC may be read just before the wait for a silent host ends, or just after.
     " reads off, so ",
     // Of two hosts between which an instance moved, either may list first.
-    " stands on ",
+    " was found on ",
     "join token ",
     " votes: ",
     " leads",

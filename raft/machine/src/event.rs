@@ -321,7 +321,7 @@ impl fmt::Display for Event {
             Self::InstanceRegistered { instance, name, host } => write!(f, "instance {name} ({instance}) on {host}"),
             Self::InstanceMoved { instance, from, to } => write!(f, "instance {instance} moved {from} to {to}"),
             Self::InstanceStray { instance, host, owner } => {
-                write!(f, "instance {instance} stands on {host}; its owner is {owner}")
+                write!(f, "instance {instance} was found on {host}; its owner is {owner}")
             }
             Self::RecoveryPlanned { instance, from, to, token } => match to {
                 Destination::Host { host, .. } => {
