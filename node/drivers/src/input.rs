@@ -6,13 +6,25 @@ use std::fs::File;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
 
+use rustix::fs::{Mode, OFlags};
+
 /// Reads a whole file of at most `limit` bytes. A larger regular file is refused without being read.
 pub fn file_bytes(path: &Path, limit: u64) -> io::Result<Vec<u8>> {
     let file = File::open(path)?;
-    if file.metadata()?.len() > limit {
+    let metadata = file.metadata()?;
+    if metadata.is_file() && metadata.len() > limit {
         return Err(too_large(limit));
     }
     bytes(file, limit)
+}
+
+/// Opens a file without waiting for a writer if it is a named pipe, which then reads as empty.
+///
+/// A daemon opens its files this way, or a wrong path would block its reload and its shutdown.
+pub fn open_promptly(path: &Path) -> io::Result<File> {
+    let file = File::from(rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK, Mode::empty())?);
+    rustix::fs::fcntl_setfl(&file, OFlags::empty())?;
+    Ok(file)
 }
 
 /// Reads a whole stream of at most `limit` bytes.
@@ -75,6 +87,20 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         file.as_file().set_len((1 << 32) + 1).unwrap();
         assert_eq!(file_bytes(file.path(), 1 << 32).unwrap_err().kind(), ErrorKind::FileTooLarge);
+    }
+
+    #[test]
+    fn a_directory_is_named_as_such_whatever_its_size() {
+        let directory = tempfile::tempdir().unwrap();
+        assert_eq!(file_bytes(directory.path(), 1).unwrap_err().kind(), ErrorKind::IsADirectory);
+    }
+
+    #[test]
+    fn a_named_pipe_without_a_writer_does_not_block() {
+        let directory = tempfile::tempdir().unwrap();
+        let pipe = directory.path().join("pipe");
+        rustix::fs::mkfifoat(rustix::fs::CWD, &pipe, Mode::RUSR | Mode::WUSR).unwrap();
+        assert_eq!(text(open_promptly(&pipe).unwrap(), 4).unwrap(), "");
     }
 
     #[test]

@@ -166,7 +166,7 @@ pub fn create_directory(path: &Path) -> Result<(), Error> {
 }
 
 fn open(path: &Path) -> Result<File, Error> {
-    File::open(path).map_err(|source| Error::Io { action: "open", path: path.into(), source })
+    input::open_promptly(path).map_err(|source| Error::Io { action: "open", path: path.into(), source })
 }
 
 fn read_open(path: &Path, file: &File) -> Result<String, Error> {

@@ -27,7 +27,7 @@ pub enum Error {
     NoPath,
     /// The file was not read or written.
     #[error(
-        "the operator context cannot be used; get one with 'quorumfence cluster init', or name it in {CONTEXT_VARIABLE}"
+        "the operator context cannot be used; get one with 'quorumfence operator join', or name it in {CONTEXT_VARIABLE}"
     )]
     File(#[from] file::Error),
     /// The file is malformed.

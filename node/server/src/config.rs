@@ -88,7 +88,7 @@ mod tests {
     fn a_misspelt_key_is_refused_with_its_line_and_the_key_that_was_meant() {
         assert_eq!(
             refusal::<Controller>("data_dir = \"/d\"\nlisen = \"127.0.0.1:1\"\n"),
-            "c.toml:2: unknown key 'lisen', did you mean 'listen'?; the known keys are data_dir, listen, advertise, \
+            "c.toml:2: unknown key 'lisen' (did you mean 'listen'?); the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
              masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, laboratory, laboratory_socket, openstack"
         );
@@ -104,12 +104,12 @@ mod tests {
         let text = "data_dir = \"/d\"\nlisten = \"l:1\"\nadvertise = \"a:1\"\nlaboratory = 3\n";
         assert_eq!(
             refusal::<Controller>(text),
-            "c.toml:4: invalid type: integer `3`, expected a boolean; correct it and start again"
+            "c.toml:4: invalid type: integer `3`, expected a boolean; correct it and try again"
         );
         assert_eq!(
             refusal::<Agent>("data_dir = \"/d\"\nhost = \"Host 1\"\n"),
             "c.toml:2: 'Host 1' holds 'H'; a name has lower-case letters, digits, '-', '_' and '.', and starts with a \
-             letter or digit; correct it and start again"
+             letter or digit; correct it and try again"
         );
     }
 }

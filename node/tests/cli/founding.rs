@@ -31,7 +31,7 @@ fn a_founded_cluster_prints_what_to_do_next() {
     assert_eq!(fingerprint.len(), 64);
     let expected = format!(
         "\n1. Start this controller:\n     quorumfence controller run --config c1/controller.toml\n\
-         2. Add two more controllers; each needs its own join token:\n     \
+         2. Add two more controllers, with a join token:\n     \
          quorumfence token create --role controller --context {context}\n\
          3. Check the cluster's health:\n     quorumfence status --context {context}\n\n\
          It is disarmed: it monitors hosts but fences nothing until 'quorumfence arm'.\n\
@@ -111,7 +111,7 @@ fn an_address_that_nobody_can_reach_is_refused() {
 fn a_misspelt_key_of_the_configuration_is_refused_with_its_line() {
     let lab = Lab::empty();
     write(&lab.path("c.toml"), "data_dir = \"d\"\nadvertize = \"127.0.0.1:1\"\n");
-    let expected = "error: c.toml:2: unknown key 'advertize', did you mean 'advertise'?; the known keys are data_dir, \
+    let expected = "error: c.toml:2: unknown key 'advertize' (did you mean 'advertise'?); the known keys are data_dir, \
                     listen, advertise, metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, \
                     masakari_certificate, masakari_key, masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, \
                     certificate_life_seconds, laboratory, laboratory_socket, openstack\n";

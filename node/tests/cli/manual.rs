@@ -73,7 +73,8 @@ fn a_configuration_is_shown_with_where_each_value_comes_from() {
     let row =
         |key: &str| shown.lines().find(|line| line.starts_with(key)).map(|line| line.split_whitespace().collect());
     assert_eq!(row("log_kept"), Some(vec!["log_kept", "7", "c1/controller.d/10-log.toml:2"]), "{shown}");
-    assert_eq!(row("data_dir"), Some(vec!["data_dir", "\"c1\"", "c1/controller.toml:1"]), "{shown}");
+    let absolute = format!("{:?}", lab.path("c1"));
+    assert_eq!(row("data_dir"), Some(vec!["data_dir", &absolute, "c1/controller.toml:1"]), "{shown}");
 
     std::fs::copy(lab.path("c1/controller.toml"), lab.path("alone.toml")).expect("a copy");
     let differences = lab.items(&["config", "diff", "alone.toml", "c1/controller.toml"]);
@@ -88,7 +89,7 @@ fn a_configuration_is_shown_with_where_each_value_comes_from() {
     write(&lab.path("c1/controller.d/20-slip.toml"), "log_keep = 7\n");
     let refused = lab.run(&["config", "validate", "c1/controller.toml"]);
     assert_eq!(refused.code, 2);
-    let beginning = "error: c1/controller.d/20-slip.toml:1: unknown key 'log_keep', did you mean 'log_kept'?";
+    let beginning = "error: c1/controller.d/20-slip.toml:1: unknown key 'log_keep' (did you mean 'log_kept'?)";
     assert!(refused.err.starts_with(beginning), "{refused:?}");
 }
 

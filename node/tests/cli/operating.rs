@@ -306,7 +306,7 @@ fn an_operator_without_a_context_is_told_where_one_comes_from() {
     let lab = Lab::empty();
     let context = lab.path("operator.toml").display().to_string();
     let expected = format!(
-        "error: the operator context cannot be used; get one with 'quorumfence cluster init', or name it in \
+        "error: the operator context cannot be used; get one with 'quorumfence operator join', or name it in \
          QUORUMFENCE_CONTEXT\n  because: cannot open {context}\n  because: No such file or directory (os error 2)\n"
     );
     assert_eq!(lab.run(&["status"]), failed(1, &expected));

@@ -302,7 +302,7 @@ impl Listed for HostView {
 /// Returns one host with all that is known, without its votes.
 pub fn host_facts(host: &HostView) -> String {
     let agent = match (host.agent_joined, host.attending) {
-        (true, true) => "attends this controller",
+        (true, true) => "connected to this controller",
         (true, false) => "joined, not connected to this controller",
         (false, _) => "not joined",
     };

@@ -9,7 +9,7 @@ use super::FILE_BYTES_MAX;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file cannot be read.
-    #[error("cannot read the configuration {}; name another with --config, or check its permissions", path.display())]
+    #[error("cannot read the configuration {}; check its path and permissions", path.display())]
     Read {
         /// The file.
         path: PathBuf,
@@ -18,7 +18,7 @@ pub enum Error {
         source: std::io::Error,
     },
     /// The file exceeds the size limit.
-    #[error("{} is larger than {FILE_BYTES_MAX} bytes, the limit for a configuration; name another with --config", path.display())]
+    #[error("{} is larger than {FILE_BYTES_MAX} bytes, the limit for a configuration; check that it is the right file", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -36,7 +36,7 @@ pub enum Error {
         known: Vec<&'static str>,
     },
     /// The text is not TOML, or a value does not fit its key.
-    #[error("{location}: {message}; correct it and start again")]
+    #[error("{location}: {message}; correct it and try again")]
     Value {
         /// Its location.
         location: Location,
@@ -69,5 +69,5 @@ impl fmt::Display for Location {
 }
 
 fn suggestion(near: Option<&'static str>) -> String {
-    near.map_or_else(String::new, |near| format!(", did you mean '{near}'?"))
+    near.map_or_else(String::new, |near| format!(" (did you mean '{near}'?)"))
 }

@@ -24,11 +24,16 @@ pub fn read<T: File>(path: &Path) -> Result<(T, KeyLocations), Error> {
         let text = text(&path)?;
         texts.push((path, text));
     }
+    if texts.iter().all(|(_, text)| text.trim().is_empty()) {
+        let message = "it is empty; 'quorumfence cluster init' and the join commands write a configuration".into();
+        return Err(Error::Invalid { path: path.into(), message });
+    }
     parse(&texts)
 }
 
-fn text(path: &Path) -> Result<String, Error> {
-    input::file_text(path, FILE_BYTES_MAX).map_err(|source| {
+/// Reads one configuration file.
+pub fn text(path: &Path) -> Result<String, Error> {
+    input::open_promptly(path).and_then(|file| input::text(file, FILE_BYTES_MAX)).map_err(|source| {
         if source.kind() == std::io::ErrorKind::FileTooLarge {
             return Error::TooLarge { path: path.into() };
         }
@@ -132,9 +137,11 @@ mod tests {
         };
         assert_eq!(
             refusal("\nlog_kept = \"many\""),
-            "c.d/10.toml:2: invalid type: string \"many\", expected u64; correct it and start again"
+            "c.d/10.toml:2: invalid type: string \"many\", expected u64; correct it and try again"
         );
-        assert!(refusal("log_keep = 3").starts_with("c.d/10.toml:1: unknown key 'log_keep', did you mean 'log_kept'?"));
+        assert!(
+            refusal("log_keep = 3").starts_with("c.d/10.toml:1: unknown key 'log_keep' (did you mean 'log_kept'?)")
+        );
     }
 
     #[test]
@@ -142,10 +149,7 @@ mod tests {
         let text =
             "data_dir = \"/d\"\nhost = \"h1\"\n[[controllers]]\nid = 1\naddress = \"a:1\"\n[[controllers]]\nid = 2\n";
         let refused = parse::<Agent>(&[("a.toml".into(), text.into())]).expect_err("an address is missing");
-        assert_eq!(
-            refused.to_string(),
-            "a.toml:3: controllers[1]: missing field `address`; correct it and start again"
-        );
+        assert_eq!(refused.to_string(), "a.toml:3: controllers[1]: missing field `address`; correct it and try again");
     }
 
     #[test]
@@ -165,6 +169,12 @@ mod tests {
             read::<Controller>(&path).expect("it is valid")
         });
         assert_eq!([&crlf, &cr], [&clean; 2]);
+    }
+
+    #[test]
+    fn an_empty_file_is_called_empty() {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        assert!(read::<Controller>(file.path()).expect_err("it has no keys").to_string().contains(": it is empty;"));
     }
 
     #[test]

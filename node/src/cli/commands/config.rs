@@ -7,10 +7,9 @@ mod validate;
 
 use std::path::{Path, PathBuf};
 
-use quorumfence_drivers::input;
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_node_server::config::layers::KeyLocations;
-use quorumfence_node_server::config::{Agent, Controller, Error, FILE_BYTES_MAX, OpenStack, layers};
+use quorumfence_node_server::config::{Agent, Controller, Error, File, OpenStack, layers};
 use serde::Serialize;
 
 use super::super::Globals;
@@ -48,12 +47,17 @@ struct LoadedConfig {
     masakari_tokens: Option<PathBuf>,
 }
 
-/// Loads a configuration. It is an agent's if it has the key `host`.
+/// Loads a configuration. It is an agent's if it has the key `host`, or other keys of an agent and none of a controller.
 fn accepted(path: &Path) -> Result<LoadedConfig, Failure> {
     let refused = |error: Error| Failure::of(Exit::Usage, &error);
-    let text =
-        input::file_text(path, FILE_BYTES_MAX).map_err(|source| refused(Error::Read { path: path.into(), source }))?;
-    let is_agent = text.parse::<toml::Table>().is_ok_and(|table| table.contains_key("host"));
+    let text = layers::text(path).map_err(refused)?;
+    let only = |own: &[&str], other: &[&str], table: &toml::Table| {
+        table.keys().any(|key| own.contains(&key.as_str()) && !other.contains(&key.as_str()))
+    };
+    let is_agent = text.parse::<toml::Table>().is_ok_and(|table| {
+        table.contains_key("host")
+            || (only(Agent::KEYS, Controller::KEYS, &table) && !only(Controller::KEYS, Agent::KEYS, &table))
+    });
     if is_agent {
         let config = Agent::load(path).map_err(refused)?;
         let (_, places) = layers::read::<Agent>(path).map_err(refused)?;

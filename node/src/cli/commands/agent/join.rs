@@ -79,7 +79,10 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     };
     AgentDirectory::create(&args.data_dir, &description, &admitted.identity)
         .map_err(|error| Failure::of(Exit::Failed, &error))?;
-    let config = config::Agent { hypervisor: args.hypervisor, ..config::Agent::new(args.data_dir, args.host.clone()) };
+    let config = config::Agent {
+        hypervisor: args.hypervisor,
+        ..config::Agent::new(paths::anchored(&args.data_dir), args.host.clone())
+    };
     write_config(&config_path, &config)?;
     let joined = Joined { cluster, name: admitted.reply.cluster_name, host: args.host, config: config_path };
     output::print(globals.output, &[joined], |joined| joined.iter().map(next_steps).collect())

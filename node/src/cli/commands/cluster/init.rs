@@ -137,7 +137,7 @@ fn checked_config(args: &Args) -> Result<config::Controller, Failure> {
         );
         return Err(usage(message));
     }
-    let usual = config::Controller::new(args.data_dir.clone(), args.listen.clone(), args.advertise.clone());
+    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), args.advertise.clone());
     Ok(config::Controller { raft_profile: args.profile, laboratory: args.laboratory, ..usual })
 }
 
@@ -156,7 +156,7 @@ fn next_steps(founded: &ClusterCreated) -> String {
     format!(
         "Cluster {} created. This machine is controller-1; its authority's fingerprint is\n  {}\n\n\
          1. Start this controller:\n     quorumfence controller run --config {}\n\
-         2. Add two more controllers; each needs its own join token:\n     \
+         2. Add two more controllers, with a join token:\n     \
          quorumfence token create --role controller --context {}\n\
          3. Check the cluster's health:\n     quorumfence status --context {}\n\n\
          It is disarmed: it monitors hosts but fences nothing until 'quorumfence arm'.\n\

@@ -14,6 +14,7 @@ use quorumfence_node_pki::directory::{ControllerDescription, ControllerDirectory
 use quorumfence_node_pki::file;
 use quorumfence_node_pki::file::Readers;
 use quorumfence_node_pki::signer::Signer;
+use quorumfence_node_server::config;
 use quorumfence_node_server::daemon::controller;
 use quorumfence_raft::offline::{self, Restoration, RestorePosition, StorePaths};
 use quorumfence_raft::{Backup, Clock, Peer, SystemClock};
@@ -23,6 +24,7 @@ use super::super::super::Globals;
 use super::super::super::confirm::confirm_by_name;
 use super::dead::DeadArgs;
 use super::trust::{self, TrustMode};
+use crate::cli::paths;
 
 /// Where the definitions of instances go, below the data directory.
 const INSTANCES: &str = "instances-of-the-backup";
@@ -67,6 +69,8 @@ pub(super) struct Rebuilt {
     /// Where the files of the old cluster are kept, if this is another one.
     #[serde(skip_serializing_if = "Option::is_none")]
     old_identity: Option<PathBuf>,
+    #[serde(skip)]
+    data_dir: PathBuf,
 }
 
 impl Printed for Rebuilt {
@@ -168,6 +172,7 @@ impl Rebuild {
             log_index: beginning.at.0,
             instances,
             old_identity: old_identity.transpose()?,
+            data_dir: self.data_dir,
         })
     }
 }
@@ -219,6 +224,25 @@ fn save_instances(data_dir: &Path, backup: &Backup, key: &ClusterKey) -> Result<
     Ok(place)
 }
 
+/// Says how to start the controller. A directory that was copied elsewhere still names its old place, with the old store.
+fn start_command(data_dir: &Path) -> String {
+    let path = data_dir.join("controller.toml");
+    let command = if path == Path::new(paths::CONTROLLER_CONFIG) || !path.exists() {
+        "'quorumfence controller run'.".into()
+    } else {
+        format!("'quorumfence controller run --config {}'.", path.display())
+    };
+    match config::Controller::load(&path) {
+        Ok(config) if config.data_dir.canonicalize().ok() != data_dir.canonicalize().ok() => format!(
+            "{command}\n   FIRST set data_dir = \"{}\" in {}: it names {}, which is not what was rebuilt.\n  ",
+            paths::anchored(data_dir).display(),
+            path.display(),
+            config.data_dir.display()
+        ),
+        Ok(_) | Err(_) => command,
+    }
+}
+
 fn next_steps(rebuilt: &Rebuilt) -> String {
     let members = rebuilt.old_identity.as_ref().map_or_else(|| "Agents find it where it was.".into(), |kept| {
         format!(
@@ -229,9 +253,10 @@ fn next_steps(rebuilt: &Rebuilt) -> String {
             kept.display()
         )
     });
+    let start = start_command(&rebuilt.data_dir);
     format!(
         "Cluster {} is rebuilt with {}, at log #{}. Old tokens, permits and join tokens are void.\n\n\
-         1. Start it here, and on no other machine: 'quorumfence controller run'. {members}\n\
+         1. Start it here, and on no other machine: {start} {members}\n\
          2. Wait until 'quorumfence host list' shows the hosts up. Instances are known again once their hosts list them.\n\
          3. A host that does not come back may still run its instances. Switch it off at its BMC, see that it is off, and keep it off \
          until its\n   own copies are removed; only then start them elsewhere. Their definitions are in\n   {}/HOST.\n\
@@ -242,4 +267,22 @@ fn next_steps(rebuilt: &Rebuilt) -> String {
         rebuilt.log_index,
         rebuilt.instances.display()
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_configuration_that_names_another_directory_is_pointed_out() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let advice = |named: &Path| {
+            let text = format!("data_dir = {named:?}\nlisten = \"l:1\"\nadvertise = \"a:1\"\n");
+            std::fs::write(directory.path().join("controller.toml"), text).expect("a file");
+            start_command(directory.path())
+        };
+        let command = format!("'quorumfence controller run --config {}/controller.toml'.", directory.path().display());
+        assert_eq!(advice(directory.path()), command);
+        assert!(advice(Path::new("/")).contains("it names /, which is not what was rebuilt"));
+    }
 }

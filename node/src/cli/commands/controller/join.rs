@@ -60,7 +60,7 @@ impl Printed for Joined {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let config_path = args.config.clone().unwrap_or_else(|| args.data_dir.join("controller.toml"));
-    let usual = config::Controller::new(args.data_dir.clone(), args.listen.clone(), args.advertise.clone());
+    let usual = config::Controller::new(paths::anchored(&args.data_dir), args.listen.clone(), args.advertise.clone());
     let config = config::Controller { raft_profile: args.profile, laboratory: args.laboratory, ..usual };
     config::check_address("--listen", &config.listen).map_err(|message| Failure::new(Exit::Usage, message))?;
     config::check_address("--advertise", &config.advertise).map_err(|message| Failure::new(Exit::Usage, message))?;
