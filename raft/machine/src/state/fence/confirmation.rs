@@ -79,7 +79,7 @@ pub(in crate::state) fn confirm_dead(
             VOTE_TTL.0 / 1000,
         )));
     }
-    if state.protects_hosts() && state.lost_at(host).is_some() && silent_since(state, host).is_none() {
+    if state.protects_hosts() && state.lost_at(host).is_some() && answers(state, host) {
         return Err(Rejected::Invalid(format!(
             "host {name} answers probes or runs a controller, so its guests may be running; power it off by hand, then try again"
         )));
@@ -97,6 +97,14 @@ pub(in crate::state) fn confirm_dead(
     let proof = Proof::Human { operator: operator.clone(), reason: confirmation.reason.into() };
     events.extend(prove(state, at, token, proof, at));
     Ok((Reply::Fence(token), events))
+}
+
+/// Returns whether some voter has a sign of life other than heartbeats, and no majority finds the host silent.
+fn answers(state: &State, host: &Host) -> bool {
+    let is_answer = |vote: &CastVote| {
+        matches!(vote.verdict, Verdict::CannotTell(Uncertainty::AgentSilent | Uncertainty::RunsThere))
+    };
+    host.votes.values().any(is_answer) && silent_since(state, host).is_none()
 }
 
 /// Accepts the confirmation for a host that survived its fence, once a majority has no sign of life from it.
