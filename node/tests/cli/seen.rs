@@ -67,8 +67,9 @@ fn path(page: &str) -> PathBuf {
 fn a_person_sees_what_the_page_shows() {
     let (mut lab, controller) = Lab::with_one_controller();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
-    let names =
+    let mut names =
         BTreeMap::from([("CONTROLLER", controller.clone()), ("BMC", bmc.address.clone()), ("MEMORY", memory_mib())]);
+    names.insert("HERE/", lab.path("").display().to_string());
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];
     lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
