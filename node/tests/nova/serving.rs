@@ -47,7 +47,7 @@ fn what_is_tagged_goes_to_the_reserved_host_and_the_failed_one_returns_once_it_h
     let payload = r#"{"event": "STOPPED", "process_name": "nova-compute"}"#;
     let report = ["notification", "create", "PROCESS", "cmp-1", "2026-12-24T01:38:50", payload];
     openstack(&site.lab, "password", &report).expect("it is taken");
-    site.wait_for_event("is settled: Nova knows");
+    site.wait_for_event("is settled: its compute service is up to date in Nova");
     assert_eq!(service(&site, "cmp-1"), ("disabled".into(), false));
 
     site.fail_first_host();
