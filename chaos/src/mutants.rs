@@ -12,8 +12,8 @@
 //! says which one is awake. `base.patch` is no mutant: it brings the switch.
 //!
 //! A bug that shows only where the swarm hardly ever comes, such as on a clock at half its rate, has a case of its own
-//! beside its patch, of the same name. Such a bug is looked for around the cases of all; where people start guests by hand
-//! in it, the case is played as it is. A bug that no promise forbids has a line `# story: topic/name` in its head: that
+//! beside its patch, of the same name. That case is played first, then variations of all cases, unless people start
+//! guests by hand in it. A bug that no promise forbids has a line `# story: topic/name` in its head: that
 //! story must not be told as it is written. So has one that needs the very moments of a story to break its promise.
 
 use std::fmt::Write as _;
@@ -52,7 +52,7 @@ pub struct Mutant {
 pub enum Trial {
     /// Seeds, one after the other.
     Seeds,
-    /// Seeds around what is known, this case among it.
+    /// This case, then seeds around all known cases.
     Around(PathBuf),
     /// This case alone.
     Case(PathBuf),
@@ -65,6 +65,7 @@ impl Trial {
     pub fn told(&self, seeds: u64) -> String {
         match self {
             Self::Seeds => seeds.to_string(),
+            Self::Around(_) if seeds == 0 => "its case".into(),
             Self::Around(_) => format!("{seeds} around cases"),
             Self::Case(_) => "its case".into(),
             Self::Story(_) => "its scenario".into(),

@@ -77,7 +77,7 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<ExitCode> {
         chosen.iter().filter(is_convicted).filter(|mutant| is_it(&mutant.trial)).count()
     };
     say(&format!(
-        "{} by seeds, {} by seeds around cases, {} by their case, {} by their scenario\n",
+        "{} by seeds, {} by their case or around it, {} by their case alone, {} by their scenario\n",
         by(|trial| matches!(trial, Trial::Seeds)),
         by(|trial| matches!(trial, Trial::Around(_))),
         by(|trial| matches!(trial, Trial::Case(_))),
@@ -143,19 +143,20 @@ fn convict(args: &Args, court: &Court, mutant: &Mutant) -> anyhow::Result<Option
     let Mutant { name, promises, trial, .. } = mutant;
     let around = matches!(trial, Trial::Around(_));
     let (awake, asleep) = (court.child(Some(name), around), court.child(None, around));
-    let play = |child: &Child, seed| match trial {
-        Trial::Seeds | Trial::Around(_) => child.seed(seed),
+    let play = |child: &Child, seeds: u64| match trial {
+        // Its own case comes first: the variations are drawn from all cases, so each new case reshuffles them.
+        Trial::Around(case) if seeds == 0 => child.case(case),
+        Trial::Seeds | Trial::Around(_) => child.seed(args.from + seeds - 1),
         Trial::Case(case) => child.case(case),
         Trial::Story(place) => child.story(place),
     };
     let tries = if matches!(trial, Trial::Seeds | Trial::Around(_)) { args.seeds } else { 1 };
     let mut cpu_ms = 0;
-    for seeds in 1..=tries {
-        let seed = args.from + seeds - 1;
-        let report = play(&awake, seed)?;
+    for seeds in u64::from(!around)..=tries {
+        let report = play(&awake, seeds)?;
         cpu_ms += report.cpu_ms;
         let Some((promise, says)) = report.promise.zip(report.broken) else { continue };
-        holds(&play(&asleep, seed)?, &asleep)?;
+        holds(&play(&asleep, seeds)?, &asleep)?;
         if promises.contains(&promise) {
             return Ok(Some(Conviction { name: name.clone(), promise, seeds, cpu_ms, says }));
         }
