@@ -40,6 +40,7 @@ fi
 # Where deploy/test.sh installs the programs that tests run.
 export QUORUMFENCE_TEST_PROMTOOL="$cache/promtool/usr/bin/promtool"
 export QUORUMFENCE_TEST_PYTHON="$cache/pyghmi/bin/python3"
+export QUORUMFENCE_TEST_DEVICES="$cache/devices"
 export QUORUMFENCE_TEST_OPENSTACK="$cache/openstack/bin"
 export QUORUMFENCE_TEST_NOVA="$cache/nova"
 # Property tests draw the same cases in each run, unless the caller names another seed.

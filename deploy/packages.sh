@@ -12,7 +12,7 @@ set -eu
 
 build_packages="ca-certificates clang g++ libclang-dev libvirt-dev make pkg-config"
 host_packages="busybox-static cpio ipmitool iproute2 iputils-ping kmod libvirt-clients libvirt-daemon-system nftables openipmi qemu-system-x86 util-linux"
-test_packages="dbus ovmf python3 python3-venv qemu-utils swtpm swtpm-tools systemd systemd-container virtinst"
+test_packages="dbus fence-agents openssl ovmf python3 python3-venv qemu-utils snmp swtpm swtpm-tools systemd systemd-container virtinst"
 lint_packages="git python3 python3-venv shellcheck"
 guest_kernel_package="linux-image-cloud-amd64"
 

@@ -109,6 +109,7 @@ if runs gate; then
 fi
 if runs fencing; then
     prepare pyghmi ./node/drivers/fixtures/ipmi_sim/install-pyghmi.sh
+    prepare devices ./node/drivers/fixtures/install-devices.sh node/drivers/fixtures/devices-constraints.txt
 fi
 if runs openstack; then
     prepare openstack ./node/tests/masakari/install-clients.sh
