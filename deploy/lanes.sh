@@ -33,11 +33,11 @@ lane_filter() {
         binaries chaos::linear
         ;;
     fencing)
-        binaries drivers::ipmi chaos::bmc node::demo_embedded
+        binaries drivers::ipmi drivers::redfish drivers::agent chaos::bmc node::demo_embedded
         tests_of drivers lab::remote::
         tests_of node-server loop_tests::
         tests_of node-core controller::leader::tests::
-        tests_of node::cli enrolling:: powering::
+        tests_of node::cli devices:: drilling:: enrolling:: powering::
         ;;
     cli)
         tests_of node::cli seen::a_person_sees conditions:: doctoring:: measuring:: auditing::the_reason_for_taking \

@@ -2,7 +2,8 @@
 
 use quorumfence_drivers::fencing::conformance;
 
-use crate::bench::{BmcBench, Maker, ProxiedBench};
+use crate::bench::{BmcBench, ProxiedBench};
+use crate::peers::Maker;
 
 #[tokio::test]
 async fn openipmi_directly() {

@@ -3,46 +3,44 @@
 use std::time::Duration;
 
 use quorumfence_drivers::fencing::conformance::Bench;
-use quorumfence_drivers::fencing::ipmi::{Bmc, Enrolment, Suite};
+use quorumfence_drivers::fencing::ipmi::Bmc;
+use quorumfence_drivers::fencing::{Discovery, Driver};
 use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_machine::{Outcome, Power, Refusal, SystemUuid};
 
-use crate::bench::{BmcBench, Maker, ProxiedBench};
+use crate::bench::{BmcBench, ProxiedBench};
+use crate::peers::Maker;
 use crate::proxy::OPEN_SESSION_REQUEST;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-async fn enrol(bench: &BmcBench) -> Enrolment {
+async fn enrol(bench: &BmcBench) -> Discovery {
     let access = DeviceAccess { suite: None, ..bench.access() };
-    match Bmc::new(access).expect("usable").enrol(TIMEOUT).await {
-        Outcome::Observed(enrolment) => enrolment,
-        Outcome::Refused(refusal) => panic!("not enrolled: {refusal}"),
-        Outcome::Unknown(doubt) => panic!("not enrolled: {doubt}"),
-    }
+    Bmc::new(access).expect("usable").discover(TIMEOUT, TIMEOUT).await.expect("enrolled")
 }
 
 #[tokio::test]
 async fn a_bmc_that_lacks_suite_17_is_enrolled_with_suite_3() {
     let bench = BmcBench::start(Maker::Openipmi).await;
-    let enrolment = enrol(&bench).await;
-    assert_eq!((enrolment.suite, enrolment.power), (Suite::Three, Power::On));
-    assert_eq!(
-        enrolment.identity,
-        Some(SystemUuid(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99\xaa\xbb\xcc\xdd\xee\xff"))
-    );
-    assert_eq!((enrolment.device.manufacturer_id, enrolment.device.product_id), (0x1291, 0x0f02));
+    let expected = Discovery {
+        target: String::new(),
+        options: [("cipher_suite".into(), "3".into())].into(),
+        identity: Some(SystemUuid(*b"\x00\x11\x22\x33\x44\x55\x66\x77\x88\x99\xaa\xbb\xcc\xdd\xee\xff")),
+        power: Power::On,
+    };
+    assert_eq!(enrol(&bench).await, expected);
 }
 
 #[tokio::test]
 async fn a_bmc_that_answers_17_with_3_is_asked_for_3() {
     let bench = BmcBench::start(Maker::Pyghmi { suite: 3, kg: None }).await;
-    assert_eq!(enrol(&bench).await.suite, Suite::Three);
+    assert_eq!(enrol(&bench).await.options["cipher_suite"], "3");
 }
 
 #[tokio::test]
 async fn a_bmc_that_has_suite_17_is_enrolled_with_it() {
     let bench = BmcBench::start(Maker::Pyghmi { suite: 17, kg: None }).await;
-    assert_eq!(enrol(&bench).await.suite, Suite::Seventeen);
+    assert_eq!(enrol(&bench).await.options["cipher_suite"], "17");
 }
 
 #[tokio::test]

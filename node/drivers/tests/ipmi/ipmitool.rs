@@ -3,13 +3,15 @@
 use std::process::Command;
 use std::time::Duration;
 
+use quorumfence_drivers::fencing::Driver;
 use quorumfence_drivers::fencing::conformance::Bench;
 use quorumfence_drivers::fencing::ipmi::Bmc;
 use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, ensure_off, read_off_twice};
 use quorumfence_drivers::order::DeviceAccess;
 use quorumfence_machine::{Outcome, Power, SystemUuid};
 
-use crate::bench::{BmcBench, Maker};
+use crate::bench::BmcBench;
+use crate::peers::Maker;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -29,7 +31,7 @@ fn ipmitool(bench: &BmcBench, arguments: &str) -> String {
 }
 
 fn order() -> OffOrder {
-    OffOrder { expected: Expected::Unknown, deadline: TIMEOUT, answer: TIMEOUT }
+    OffOrder::within(Expected::Unknown, TIMEOUT)
 }
 
 async fn agree(maker: Maker) {
@@ -63,18 +65,11 @@ async fn on_the_power_of_pyghmi_in_suite_17() {
 }
 
 #[tokio::test]
-async fn on_identity_and_device() {
+async fn on_identity() {
     let bench = BmcBench::start(Maker::Openipmi).await;
     let access = DeviceAccess { suite: None, ..bench.access() };
-    let Outcome::Observed(enrolment) = Bmc::new(access).expect("usable").enrol(TIMEOUT).await else {
-        panic!("not enrolled")
-    };
+    let discovery = Bmc::new(access).expect("usable").discover(TIMEOUT, TIMEOUT).await.expect("enrolled");
     let raw = ipmitool(&bench, "raw 0x06 0x37");
     let uuid: SystemUuid = raw.split_whitespace().collect::<String>().parse().expect("sixteen bytes");
-    assert_eq!(enrolment.identity, Some(uuid));
-    let described = ipmitool(&bench, "mc info");
-    let manufacturer = format!("Manufacturer ID           : {}", enrolment.device.manufacturer_id);
-    assert!(described.contains(&manufacturer), "{manufacturer} in {described}");
-    let firmware = format!("{}.{:02}", enrolment.device.major_fw_revision, enrolment.device.minor_fw_revision);
-    assert!(described.contains(&format!("Firmware Revision         : {firmware}")), "{firmware} in {described}");
+    assert_eq!(discovery.identity, Some(uuid));
 }

@@ -9,7 +9,8 @@ use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Doubt, Outcome, Power};
 use tokio::time::Instant;
 
-use crate::bench::{BmcBench, Maker, ProxiedBench, free_address};
+use crate::bench::{BmcBench, ProxiedBench};
+use crate::peers::{Maker, free_address};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -18,7 +19,7 @@ const SLOTS_MAX: usize = 200;
 
 fn somewhere(address: &str) -> Bmc {
     Bmc::new(DeviceAccess {
-        address: address.parse().expect("an address"),
+        address: address.into(),
         user: "fence".into(),
         password: Secret::new("0perator"),
         kg: None,

@@ -8,7 +8,8 @@ use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;
 use quorumfence_machine::{Doubt, Outcome, Refusal};
 
-use crate::bench::{Maker, ProxiedBench};
+use crate::bench::ProxiedBench;
+use crate::peers::Maker;
 use crate::proxy::{OPEN_SESSION_REQUEST, RAKP_1, RAKP_3, SEALED};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -78,4 +79,6 @@ async fn an_unknown_user_whom_the_bmc_ignores_is_a_timeout() {
     let (outcome, _) = log_in(&bench, DeviceAccess { user: "nobody".into(), ..bench.access() }).await;
     assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
     assert!(bench.logins() > 0, "{} orders", bench.orders().len());
+    // pyghmi's process ends when it gets RAKP 3 without having sent RAKP 2.
+    assert_eq!(log_in(&bench, bench.access()).await.0, Outcome::Observed(()));
 }

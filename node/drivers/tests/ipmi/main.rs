@@ -6,7 +6,11 @@
 mod bench;
 mod conformance;
 mod enrolment;
+mod habits;
 mod ipmitool;
 mod limits;
 mod login;
+mod options;
+#[path = "../peers/mod.rs"]
+mod peers;
 mod proxy;
