@@ -213,6 +213,10 @@ pub enum BmcTrouble {
     Falters,
     /// Its address is another machine's BMC's.
     Swapped,
+    /// Each answer takes so long.
+    Slow(Millis),
+    /// It reports Off, whatever the power is, and ignores orders.
+    SaysOff,
 }
 
 /// How a hypervisor behaves.

@@ -444,7 +444,7 @@ const SETTINGS: [(&str, &str); 4] = [
 ];
 
 /// Levels that a person enrols for a while.
-const LEVELS: [&[&str]; 3] = [&["bmc", "pdu"], &["pdu"], &["bmc+pdu"]];
+const LEVELS: [&[&str]; 5] = [&["bmc", "pdu"], &["pdu"], &["bmc+pdu"], &["bmc", "feed-a+feed-b"], &["feed-a+feed-b"]];
 
 /// A fault, and what ends it how much later.
 type Blowing = (Fault, Option<(Millis, Fault)>);

@@ -243,6 +243,22 @@ tests:
           - labels: '{alertname="QuorumfenceHostSilent", host="host2"}'
             value: 1
 
+  - name: a distrusted device alerts at once, and once for all controllers
+    interval: 1m
+    input_series:
+      - series: quorumfence_host_problem{job="lab", instance="c1", host="host1", problem="device_distrusted"}
+        values: _x2 1x2
+      - series: quorumfence_host_problem{job="lab", instance="c2", host="host1", problem="device_distrusted"}
+        values: _x2 1x2
+    promql_expr_test:
+      - expr: ALERTS
+        eval_time: 1m
+      - expr: count by (alertname, host) (ALERTS{alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{alertname="QuorumfenceDeviceDistrusted", host="host1"}'
+            value: 1
+
   - name: each host problem has its alert, and a fenced host that runs has it at once
     interval: 1m
     input_series:

@@ -119,6 +119,14 @@ groups:
           summary: "Host {{ $labels.host }} has no fencing device; if it dies, its guests wait for a person."
           action: "Run 'quorumfence host enrol {{ $labels.host }} --bmc ADDRESS --user USER --password-file FILE'."
 
+      - alert: QuorumfenceDeviceDistrusted
+        expr: max by (job, host) (quorumfence_host_problem{problem="device_distrusted"})
+        labels:
+          severity: warning
+        annotations:
+          summary: "A fencing device of host {{ $labels.host }} read off while the host was running, so its level is not used."
+          action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set' with --trust."
+
       - alert: QuorumfenceProbesNotSent
         expr: count by (job, instance) (quorumfence_host_needs_person{problem="probes_not_sent"})
         for: 5m

@@ -30,6 +30,11 @@ fn nothing_moves_while_no_bmc_answers_until_a_person_vouches() {
 }
 
 #[test]
+fn two_outlets_prove_a_host_off_whose_bmc_died_with_it() {
+    run::pdu("real", GUESTS);
+}
+
+#[test]
 fn a_leader_that_dies_after_the_decision_leaves_one_fence_and_one_start() {
     run::leader_dies("real", GUESTS);
 }

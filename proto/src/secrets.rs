@@ -44,6 +44,7 @@ impl Debug for ClearDevice {
     fn fmt(&self, f: &mut Formatter<'_>) -> Result {
         f.debug_struct("ClearDevice")
             .field("driver", &self.driver)
+            .field("driver_name", &self.driver_name)
             .field("address", &self.address)
             .field("user", &self.user)
             .finish_non_exhaustive()

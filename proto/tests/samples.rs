@@ -6,6 +6,7 @@
 
 mod authorities;
 mod changes;
+mod devices;
 mod evacuations;
 mod events;
 mod guests;
@@ -101,6 +102,7 @@ pub(crate) fn enrolment() -> Enrolment {
         sealed_password: vec![0, 1, 2, 253, 254, 255],
         suite: Some(17),
         identity: Some(MACHINE),
+        details: Default::default(),
     };
     let laboratory = Device {
         driver: Driver::Laboratory,
@@ -109,6 +111,7 @@ pub(crate) fn enrolment() -> Enrolment {
         sealed_password: Vec::new(),
         suite: None,
         identity: None,
+        details: Default::default(),
     };
     Enrolment {
         segment: segment_id(),
@@ -152,7 +155,7 @@ pub(crate) fn instance_reports() -> Vec<InstanceReport> {
         .collect()
 }
 
-/// Every refusal and every doubt around one observation.
+/// Every refusal and every doubt of release 0.1.0 around one observation.
 pub(crate) fn outcomes<T: Clone>(observed: T) -> Vec<Outcome<T>> {
     let mut outcomes = vec![Outcome::Observed(observed)];
     outcomes.extend(refusals().map(Outcome::Refused));
@@ -187,6 +190,7 @@ pub(crate) fn refusals() -> [Refusal; 11] {
             Refusal::Quarantined => 8,
             Refusal::Hypervisor => 9,
             Refusal::PermitEnded => 10,
+            Refusal::Certificate | Refusal::Untrusted | Refusal::StillRuns => unreachable!("see `devices`"),
         };
         assert_eq!(place, at);
     }
@@ -203,6 +207,7 @@ pub(crate) fn doubts() -> [Doubt; 6] {
             Doubt::Garbled => 3,
             Doubt::Ambiguous => 4,
             Doubt::Internal => 5,
+            Doubt::NoEffect => unreachable!("see `devices`"),
         };
         assert_eq!(place, at);
     }

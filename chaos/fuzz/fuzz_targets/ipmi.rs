@@ -19,12 +19,11 @@ mod driver {
     use std::collections::BTreeSet;
     use std::hint::black_box;
 
-    use ipmi_rs::app::GetDeviceId;
     use ipmi_rs::connection::{CompletionErrorCode, IpmiCommand};
     use quorumfence_drivers::order::DeviceAccess;
     use quorumfence_drivers::secret::Secret;
 
-    use self::commands::{BecomeOperator, ChassisStatus, SystemGuid};
+    use self::commands::{ChassisStatus, Privilege, SetPrivilege, SystemGuid};
     use self::message::RequestKey;
     use self::packet::{Opened, Payload, ReplayWindow, SessionKeys};
     use self::rakp::{Attempt, BmcChallenge};
@@ -51,9 +50,9 @@ mod driver {
     }
 
     fn handshake(suite: Suite, bytes: &[u8]) {
-        let attempt = Attempt { suite, tag: 0x5a, ours: SESSION, challenge: [3; 16] };
+        let attempt = Attempt { suite, privilege: Privilege::Operator, tag: 0x5a, ours: SESSION, challenge: [3; 16] };
         let counterpart = BmcChallenge { theirs: 7, challenge: [4; 16], guid: [5; 16] };
-        let (address, password) = (([127, 0, 0, 1], 623).into(), Secret::new("0perator"));
+        let (address, password) = ("127.0.0.1:623".into(), Secret::new("0perator"));
         let access = DeviceAccess { address, user: "fence".into(), password, kg: None, suite: None };
         let body_of = |kind| packet::parse_plain(bytes, kind);
         let errors = [
@@ -95,13 +94,12 @@ mod driver {
         for response in [bytes, &summed].into_iter().filter_map(|bytes| message::parse(bytes, question)) {
             let data = response.data();
             if let Ok(code) = CompletionErrorCode::try_from(response.cc()) {
-                black_box(BecomeOperator::handle_completion_code(code, data));
+                black_box(SetPrivilege::handle_completion_code(code, data));
             }
             black_box([
                 ChassisStatus::parse_success_response(data).is_ok(),
                 SystemGuid::parse_success_response(data).is_ok(),
-                BecomeOperator::parse_success_response(data).is_ok(),
-                GetDeviceId::parse_success_response(data).is_ok(),
+                SetPrivilege::parse_success_response(data).is_ok(),
             ]);
         }
     }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use quorumfence_drivers::lab::Feed;
 use quorumfence_machine::HostId;
 
 /// One fencing device, as the person who enrols it means it.
@@ -12,6 +13,8 @@ pub enum Gear {
     Bmc,
     /// The outlet that the host draws its power from. It knows no machine and never fails by itself.
     Pdu,
+    /// The outlet of one of its two power supplies. All hosts share the two PDUs, `pdu-a` and `pdu-b`.
+    Feed(Feed),
     /// A device whose driver this world refuses.
     Ipmi,
     /// The BMC of another host of the cluster, enrolled a second time by mistake.
@@ -50,13 +53,15 @@ impl FromStr for Gear {
         match word {
             "bmc" => Ok(Self::Bmc),
             "pdu" => Ok(Self::Pdu),
+            "feed-a" => Ok(Self::Feed(Feed::A)),
+            "feed-b" => Ok(Self::Feed(Feed::B)),
             "ipmi" => Ok(Self::Ipmi),
             "strange-bmc" => Ok(Self::StrangeBmc),
             other => match (other.strip_prefix("bmc-of-"), other.strip_prefix("cabled-to-")) {
                 (Some(name), _) => host(name).map(Self::BmcOf),
                 (None, Some(name)) => host(name).map(Self::CabledTo),
                 (None, None) => {
-                    let known = "bmc, pdu, ipmi, strange-bmc, bmc-of-HOST or cabled-to-HOST";
+                    let known = "bmc, pdu, feed-a, feed-b, ipmi, strange-bmc, bmc-of-HOST or cabled-to-HOST";
                     Err(format!("'{other}' is not a fencing device: {known}"))
                 }
             },
@@ -69,6 +74,8 @@ impl fmt::Display for Gear {
         match self {
             Self::Bmc => f.write_str("bmc"),
             Self::Pdu => f.write_str("pdu"),
+            Self::Feed(Feed::A) => f.write_str("feed-a"),
+            Self::Feed(Feed::B) => f.write_str("feed-b"),
             Self::Ipmi => f.write_str("ipmi"),
             Self::StrangeBmc => f.write_str("strange-bmc"),
             Self::BmcOf(host) => write!(f, "bmc-of-{host}"),

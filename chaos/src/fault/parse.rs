@@ -255,6 +255,8 @@ fn bmc_trouble(words: &mut Words<'_>) -> Result<BmcTrouble, String> {
         "restarts" => time(words).map(BmcTrouble::Restarts),
         "falters" => Ok(BmcTrouble::Falters),
         "swapped" => Ok(BmcTrouble::Swapped),
+        "slow" => time(words).map(BmcTrouble::Slow),
+        "says-off" => Ok(BmcTrouble::SaysOff),
         other => Err(format!("no BMC is '{other}'")),
     }
 }

@@ -144,6 +144,8 @@ impl fmt::Display for BmcTrouble {
             Self::Restarts(time) => write!(f, "restarts {}", Time(*time)),
             Self::Falters => f.write_str("falters"),
             Self::Swapped => f.write_str("swapped"),
+            Self::Slow(time) => write!(f, "slow {}", Time(*time)),
+            Self::SaysOff => f.write_str("says-off"),
         }
     }
 }

@@ -108,6 +108,7 @@ impl Founding {
             sealed_password: Vec::new(),
             suite: None,
             identity: None,
+            details: Default::default(),
         };
         let levels = vec![Level { devices: vec![device] }];
         let enrolment = Enrolment {

@@ -19,6 +19,8 @@ pub(super) fn of(chance: &mut Chance, fault: Fault) -> impl Iterator<Item = Faul
         chance.percent(25).then(|| Fault::Reject(place.clone()))
     } else if let Fault::Bmc(host, BmcTrouble::RefusesLogin) = &fault {
         chance.percent(50).then(|| Fault::Bmc(host.clone(), BmcTrouble::Swapped))
+    } else if let Fault::Bmc(host, BmcTrouble::Falters | BmcTrouble::Busy) = &fault {
+        chance.percent(35).then(|| Fault::Bmc(host.clone(), BmcTrouble::Slow(chance.time(Millis(200), Millis(4000)))))
     } else {
         None
     };

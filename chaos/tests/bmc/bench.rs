@@ -43,7 +43,7 @@ impl BmcBench {
     /// Returns an access that works.
     pub(crate) fn access(&self) -> DeviceAccess {
         DeviceAccess {
-            address: self.server.address(),
+            address: self.server.address().to_string(),
             user: USER.into(),
             password: Secret::new(PASSWORD),
             kg: self.kg.map(Secret::new),
@@ -85,7 +85,7 @@ pub(crate) fn device(access: DeviceAccess) -> Bmc {
 }
 
 pub(crate) fn order(deadline: Duration) -> OffOrder {
-    OffOrder { expected: Expected::Named(machine()), deadline, answer: deadline }
+    OffOrder::within(Expected::Named(machine()), deadline)
 }
 
 pub(crate) fn host() -> HostId {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorumfence_chaos::world::processes::bmc::{Level, Wire};
+use quorumfence_drivers::fencing::Driver;
 use quorumfence_drivers::fencing::conformance::{self, Bench};
 use quorumfence_drivers::order::{DeviceAccess, FenceDevice};
 use quorumfence_drivers::secret::Secret;
@@ -71,8 +72,8 @@ async fn a_wrong_key_name_or_level_is_refused_and_tried_once() {
 async fn enrolment_finds_suite_machine_and_power() {
     let bench = BmcBench::start(3).await;
     let probing = device(DeviceAccess { suite: None, ..bench.access() });
-    let Outcome::Observed(enrolment) = probing.enrol(PATIENCE).await else { panic!("not enrolled") };
-    assert_eq!((enrolment.suite.number(), enrolment.power), (17, Power::On));
+    let enrolment = probing.discover(PATIENCE, PATIENCE).await.unwrap();
+    assert_eq!((enrolment.options["cipher_suite"].as_str(), enrolment.power), ("17", Power::On));
     let named = enrolment.identity.expect("the machine is named");
     assert!(quorumfence_drivers::fencing::identity::same_machine(named, machine()), "{named}");
 }

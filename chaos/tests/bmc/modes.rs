@@ -89,7 +89,7 @@ async fn a_late_order_takes_effect_long_after_its_session_and_its_sender() {
     let bench = BmcBench::start(17).await;
     bench.laboratory.set_bmc(&host(), BmcMode::Late(Duration::from_millis(700)));
     let mut session = bench.open().await;
-    assert_eq!(session.power_off(PATIENCE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), PATIENCE).await, Outcome::Observed(()));
     session.close().await;
     assert_eq!((bench.truth(), bench.server.sessions()), (Power::On, 0));
     let gone = async {
@@ -105,6 +105,6 @@ async fn the_ipmi_driver_powers_a_host_on() {
     let bench = BmcBench::start(17).await;
     bench.laboratory.cut_power(&host());
     let mut session = bench.open().await;
-    assert_eq!((session.power_on(PATIENCE).await, bench.truth()), (Outcome::Observed(()), Power::On));
+    assert_eq!((session.power_on(&true.into(), PATIENCE).await, bench.truth()), (Outcome::Observed(()), Power::On));
     session.close().await;
 }

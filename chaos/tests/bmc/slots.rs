@@ -31,7 +31,7 @@ async fn a_session_that_the_bmc_forgot_is_unknown_and_a_new_one_works() {
     bench.server.forget_sessions();
     let short = Duration::from_millis(600);
     assert_eq!(session.power(short).await, Outcome::Unknown(Doubt::Timeout));
-    assert_eq!(session.power_off(short).await, Outcome::Unknown(Doubt::Timeout));
+    assert_eq!(session.power_off(&true.into(), short).await, Outcome::Unknown(Doubt::Timeout));
     assert_eq!(bench.open().await.power(PATIENCE).await, Outcome::Observed(Power::On));
     assert_eq!(bench.orders(), []);
 }
@@ -41,7 +41,7 @@ async fn a_busy_node_says_so_and_carries_nothing_out() {
     let bench = BmcBench::start(17).await;
     let mut session = bench.open().await;
     bench.server.set_wire(Wire { node_busy: 100, ..Wire::default() });
-    assert_eq!(session.power_off(PATIENCE).await, Outcome::Unknown(Doubt::Busy));
+    assert_eq!(session.power_off(&true.into(), PATIENCE).await, Outcome::Unknown(Doubt::Busy));
     assert_eq!(session.power(PATIENCE).await, Outcome::Unknown(Doubt::Busy));
     bench.server.set_wire(Wire::default());
     assert_eq!(session.power(PATIENCE).await, Outcome::Observed(Power::On));

@@ -105,6 +105,8 @@ async fn ride_out(seed: u64) -> bool {
         | BmcMode::Busy
         | BmcMode::LosesAnswer
         | BmcMode::Restarts(_)
+        | BmcMode::Slow(_)
+        | BmcMode::SaysOff
         | BmcMode::Falters => {
             assert!(!proven || bench.truth() == Power::Off, "seed {seed}: a proof of what is on: {mode:?}, {wire:?}");
             assert!(!came_back && bench.server.other_orders() == 0, "seed {seed}: somebody switched it on");

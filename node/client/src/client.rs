@@ -46,6 +46,8 @@ pub struct Client {
     context: Context,
     path: PathBuf,
     limit: Duration,
+    /// How long one controller may take to answer.
+    attempt_limit: Duration,
     leader: Option<Target>,
     channels: BTreeMap<Target, Channel>,
     renewal: Renewal,
@@ -92,6 +94,7 @@ impl Client {
             context,
             path,
             limit,
+            attempt_limit: ATTEMPT_TIMEOUT,
             leader: None,
             channels: BTreeMap::new(),
             renewal: Renewal::WhenDue,
@@ -107,6 +110,12 @@ impl Client {
     /// Changes how long a call may take.
     pub fn set_limit(&mut self, limit: Duration) {
         self.limit = limit;
+    }
+
+    /// Lets one controller use all of a call's time, for calls in which it waits for slow fencing devices.
+    #[must_use]
+    pub fn patient(self) -> Self {
+        Self { attempt_limit: self.limit.max(ATTEMPT_TIMEOUT), ..self }
     }
 
     /// Returns the cluster's name.
@@ -337,7 +346,7 @@ impl Client {
                 channel
             }
         };
-        match timeout(left.min(ATTEMPT_TIMEOUT), send(sized(channel))).await {
+        match timeout(left.min(self.attempt_limit), send(sized(channel))).await {
             Ok(answer) => {
                 let answer = answer?;
                 let wanted: Option<u64> =

@@ -6,6 +6,7 @@
 pub mod authority;
 pub mod certificate;
 pub mod controller;
+pub mod device;
 pub mod dry_run;
 pub mod event;
 pub mod explanation;

@@ -28,6 +28,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use futures_util::FutureExt;
+use quorumfence_drivers::order::DeviceNotes;
 use quorumfence_machine::{
     Added, BootId, Event, EventRecord, Holder, Holding, HostId, InstanceId, Millis, Order, Outcome, Power, Report,
     Token, WallMillis,
@@ -111,12 +112,25 @@ pub struct HostHealth {
 pub struct Readiness {
     /// Time of the last check.
     pub at: WallMillis,
-    /// Each device's outcome, by address, in level order.
-    pub outcomes: Vec<(String, Outcome<Power>)>,
+    /// Each device's result, in level order.
+    pub devices: Vec<DeviceCheck>,
     /// When every device of some level answered last.
     pub fenceable_at: Option<WallMillis>,
     /// Since when no level has answered.
     pub unfenceable_since: Option<WallMillis>,
+}
+
+/// The last check of one fencing device.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DeviceCheck {
+    /// Its address.
+    pub address: String,
+    /// What it switches, where one address serves several machines.
+    pub target: String,
+    /// Its reading, as far as its trust allows.
+    pub power: Outcome<Power>,
+    /// What its driver learnt.
+    pub notes: DeviceNotes,
 }
 
 impl Readiness {

@@ -57,8 +57,7 @@ pub trait Devices: Clone + Send + Sync + 'static {
 
     /// Opens a device's sealed password and returns its driver. MUST NOT touch the network.
     ///
-    /// A password that does not open is `Refused(Credentials)`; a driver that this node may not use is
-    /// `Refused(Unsupported)`.
+    /// What only this controller lacks, such as the key or a fence agent, is `Unknown`, here or at the login.
     fn device(&self, host: &HostId, device: &Device) -> Outcome<Self::Device>;
 }
 

@@ -58,6 +58,7 @@ pub fn enrolment(name: &str, password: &str) -> Enrolment {
         sealed_password: password.into(),
         suite: None,
         identity: None,
+        details: Default::default(),
     };
     Enrolment {
         segment: Segment::default().id,

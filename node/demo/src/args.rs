@@ -38,6 +38,8 @@ pub enum Lesson {
     Partition,
     /// A host and its BMC lose their power: nothing moves until an operator confirms that the host is dead.
     BmcDead,
+    /// A host and its BMC lose their power: two PDU outlets prove it off, and no operator is needed.
+    Pdu,
     /// The leader is killed between the decision and the power-off: one fence, one start.
     LeaderDies,
     /// The fenced host boots with libvirt-guests set to resume its guests: none runs twice.
@@ -51,6 +53,7 @@ impl Lesson {
             Self::PowerCut => "power-cut: a host loses its power; its guests run elsewhere once it was read off twice",
             Self::Partition => "partition: a host lives but is cut off; it is off before anything starts elsewhere",
             Self::BmcDead => "bmc-dead: a host and its BMC lose their power; nothing moves until a person confirms",
+            Self::Pdu => "pdu: a host and its BMC lose their power; two simulated PDU outlets prove it off",
             Self::HostReturns => {
                 "host-returns: libvirt-guests resumes guests that run elsewhere; the start guard refuses"
             }

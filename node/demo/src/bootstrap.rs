@@ -125,6 +125,7 @@ async fn init_cluster<S: ControllerLauncher>(launcher: &mut S, shell: &Shell, pr
     let arguments = ["cluster", "init", "--name", "demo", "--data-dir", &data_dir, "--listen", &address];
     let arguments = [&arguments[..], &["--advertise", &address, "--profile", profile]].concat();
     shell.run(&[&arguments[..], laboratory(launcher)].concat()).await?;
+    super::pdu::allow(shell, &directory)?;
     launcher.start_controller(shell, first, &directory.join("controller.toml")).await?;
     let mut remote = Remote::open(&shell.context())?;
     until("the founding of the cluster", STEP_TIMEOUT, async || Ok(remote.status().await?.cluster.is_some())).await
@@ -145,6 +146,7 @@ async fn join<S: ControllerLauncher>(
     let arguments = ["controller", "join", "--token", token.trim(), "--controller", &first, "--data-dir", &data_dir];
     let arguments = [&arguments[..], &["--listen", &address, "--advertise", &address, "--profile", profile]].concat();
     shell.run(&[&arguments[..], laboratory(launcher)].concat()).await?;
+    super::pdu::allow(shell, &directory)?;
     launcher.start_controller(shell, id, &directory.join("controller.toml")).await?;
     let number = id.0.to_string();
     shell.run(&["member", "add", &number, "--promote", "--wait"]).await.map(drop)

@@ -82,7 +82,7 @@ impl Devices for LaboratoryDevices {
     fn device(&self, host: &HostId, device: &Device) -> Outcome<LaboratoryBmc> {
         match device.driver {
             Driver::Laboratory => Outcome::Observed(self.0.bmc(host)),
-            Driver::Ipmi => Outcome::Refused(Refusal::Unsupported),
+            Driver::Ipmi | Driver::Named => Outcome::Refused(Refusal::Unsupported),
         }
     }
 }
@@ -287,7 +287,8 @@ impl ControllerLauncher for Embedded {
         }
         let killable = KillableRuntime::new(&id.to_string())?;
         if bmc::is_installed() {
-            launch::<Production>(killable.runtime(), config, SealedDevices::new).await?;
+            let drivers = config.driver_settings();
+            launch::<Production>(killable.runtime(), config, |key| SealedDevices::new(key, drivers)).await?;
         } else {
             let laboratory = self.laboratory.clone();
             let replica = launch::<Simulated>(killable.runtime(), config, |_| LaboratoryDevices(laboratory)).await?;
@@ -336,6 +337,7 @@ impl Testbed for Embedded {
             sealed_password: Vec::new(),
             suite: None,
             identity: Some(self.hosts[host].machine),
+            details: Default::default(),
         };
         let levels = vec![Level { devices: vec![device] }];
         let enrolment =

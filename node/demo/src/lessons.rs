@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::args::Lesson;
 use super::console::Console;
+use super::pdu;
 use super::remote::{Remote, until};
 use super::shell::Shell;
 use super::testbed::{Testbed, wall};
@@ -55,6 +56,7 @@ pub(super) async fn play<S: Testbed>(demo: &mut Demo<S>, lesson: Lesson) -> Resu
         Lesson::PowerCut => power_cut(demo).await,
         Lesson::Partition => partition(demo).await,
         Lesson::BmcDead => bmc_dead(demo).await,
+        Lesson::Pdu => outlets(demo).await,
         Lesson::HostReturns => shutdown(demo).await,
         Lesson::LeaderDies => leader_dies(demo).await,
     }?;
@@ -102,12 +104,23 @@ async fn partition<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failu
     Ok(record)
 }
 
-async fn bmc_dead<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+async fn go_dark<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
     let victim = demo.victim.clone();
     let mut record = begin(demo, &format!("the power of {victim} and of its BMC is cut"))?;
     demo.testbed.kill_bmc(&victim).await?;
     demo.testbed.cut_power(&victim).await?;
     record.note(format!("{victim} and its BMC are dead"));
+    Ok(record)
+}
+
+async fn outlets<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    demo.console.print(&format!("\n{} has two power supplies. Their outlets become its second level:", demo.victim))?;
+    pdu::add_outlets(&demo.shell, &demo.victim).await?;
+    go_dark(demo).await
+}
+
+async fn bmc_dead<S: Testbed>(demo: &mut Demo<S>) -> Result<LessonRecord, Failure> {
+    let (victim, mut record) = (demo.victim.clone(), go_dark(demo).await?);
     wait_for_event(
         demo,
         &record,

@@ -24,6 +24,7 @@ mod console;
 mod daemon;
 mod embedded;
 mod lessons;
+mod pdu;
 mod processes;
 mod real;
 mod remote;
@@ -77,6 +78,10 @@ pub async fn run(args: Args, format: Format) -> Result<(), Failure> {
     let is_json = args.json || format == Format::Json;
     let console = if is_json { Console::Stderr } else { Console::Stdout };
     let mode = mode(&args, console)?;
+    if args.lesson == Lesson::Pdu && mode == Mode::Embedded && !embedded::bmc::is_installed() {
+        let message = "this lesson uses the real fencing drivers, which need ipmi_sim: apt-get install openipmi";
+        return Err(Failure::new(Exit::Failed, message));
+    }
     let mut run_directory = RunDirectory::make()?;
     let log = File::create(run_directory.path().join("demo.log")).map_err(|error| Failure::of(Exit::Failed, &error))?;
     telemetry::start_in(log);

@@ -42,6 +42,11 @@ impl Shell {
         &self.program
     }
 
+    /// Returns this run's directory.
+    pub(super) fn directory(&self) -> &Path {
+        &self.directory
+    }
+
     /// Returns the operator's context.
     pub(super) fn context(&self) -> PathBuf {
         self.directory.join("operator.toml")

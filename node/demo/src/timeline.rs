@@ -194,9 +194,9 @@ impl Names<'_> {
                 };
                 entry(Step::BmcRead, format!("reads at the BMC: {description}"))
             }
-            TimelineKind::OffSent { device, .. } => entry(Step::OffSent, format!("sends off to the BMC {device}")),
+            TimelineKind::OffSent { device, .. } => entry(Step::OffSent, format!("sends off to {device}")),
             TimelineKind::OffAccepted { .. } => {
-                entry(Step::OffAccepted, "the BMC accepts the order, which proves nothing".into())
+                entry(Step::OffAccepted, "the device accepts the order, which proves nothing".into())
             }
             TimelineKind::OffRead { .. } => entry(Step::OffRead, "reads off, first session".into()),
             TimelineKind::OffConfirmed { .. } => entry(Step::OffConfirmed, "reads off, second session".into()),

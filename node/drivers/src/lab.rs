@@ -19,8 +19,8 @@ use std::time::Duration;
 
 pub use bmc::LaboratoryBmc;
 pub use fact::{Cause, Fact, FactKind, GuestChange};
-pub use mode::{BmcMode, HypervisorMode};
-use quorumfence_machine::{BootId, HostId, InstanceId, Millis, SystemUuid, TagChange};
+pub use mode::{BmcMode, Feed, HypervisorMode};
+use quorumfence_machine::{BootId, HostId, InstanceId, Millis, Power, SystemUuid, TagChange};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 pub use vm::LaboratoryHypervisor;
@@ -148,6 +148,16 @@ impl Laboratory {
     /// Sets how a host's BMC behaves. What it accepted before happens all the same.
     pub fn set_bmc(&self, host: &HostId, mode: BmcMode) {
         self.world().set_bmc(host, mode);
+    }
+
+    /// Returns the state of the outlet that one of a host's power supplies is plugged into.
+    pub fn outlet(&self, host: &HostId, feed: Feed) -> Power {
+        self.world().outlet(host, feed)
+    }
+
+    /// Switches that outlet. The host and its BMC run while one of the two is on.
+    pub fn switch_outlet(&self, host: &HostId, feed: Feed, power: Power) {
+        self.world().switch_outlet(host, feed, power);
     }
 
     /// Sets how a host's hypervisor behaves. What it accepted before happens all the same.

@@ -2,6 +2,7 @@
 
 pub mod calendar;
 pub mod fencing;
+mod http;
 pub mod hypervisor;
 pub mod input;
 pub mod lab;

@@ -4,7 +4,6 @@ mod evacuator;
 mod guests;
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use quorumfence_machine::{
@@ -27,6 +26,20 @@ pub trait FenceDevice: Send + Sync + 'static {
 
     /// Opens a new session. Reads nothing and changes nothing.
     fn open(&self, deadline: Duration) -> impl Future<Output = Outcome<Self::Session>> + Send;
+
+    /// Returns what this value and its sessions have learnt for people. No decision may depend on it.
+    fn notes(&self) -> DeviceNotes {
+        DeviceNotes::default()
+    }
+}
+
+/// What a driver has learnt beside its outcomes.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct DeviceNotes {
+    /// The cause of the last failure. It holds no secret.
+    pub error: Option<String>,
+    /// What the machine does when its mains power returns: `always-on`, `always-off` or `last-state`.
+    pub restore_policy: Option<&'static str>,
 }
 
 /// An authenticated session with a fencing device. Closing is best effort and never fails the order.
@@ -38,10 +51,12 @@ pub trait FenceSession: Send + 'static {
     fn power(&mut self, deadline: Duration) -> impl Future<Output = Outcome<Power>> + Send;
 
     /// Orders hard off: never cycle, reset or ACPI soft off. Idempotent. `Observed(())` means accepted, not off.
-    fn power_off(&mut self, deadline: Duration) -> impl Future<Output = Outcome<()>> + Send;
+    ///
+    /// A driver that has to connect or to resend MUST check `permit` right before the order leaves.
+    fn power_off(&mut self, permit: &SendDeadline, deadline: Duration) -> impl Future<Output = Outcome<()>> + Send;
 
-    /// Orders on. Idempotent. `Observed(())` means accepted, not on.
-    fn power_on(&mut self, _deadline: Duration) -> impl Future<Output = Outcome<()>> + Send {
+    /// Orders on, likewise. Idempotent. `Observed(())` means accepted, not on.
+    fn power_on(&mut self, _permit: &SendDeadline, _deadline: Duration) -> impl Future<Output = Outcome<()>> + Send {
         std::future::ready(Outcome::Refused(Refusal::Unsupported))
     }
 
@@ -49,11 +64,11 @@ pub trait FenceSession: Send + 'static {
     fn close(self) -> impl Future<Output = ()> + Send;
 }
 
-/// Where a fencing device is and how to log in, with its secrets opened.
+/// Where an IPMI BMC is and how to log in, with its secrets opened.
 #[derive(Debug, Clone)]
 pub struct DeviceAccess {
-    /// The device's address.
-    pub address: SocketAddr,
+    /// The device's address, `host:port`. A host name is resolved for each session.
+    pub address: String,
     /// The account.
     pub user: String,
     /// The account's password.

@@ -6,7 +6,6 @@
 mod definition;
 
 use std::fmt;
-use std::net::SocketAddr;
 
 use chacha20poly1305::aead::{Aead, Payload};
 use chacha20poly1305::{KeyInit, XChaCha20Poly1305, XNonce};
@@ -67,18 +66,18 @@ pub struct Purpose<'a> {
     /// The host that the device can switch off.
     pub host: &'a HostId,
     /// The device's address.
-    pub address: SocketAddr,
+    pub address: &'a str,
     /// Which of the device's secrets.
-    pub part: SecretPart,
+    pub part: SecretPart<'a>,
 }
 
 /// Which secret of a fencing device.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SecretPart {
+pub enum SecretPart<'a> {
     /// The account's password.
     Password,
-    /// The BMC key (Kg).
-    Kg,
+    /// The secret option of this name, such as `kg`.
+    Option(&'a str),
 }
 
 /// A secret as it rests on disk: only the cluster key opens it, and only for the purpose that it was sealed for.
@@ -165,8 +164,8 @@ impl Purpose<'_> {
     /// Names and addresses hold no spaces, so two purposes never read the same.
     fn associated_data(&self) -> Vec<u8> {
         let part = match self.part {
-            SecretPart::Password => "password",
-            SecretPart::Kg => "kg",
+            SecretPart::Password => "password".into(),
+            SecretPart::Option(name) => format!("option {name}"),
         };
         format!("quorumfence device secret {} {} {part}", self.host, self.address).into_bytes()
     }

@@ -1,6 +1,6 @@
 //! Production environment: the real clock, network, database and devices.
 
-mod devices;
+pub(crate) mod devices;
 pub(crate) mod failpoints;
 mod hypervisor;
 pub(crate) mod probes;

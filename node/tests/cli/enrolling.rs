@@ -22,7 +22,12 @@ pub(crate) fn join_host(lab: &Lab, known: &str) -> String {
 
 /// A cluster with a segment and a host that joined.
 pub(crate) fn lab_with_a_host() -> Lab {
-    let (lab, known) = Lab::with_one_controller();
+    let mut lab = Lab::empty();
+    let known = lab.found();
+    std::fs::create_dir_all(lab.path("c1/controller.d")).expect("a folder");
+    write(&lab.path("c1/controller.d/agents.toml"), "fence_agents = ['fence_dummy', 'fence_missing']\n");
+    lab.start_controller("c1");
+    lab.eventually(&["status"], |ran| ran.code == 0);
     join_host(&lab, &known);
     lab.must(&["segment", "create", "default"]);
     write(&lab.path("password"), "s3cret\n");
@@ -54,7 +59,7 @@ fn a_host_is_enrolled_when_its_bmc_answers_and_its_password_is_sealed() {
 }
 
 /// Everything in the controller's store, which holds the log and the state.
-fn stored(lab: &Lab) -> Vec<u8> {
+pub(crate) fn stored(lab: &Lab) -> Vec<u8> {
     let files = std::fs::read_dir(lab.path("c1/store/rocksdb")).expect("a database");
     let bytes: Vec<u8> = files
         .filter_map(|file| file.ok().filter(|file| file.path().is_file()))
@@ -65,7 +70,7 @@ fn stored(lab: &Lab) -> Vec<u8> {
 }
 
 /// As [`lab_with_a_host`], with its agent running on libvirt's test driver and telling which machine it is on.
-fn lab_with_an_agent(machine: &str) -> Lab {
+pub(crate) fn lab_with_an_agent(machine: &str) -> Lab {
     let mut lab = lab_with_a_host();
     write(&lab.path("uuid"), machine);
     let config = "data_dir = \"a1\"\nhost = \"host1\"\nhypervisor = \"test:///default\"\nsystem_uuid_file = \"uuid\"\n";

@@ -1,6 +1,9 @@
 //! Operators' orders against a real agent and BMC: fence, cancel, power and removal.
 
-use quorumfence_machine::{ControllerId, HostStep, LogIndex, Millis, Outcome};
+use std::net::TcpListener;
+use std::time::Duration;
+
+use quorumfence_machine::{ControllerId, HostStep, LogIndex, Millis, Outcome, Power};
 use quorumfence_proto::pb;
 use serde_json::{Value, json};
 
@@ -12,16 +15,16 @@ use super::repeating::{named, operator};
 
 const PROTECTED: &str = "<metadata><vm xmlns='https://quorumfence.dev/xmlns/vm/1' enabled='true'/></metadata>";
 
-/// An armed cluster with one host that is up and answers pings. Its BMC carries out no order until [`Site::obey`].
-struct Site {
-    lab: Lab,
+/// An armed cluster with one host that is up. Its BMC carries out no order until [`Site::obey`].
+pub(crate) struct Site {
+    pub(crate) lab: Lab,
     bmc: Bmc,
-    agent: u32,
+    pub(crate) agent: u32,
 }
 
 impl Site {
     /// `guest` is the metadata of the host's guest, if it has one.
-    fn start(guest: Option<&str>) -> Self {
+    pub(crate) fn start(guest: Option<&str>) -> Self {
         let mut lab = lab_with_a_host();
         let domain = guest.map(|metadata| {
             format!(
@@ -36,18 +39,18 @@ impl Site {
         write(&lab.path("settings.toml"), "late_delivery = '5s'\nattempts_per_level = 1\n");
         change(&lab, "settings apply settings.toml");
         let (bmc, agent) = (Bmc::start(&lab.path("bmc"), MACHINE), boot(&mut lab, 1));
-        let enrol = [&enrol(&bmc.address, "admin", "password")[..], &["--ping", "127.0.0.1", "--wait"]].concat();
+        let enrol = [&enrol(&bmc.address, "admin", "password")[..], &["--wait"]].concat();
         lab.eventually(&enrol, |ran| ran.code == 0);
         lab.must(&words("arm --reason test --despite one-host"));
         Self { lab, bmc, agent }
     }
 
-    fn obey(&self) {
+    pub(crate) fn obey(&self) {
         write(&self.lab.path("bmc/obeys"), &format!("kill -KILL {}\n", self.agent));
     }
 }
 
-fn boot(lab: &mut Lab, number: u8) -> u32 {
+pub(crate) fn boot(lab: &mut Lab, number: u8) -> u32 {
     write(&lab.path("boot"), &format!("cccccccc-0000-4000-8000-{number:012}"));
     lab.start(&words("agent run --config agent.toml"), "a1")
 }
@@ -108,15 +111,41 @@ fn a_working_host_is_fenced_only_by_force_while_armed() {
 }
 
 #[test]
-fn a_hung_host_that_answers_pings_is_fenced_without_force() {
+fn a_hung_host_that_answers_probes_is_fenced_without_force() {
     let mut site = Site::start(None);
-    site.obey();
-    let lab = &mut site.lab;
+    let (lab, port) = (&mut site.lab, TcpListener::bind("127.0.0.1:0").expect("a port"));
+    let address = port.local_addr().expect("an address");
+    change(lab, &format!("host set host1 --health tcp://{address}"));
+    // A closed port on loopback would still answer. One whose queue is full drops connections, as a dead host does.
+    let (dying, dead) = (lab.path("bmc/dying"), lab.path("bmc/dead"));
+    let obeys =
+        format!("kill -KILL {}\n: >dying\nfor _ in $(seq 500); do [ -e dead ] || sleep 0.01; done\n", site.agent);
+    write(&lab.path("bmc/obeys"), &obeys);
+    let kernel = std::thread::spawn(move || {
+        (0..6000).take_while(|_| !dying.exists()).for_each(|_| std::thread::park_timeout(Duration::from_millis(10)));
+        rustix::net::listen(&port, 0).expect("the queue can be shortened");
+        write(&dead, "");
+        port
+    });
     lab.signal(site.agent, rustix::process::Signal::STOP);
     lab.eventually(&words("host fence host1 --reason hangs --dry-run"), |ran| ran.code == 0);
     refused(lab, "host power off host1 --reason hangs --yes", 4, "its agent cannot list them now");
     change(lab, "host fence host1 --reason hangs --yes");
     assert_eq!(seen(lab), json!(["fenced", "off"]));
+    kernel.join().expect("it ends");
+}
+
+#[test]
+fn off_is_no_proof_while_the_host_answers_its_probe() {
+    let mut site = Site::start(Some(PROTECTED));
+    change(&site.lab, "host set host1 --ping 127.0.0.1");
+    site.lab.signal(site.agent, rustix::process::Signal::STOP);
+    let lab = &site.lab;
+    lab.eventually(&words("host fence host1 --reason hangs --dry-run"), |ran| ran.code == 0);
+    write(&lab.path("bmc/off"), "");
+    refused(lab, "host fence host1 --reason hangs --yes", 4, "no fencing level could prove host host1 off");
+    let events = lab.must(&words("event list"));
+    assert!(events.contains("level 1 did not prove host1 off") && !events.contains("host1 fenced"), "{events}");
 }
 
 #[test]
@@ -169,6 +198,8 @@ async fn the_api_refuses_the_steps_of_controllers() {
         HostStep::Withdraw,
         HostStep::PowerPermit { job: LogIndex(1), executor: ControllerId(1), life: Millis(1000) },
         HostStep::PowerResult { permit: LogIndex(1), outcome: Outcome::Observed(()) },
+        HostStep::DrillAdvance { after: LogIndex(1) },
+        HostStep::DeviceRead { device: "192.0.2.1:623".into(), power: Power::On, as_of: LogIndex(1) },
     ] {
         let request = pb::HostActRequest { mutation: Some(named(1)), host: "host1".into(), step: Some(step.into()) };
         let status = client.host_act(request).await.expect_err("it is no operator's step");

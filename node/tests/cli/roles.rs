@@ -93,6 +93,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/HostAct",
             "fencing.v1.Cluster/HostConfirmDead",
             "fencing.v1.Cluster/HostCredentials",
+            "fencing.v1.Cluster/HostDevice",
             "fencing.v1.Cluster/HostEnrol",
             "fencing.v1.Cluster/HostMaintenance",
             "fencing.v1.Cluster/HostRelease",

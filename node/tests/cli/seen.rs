@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 16] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 17] = [
     ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
@@ -35,6 +35,7 @@ const ELSEWHERE: [(&str, &str, &str, &str); 16] = [
     ("host fence", POWER, "cli/powering", "a_working_host_is_fenced_only_by_force_while_armed"),
     ("host power off", POWER, "cli/powering", "an_empty_host_is_powered_off_and_on_and_rejoins"),
     ("fence cancel", POWER, "cli/powering", "orders_that_the_bmc_does_not_answer_say_so_and_a_fence_can_be_cancelled"),
+    ("fence drill", POWER, "cli/drilling", "a_drill_switches_the_host_off_and_on_and_is_recorded"),
     ("agent run", NO_END, "cli/watching", "an_agent_is_ready_while_its_controllers_and_its_hypervisor_answer"),
     ("controller run", NO_END, "cli/logging", "each_change_is_one_line_of_json_with_its_host_and_token_in_fields"),
     ("bench commit", FIGURES, "cli/measuring", "commits_and_reads_are_measured_and_change_nothing"),
@@ -67,8 +68,10 @@ fn path(page: &str) -> PathBuf {
 fn a_person_sees_what_the_page_shows() {
     let (mut lab, controller) = Lab::with_one_controller();
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
+    let spare = Bmc::start(&lab.path("spare"), MACHINE);
     let mut names =
         BTreeMap::from([("CONTROLLER", controller.clone()), ("BMC", bmc.address.clone()), ("MEMORY", memory_mib())]);
+    names.insert("SPARE", spare.address.clone());
     names.insert("HERE/", lab.path("").display().to_string());
     let token = lab.must(&["token", "create", "--role", "agent"]);
     let join = ["--controller", &controller, "--host", "host1", "--data-dir", "a1", "--hypervisor", "test:///default"];

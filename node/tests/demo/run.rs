@@ -122,6 +122,17 @@ pub(crate) fn bmc_dead(mode: &str, guests: usize) {
     run.assert_one_start_each(guests);
 }
 
+/// Checks the lesson pdu.
+pub(crate) fn pdu(mode: &str, guests: usize) {
+    let run = Run::of(mode, "fast", "pdu");
+    run.assert_order(&["attempt-failed", "off-sent", "off-confirmed", "fenced", "start-ordered", "first-line"]);
+    let fenced = run.place_of_words("powered off and read off twice, level 2");
+    for outlet in ["pdu-a plug=2", "pdu-b plug=2"] {
+        assert!(run.place_of_words(&format!("sends off to {outlet}")) < fenced, "{run}");
+    }
+    run.assert_one_start_each(guests);
+}
+
 /// Checks the lesson leader-dies.
 pub(crate) fn leader_dies(mode: &str, guests: usize) {
     let run = Run::of(mode, "fast", "leader-dies");

@@ -2,6 +2,7 @@
 //!
 //! The machine is this one's files under an overlay, booted by systemd-nspawn.
 
+mod agents;
 mod libvirt;
 mod probes;
 mod site;

@@ -3,18 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorumfence_machine::{
-    Added, AgentFacts, Availability, BootId, Device, Enrolment, Host, HostState, InstanceId, Level, LogIndex,
-    Maintenance, Millis, MoreProbes, SystemUuid, Token,
+    Added, AgentFacts, Availability, BootId, Enrolment, Host, HostState, InstanceId, LogIndex, Maintenance, Millis,
+    MoreProbes, SystemUuid, Token,
 };
 
 use super::guest::{shared, unshared};
 use super::segment::{label, label_message};
-use super::{
-    Error, byte, each, list, missing, name, number, optional, optional_uuid, plain_enum, required, sorted, uuid,
-};
+use super::{Error, each, list, missing, name, optional, optional_uuid, required, sorted, uuid};
 use crate::pb;
-
-plain_enum!(Driver { Ipmi, Laboratory });
 
 impl From<Enrolment> for pb::Enrolment {
     fn from(enrolment: Enrolment) -> Self {
@@ -37,48 +33,6 @@ impl TryFrom<pb::Enrolment> for Enrolment {
         let pb::Enrolment { segment, ping, health, levels, more_pings, more_health } = message;
         let more_probes = Added(MoreProbes { pings: more_pings, health: more_health });
         Ok(Self { segment: name(segment, "segment")?, ping, health, levels: list(levels, "levels")?, more_probes })
-    }
-}
-
-impl From<Level> for pb::Level {
-    fn from(level: Level) -> Self {
-        Self { devices: level.devices.into_iter().map(Into::into).collect() }
-    }
-}
-
-impl TryFrom<pb::Level> for Level {
-    type Error = Error;
-    fn try_from(message: pb::Level) -> Result<Self, Error> {
-        Ok(Self { devices: list(message.devices, "devices")? })
-    }
-}
-
-impl From<Device> for pb::Device {
-    fn from(device: Device) -> Self {
-        let Device { driver, address, user, sealed_password, suite, identity } = device;
-        Self {
-            driver: pb::Driver::from(driver).into(),
-            address,
-            user,
-            sealed_password,
-            suite: suite.map(Into::into),
-            identity: identity.map(|identity| identity.0.into()),
-        }
-    }
-}
-
-impl TryFrom<pb::Device> for Device {
-    type Error = Error;
-    fn try_from(message: pb::Device) -> Result<Self, Error> {
-        let pb::Device { driver, address, user, sealed_password, suite, identity } = message;
-        Ok(Self {
-            driver: number::<pb::Driver, _>(driver, "driver")?,
-            address,
-            user,
-            sealed_password,
-            suite: suite.map(|suite| byte(suite, "suite")).transpose()?,
-            identity: optional_uuid(identity, "identity")?.map(SystemUuid),
-        })
     }
 }
 

@@ -39,6 +39,7 @@ impl From<HostLife> for pb::HostLife {
             quarantined_until_ms: life.quarantined_until.map(|until| until.0),
             returned_ms: life.returned.0,
             returned_at: life.returned_at.0,
+            drill: life.drill.map(Into::into),
         }
     }
 }
@@ -63,6 +64,7 @@ impl TryFrom<pb::HostLife> for HostLife {
             quarantined_until: life.quarantined_until_ms.map(ClusterTime),
             returned: ClusterTime(life.returned_ms),
             returned_at: LogIndex(life.returned_at),
+            drill: optional(life.drill, "drill")?,
         })
     }
 }
@@ -115,7 +117,7 @@ impl From<pb::FenceControl> for FenceControl {
 
 impl From<HostStep> for pb::HostStep {
     fn from(step: HostStep) -> Self {
-        use pb::host_step::{Fence, Kind, PowerPermit, PowerResult};
+        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult};
         let kind = match step {
             HostStep::Fence { reason, boot, force } => {
                 Kind::Fence(Fence { reason, boot: boot.map(|boot| boot.0.into()), force })
@@ -124,6 +126,13 @@ impl From<HostStep> for pb::HostStep {
             HostStep::PowerOn => Kind::PowerOn(pb::Unit {}),
             HostStep::EndQuarantine => Kind::EndQuarantine(pb::Unit {}),
             HostStep::Remove => Kind::Remove(pb::Unit {}),
+            HostStep::Drill { level, assume_empty } => {
+                Kind::Drill(Drill { level: level.map(Into::into), assume_empty })
+            }
+            HostStep::DrillAdvance { after } => Kind::DrillAdvance(after.0),
+            HostStep::DeviceRead { device, power, as_of } => {
+                Kind::DeviceRead(DeviceRead { device, power: pb::Power::from(power).into(), as_of: as_of.0 })
+            }
             HostStep::Withdraw => Kind::Withdraw(pb::Unit {}),
             HostStep::PowerPermit { job, executor, life } => {
                 Kind::PowerPermit(PowerPermit { job: job.0, executor: executor.0, life_ms: life.0 })
@@ -140,7 +149,7 @@ impl TryFrom<pb::HostStep> for HostStep {
     type Error = Error;
 
     fn try_from(message: pb::HostStep) -> Result<Self, Error> {
-        use pb::host_step::{Fence, Kind, PowerPermit, PowerResult};
+        use pb::host_step::{DeviceRead, Drill, Fence, Kind, PowerPermit, PowerResult};
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::Fence(Fence { reason, boot, force }) => {
                 Self::Fence { reason, boot: optional_uuid(boot, "fence.boot")?.map(BootId), force }
@@ -149,6 +158,15 @@ impl TryFrom<pb::HostStep> for HostStep {
             Kind::PowerOn(pb::Unit {}) => Self::PowerOn,
             Kind::EndQuarantine(pb::Unit {}) => Self::EndQuarantine,
             Kind::Remove(pb::Unit {}) => Self::Remove,
+            Kind::Drill(Drill { level, assume_empty }) => {
+                Self::Drill { level: level.map(|level| byte(level, "drill.level")).transpose()?, assume_empty }
+            }
+            Kind::DrillAdvance(after) => Self::DrillAdvance { after: LogIndex(after) },
+            Kind::DeviceRead(DeviceRead { device, power, as_of }) => Self::DeviceRead {
+                device,
+                power: number::<pb::Power, _>(power, "device_read.power")?,
+                as_of: LogIndex(as_of),
+            },
             Kind::Withdraw(pb::Unit {}) => Self::Withdraw,
             Kind::PowerPermit(PowerPermit { job, executor, life_ms }) => {
                 Self::PowerPermit { job: LogIndex(job), executor: ControllerId(executor), life: Millis(life_ms) }
@@ -162,7 +180,7 @@ impl TryFrom<pb::HostStep> for HostStep {
 
 impl From<HostEvent> for pb::HostEvent {
     fn from(event: HostEvent) -> Self {
-        use pb::host_event::{FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
         let kind = match event {
             HostEvent::StopAnnounced(stop) => Kind::StopAnnounced(pb::StopKind::from(stop).into()),
             HostEvent::FenceOrdered { reason, force } => Kind::FenceOrdered(FenceOrdered { reason, force }),
@@ -182,6 +200,17 @@ impl From<HostEvent> for pb::HostEvent {
             HostEvent::Quarantined => Kind::Quarantined(pb::Unit {}),
             HostEvent::QuarantineEnded => Kind::QuarantineEnded(pb::Unit {}),
             HostEvent::Removed => Kind::Removed(pb::Unit {}),
+            HostEvent::DeviceTrusted { device } => Kind::DeviceTrusted(device),
+            HostEvent::DeviceDistrusted { device } => Kind::DeviceDistrusted(device),
+            HostEvent::DrillStarted { level } => Kind::DrillStarted(level.into()),
+            HostEvent::DrillPassed { level, off_took, boot_took } => Kind::DrillPassed(DrillPassed {
+                level: level.into(),
+                off_took_ms: off_took.0,
+                boot_took_ms: boot_took.0,
+            }),
+            HostEvent::DrillFailed { level, why } => {
+                Kind::DrillFailed(DrillFailed { level: level.into(), why: pb::DrillFailure::from(why).into() })
+            }
         };
         Self { kind: Some(kind) }
     }
@@ -191,7 +220,7 @@ impl TryFrom<pb::HostEvent> for HostEvent {
     type Error = Error;
 
     fn try_from(message: pb::HostEvent) -> Result<Self, Error> {
-        use pb::host_event::{FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
+        use pb::host_event::{DrillFailed, DrillPassed, FenceOrdered, FenceWithdrawn, Kind, PowerFailed};
         Ok(match message.kind.ok_or_else(|| missing("kind"))? {
             Kind::StopAnnounced(stop) => Self::StopAnnounced(number::<pb::StopKind, _>(stop, "stop_announced")?),
             Kind::FenceOrdered(FenceOrdered { reason, force }) => Self::FenceOrdered { reason, force },
@@ -212,6 +241,18 @@ impl TryFrom<pb::HostEvent> for HostEvent {
             Kind::Quarantined(pb::Unit {}) => Self::Quarantined,
             Kind::QuarantineEnded(pb::Unit {}) => Self::QuarantineEnded,
             Kind::Removed(pb::Unit {}) => Self::Removed,
+            Kind::DeviceTrusted(device) => Self::DeviceTrusted { device },
+            Kind::DeviceDistrusted(device) => Self::DeviceDistrusted { device },
+            Kind::DrillStarted(level) => Self::DrillStarted { level: byte(level, "drill_started")? },
+            Kind::DrillPassed(DrillPassed { level, off_took_ms, boot_took_ms }) => Self::DrillPassed {
+                level: byte(level, "drill_passed.level")?,
+                off_took: Millis(off_took_ms),
+                boot_took: Millis(boot_took_ms),
+            },
+            Kind::DrillFailed(DrillFailed { level, why }) => Self::DrillFailed {
+                level: byte(level, "drill_failed.level")?,
+                why: number::<pb::DrillFailure, _>(why, "drill_failed.why")?,
+            },
         })
     }
 }

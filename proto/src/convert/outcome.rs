@@ -17,8 +17,11 @@ plain_enum!(Refusal {
     Quarantined,
     Hypervisor,
     PermitEnded,
+    Certificate,
+    Untrusted,
+    StillRuns,
 });
-plain_enum!(Doubt { Timeout, Unreachable, Busy, Garbled, Ambiguous, Internal });
+plain_enum!(Doubt { Timeout, Unreachable, Busy, Garbled, Ambiguous, Internal, NoEffect });
 plain_enum!(Power { On, Off });
 plain_enum!(InstanceState { Running, Stopped, Crashed, Moving, Migrated });
 

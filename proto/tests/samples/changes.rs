@@ -120,6 +120,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::tags::changes());
     changes.extend(super::guests::changes());
     changes.extend(super::lifecycle::changes());
+    changes.extend(super::devices::changes());
     named(changes, change_name)
 }
 

@@ -99,6 +99,7 @@ pub(crate) fn events() -> Vec<(String, Event)> {
     events.extend(super::tags::events());
     events.extend(super::guests::events());
     events.extend(super::lifecycle::events());
+    events.extend(super::devices::events());
     named(events, event_name)
 }
 

@@ -144,6 +144,7 @@ pub(super) fn records(older: &[Record]) -> Vec<Record> {
                 quarantined_until: Some(ClusterTime(10)),
                 returned: ClusterTime(11),
                 returned_at: LogIndex(12),
+                drill: None,
             };
         } else if let Record::Fence(row) = &mut record {
             *row.control = FenceControl {

@@ -92,6 +92,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::tags::records());
     records.extend(super::guests::records(&records));
     records.extend(super::lifecycle::records(&records));
+    records.extend(super::devices::records(&records));
     named(records, record_name)
 }
 

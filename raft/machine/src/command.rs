@@ -18,8 +18,8 @@ pub use self::report::{AgentReport, InstanceReport};
 pub use self::vote::{Evidence, OffSeen, Uncertainty, Verdict, Vote};
 use crate::{
     Added, BootId, ClusterId, ClusterTime, ControllerId, Ending, GuestAction, HostId, HostStep, InstanceId,
-    InstanceState, JoinTokenId, Label, LogIndex, Millis, Notice, NovaInstance, Outcome, PolicyChange, RecoveryMethod,
-    Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, SystemUuid, Token, Version,
+    InstanceState, JoinTokenId, Label, Level, LogIndex, Millis, Notice, NovaInstance, Outcome, PolicyChange,
+    RecoveryMethod, Refusal, RequestId, RestartStep, Rules, Segment, SegmentId, ServiceStep, Settings, Token, Version,
     WallMillis,
 };
 
@@ -371,39 +371,6 @@ pub struct Enrolment {
     /// Further probes. An answer to any probe keeps the host from being fenced.
     #[serde(default, skip_serializing_if = "Added::is_unset")]
     pub more_probes: Added<MoreProbes>,
-}
-
-/// One fencing level.
-#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct Level {
-    /// Its devices; all must be off.
-    pub devices: Vec<Device>,
-}
-
-/// One fencing device.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Device {
-    /// Which driver speaks to it.
-    pub driver: Driver,
-    /// Its address, `host:port`.
-    pub address: String,
-    /// The account.
-    pub user: String,
-    /// The password, sealed with the cluster key, which is not in the log.
-    pub sealed_password: Vec<u8>,
-    /// The RMCP+ cipher suite that worked at enrolment.
-    pub suite: Option<u8>,
-    /// The machine behind it, as the device said at enrolment; `None` when it offers none.
-    pub identity: Option<SystemUuid>,
-}
-
-/// Which driver speaks to a fencing device.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Driver {
-    /// IPMI 2.0 over RMCP+.
-    Ipmi,
-    /// The laboratory's simulated BMC; refused unless the node says `laboratory = true`.
-    Laboratory,
 }
 
 /// One instance's move to its new host.

@@ -7,6 +7,8 @@
 mod added;
 mod agent;
 mod command;
+mod device;
+mod drill;
 mod event;
 mod guest;
 mod id;
@@ -29,6 +31,8 @@ mod work;
 pub use added::*;
 pub use agent::*;
 pub use command::*;
+pub use device::*;
+pub use drill::*;
 pub use event::*;
 pub use guest::*;
 pub use id::*;

@@ -6,10 +6,13 @@ mod text;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{BootId, ClusterTime, ControllerId, LogIndex, Millis, Outcome, Power, Reason, Token};
+use crate::{BootId, ClusterTime, ControllerId, Drill, DrillFailure, LogIndex, Millis, Outcome, Power, Reason, Token};
 
 /// An operator's order lapses if it is not acted on within this time: later the host may be in use again.
 pub const ORDER_LIFE: Millis = Millis(120_000);
+
+/// A heartbeat that arrives this long after a reading of Off was not merely on its way.
+pub const IN_TRANSIT_MAX: Millis = Millis(2000);
 
 /// What an agent stops for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -52,6 +55,8 @@ pub struct HostLife {
     pub returned: ClusterTime,
     /// The entry that did that.
     pub returned_at: LogIndex,
+    /// The fence drill that is under way.
+    pub drill: Option<Drill>,
 }
 
 /// An operator's order to fence a host.
@@ -82,7 +87,7 @@ pub struct PowerJob {
     pub level: u8,
     /// Failed attempts at this level.
     pub failed: u32,
-    /// Whether a device refused. Such a job gets no second round, because BMCs lock accounts.
+    /// Whether a device refused the password. Such a job gets no second round, because BMCs lock accounts.
     pub refused: bool,
     /// The next attempt waits for this.
     pub not_before: ClusterTime,
@@ -123,6 +128,12 @@ pub enum HostStep {
     PowerPermit { job: LogIndex, executor: ControllerId, life: Millis },
     /// The result of that attempt. `Observed` means that every device of the level was read in the wanted state.
     PowerResult { permit: LogIndex, outcome: Outcome<()> },
+    /// An operator starts a drill of one level, or of all. `assume_empty` is needed where Nova has the instances.
+    Drill { level: Option<u8>, assume_empty: bool },
+    /// The leader ends the phase of a drill that the entry `after` began.
+    DrillAdvance { after: LogIndex },
+    /// A controller read a device while the host was running. `as_of` is that of the device's status at the time.
+    DeviceRead { device: String, power: Power, as_of: LogIndex },
 }
 
 impl HostStep {
@@ -130,7 +141,9 @@ impl HostStep {
     pub fn is_for_operators(&self) -> bool {
         match self {
             Self::Fence { .. } | Self::Cancel { .. } | Self::PowerOn | Self::EndQuarantine | Self::Remove => true,
+            Self::Drill { .. } => true,
             Self::Withdraw | Self::PowerPermit { .. } | Self::PowerResult { .. } => false,
+            Self::DrillAdvance { .. } | Self::DeviceRead { .. } => false,
         }
     }
 }
@@ -166,6 +179,16 @@ pub enum HostEvent {
     QuarantineEnded,
     /// It was deleted.
     Removed,
+    /// A device read On while the host sent heartbeats.
+    DeviceTrusted { device: String },
+    /// A device read Off while the host was running.
+    DeviceDistrusted { device: String },
+    /// The drill of a level began.
+    DrillStarted { level: u8 },
+    /// A level switched the host off, and it came back.
+    DrillPassed { level: u8, off_took: Millis, boot_took: Millis },
+    /// A drill ended at this level.
+    DrillFailed { level: u8, why: DrillFailure },
 }
 
 /// Why a host is not powered off, beside the limits.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub enum Outcome<T> {
     /// The driver asked the device, and this is the answer.
     Observed(T),
-    /// The device understood and said no; asking again will not help.
+    /// The device understood and said no.
     Refused(Refusal),
     /// It is unknown whether the order took effect.
     Unknown(Doubt),
@@ -41,6 +41,12 @@ pub enum Refusal {
     Hypervisor,
     /// The executor's permit has ended.
     PermitEnded,
+    /// The device's certificate is not the pinned one, or not from the configured CA.
+    Certificate,
+    /// The device's Off does not count (rule 12 in deploy/docs/safety.md).
+    Untrusted,
+    /// The device reads Off, and the host still sends heartbeats or answers a probe.
+    StillRuns,
 }
 
 /// Why an outcome is unknown.
@@ -58,6 +64,8 @@ pub enum Doubt {
     Ambiguous,
     /// The driver itself failed.
     Internal,
+    /// The device took the order, and had not reached the new state when its timeout ran out.
+    NoEffect,
 }
 
 /// A machine's power as its BMC reports it. Any state but plain on or off is [`Doubt::Ambiguous`].
@@ -125,6 +133,9 @@ impl fmt::Display for Refusal {
             Self::Quarantined => "the host is quarantined until it is admitted",
             Self::Hypervisor => "the hypervisor refused",
             Self::PermitEnded => "the executor's permit has ended",
+            Self::Certificate => "the device's certificate is not the trusted one",
+            Self::Untrusted => "the device is not trusted, so its off proves nothing",
+            Self::StillRuns => "the device reads off, but the host is still running",
         })
     }
 }
@@ -138,6 +149,7 @@ impl fmt::Display for Doubt {
             Self::Garbled => "the answer could not be understood",
             Self::Ambiguous => "the answer was neither on nor off",
             Self::Internal => "the driver failed",
+            Self::NoEffect => "the order had no effect in time",
         })
     }
 }
@@ -152,6 +164,15 @@ impl fmt::Display for Power {
 }
 
 impl<T> Outcome<T> {
+    /// Returns whether only cluster version 4 has this outcome.
+    pub(crate) fn is_of_general_devices(&self) -> bool {
+        matches!(
+            self,
+            Self::Refused(Refusal::Certificate | Refusal::Untrusted | Refusal::StillRuns)
+                | Self::Unknown(Doubt::NoEffect)
+        )
+    }
+
     /// Returns what was observed with `change` applied; refusals and doubts stay what they are.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Outcome<U> {
         match self {

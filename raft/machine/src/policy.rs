@@ -32,6 +32,7 @@ pub use liveness::{
 pub use quorum::{lost_host_of, successors};
 pub(crate) use recovery::Pool;
 pub use report::{Decision, Reason, Report};
+pub use verdict::ANSWER_FRESH;
 pub use view::{Heartbeat, HostObservation, Outage, PowerReading, View};
 
 use self::guard::LimitCache;
@@ -51,7 +52,7 @@ pub fn decide(state: &State, view: &View, now: Millis) -> Decision {
     let (mut cache, mut survivors) = (LimitCache::at(clock), SurvivingVoters::of(state, view));
     for host in state.hosts_in_question() {
         fencing::decide(state, host, &mut cache, &mut survivors, &mut decision);
-        lifecycle::decide(state, host, clock, &mut decision);
+        lifecycle::decide(state, host, clock, &mut survivors, &mut decision);
         admission::decide(state, host, view, now, clock, &mut decision);
     }
     recovery::decide(state, view, now, clock, &mut decision);

@@ -78,7 +78,7 @@ pub enum Rejected {
     },
     /// The device's machine is not the agent's machine.
     #[error(
-        "the device {address} says that it belongs to another machine than the agent of host {host} runs on; check the BMC address"
+        "the device {address} says that it belongs to another machine than the agent of host {host} runs on; check the BMC address. If it is right, and the BMC has a UUID of its own, add --bind-identity"
     )]
     WrongMachine {
         /// The device.

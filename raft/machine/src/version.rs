@@ -22,6 +22,7 @@
 //! | 3 | an instance of Nova whose tags could not be read waits until they are |
 //! | 4 | libvirt guests: the start guard, checks of targets, requests, adoption, readmission while disarmed |
 //! | 4 | hosts: planned stops, read-only and withdrawn fences, power control, quarantine, several probes, locations |
+//! | 4 | fencing devices: named drivers, options, time budgets, trust, drills; only a wrong password is final |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -29,7 +30,8 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Uncertainty, Verdict, Vote,
+    Change, Destination, Device, Driver, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role,
+    Uncertainty, Verdict, Vote,
 };
 
 /// A cluster version.
@@ -54,6 +56,8 @@ impl Version {
     pub const GUARDS_GUESTS: Self = Self(4);
     /// From this one on the log has planned stops, and a fence depends on the evidence until it is proven.
     pub const PROTECTS_HOSTS: Self = Self(4);
+    /// From this one on fencing devices have named drivers, options, time budgets and trust.
+    pub const GENERAL_DEVICES: Self = Self(4);
 }
 
 impl Default for Version {
@@ -80,14 +84,15 @@ impl Hash for Version {
 impl Event {
     /// Returns whether a released client that knows this cluster version can read the event. All of them know version 3.
     pub fn is_known_in(&self, version: Version) -> bool {
-        version >= Version::GUARDS_GUESTS
-            || !matches!(
-                self,
-                Self::InstanceChanged { .. }
-                    | Self::PlacementChanged { .. }
-                    | Self::HostChanged { .. }
-                    | Self::PolicyChanged(_)
-            )
+        let is_new = matches!(
+            self,
+            Self::InstanceChanged { .. }
+                | Self::PlacementChanged { .. }
+                | Self::HostChanged { .. }
+                | Self::PolicyChanged(_)
+        ) || matches!(self, Self::FenceAttemptFailed { why, .. } if why.is_of_general_devices())
+            || matches!(self, Self::HostEnrolled { levels, .. } if levels.concat().contains(&Driver::Named));
+        version >= Version::GUARDS_GUESTS || !is_new
     }
 }
 
@@ -107,8 +112,10 @@ impl Verdict {
 
 impl Change {
     /// Returns the version from which on a log may hold this change.
+    #[expect(clippy::too_many_lines, reason = "one arm per change reads best in one table")]
     pub fn since(&self) -> Version {
         let is_ineligible = |step: &Move| step.to == Destination::Parked(Parking::NoEligibleHost);
+        let is_general = |device: &Device| device.driver == Driver::Named || !device.details.is_unset();
         let of_vote = |vote: &Vote| {
             if vote.evidence.announcement.is_some() { Version::PROTECTS_HOSTS } else { vote.verdict.since() }
         };
@@ -123,6 +130,10 @@ impl Change {
             Self::Host { .. } | Self::Policy(_) => Version::PROTECTS_HOSTS,
             Self::SegmentCreate { segment } if !segment.policy.is_unset() => Version::PROTECTS_HOSTS,
             Self::HostEnrol { enrolment, .. } if !enrolment.more_probes.is_unset() => Version::PROTECTS_HOSTS,
+            Self::HostEnrol { enrolment, .. } if enrolment.devices().any(is_general) => Version::GENERAL_DEVICES,
+            Self::FenceResult { outcomes, .. } if outcomes.iter().any(Outcome::is_of_general_devices) => {
+                Version::GENERAL_DEVICES
+            }
             Self::Votes { votes, .. } => votes.iter().map(of_vote).max().unwrap_or_default(),
             Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {
                 Version::READS_TAGS_AGAIN

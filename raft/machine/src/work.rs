@@ -66,6 +66,8 @@ pub struct PowerWork {
     pub identity: Option<SystemUuid>,
     /// The level's devices.
     pub devices: Vec<Device>,
+    /// Whether it is part of a drill, which tests the devices whatever their trust.
+    pub is_drill: bool,
 }
 
 /// Start an instance.

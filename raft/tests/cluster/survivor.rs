@@ -94,6 +94,7 @@ async fn enrol(member: &Member) {
         sealed_password: vec![1],
         suite: Some(3),
         identity: None,
+        details: Default::default(),
     };
     let levels = vec![Level { devices: vec![device] }];
     let enrolment =

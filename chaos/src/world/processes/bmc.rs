@@ -181,7 +181,7 @@ async fn say(laboratory: &Laboratory, mut bmc: LaboratoryBmc, question: &Questio
             Outcome::Unknown(_) => None,
         },
         Ask::Power => observed(bmc.power(ANSWER_MAX).await).map(Said::Power),
-        Ask::Off => observed(bmc.power_off(ANSWER_MAX).await).map(|()| Said::Accepted),
+        Ask::Off => observed(bmc.power_off(&true.into(), ANSWER_MAX).await).map(|()| Said::Accepted),
         Ask::On(boot) => {
             named(&mut bmc).await?;
             laboratory.restore_power(&question.host, boot);

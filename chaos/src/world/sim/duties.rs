@@ -1,6 +1,6 @@
 //! What operators do once everything is healed.
 
-use quorumfence_machine::{Change, Host, HostId, State};
+use quorumfence_machine::{Change, Host, HostId, State, Trust};
 
 use super::Sim;
 use crate::fault::{Gear, Levels};
@@ -33,6 +33,9 @@ impl Sim {
                 self.locked_out.remove(&host);
             }
         }
+        if self.usual.is_some() {
+            self.trust_devices_again().await;
+        }
         if let Some(settings) = usual {
             drop(self.propose(Change::SettingsSet { settings }).await);
         }
@@ -43,6 +46,22 @@ impl Sim {
         self.restore_policy().await;
         if !may_fence {
             drop(self.propose(Change::Arm { reason: "healed".into() }).await);
+        }
+    }
+
+    /// Does what `host device set --trust` does for each distrusted device, now that it is repaired.
+    async fn trust_devices_again(&self) {
+        let Some(leader) = self.leader() else { return };
+        let repaired = |row: &Host| {
+            let mut enrolment = row.enrolment.clone()?;
+            let devices = enrolment.levels.iter_mut().flat_map(|level| &mut level.devices);
+            let distrusted = devices.filter(|device| device.trust() == Trust::Distrusted);
+            let count = distrusted.map(|device| device.details.status.trust = Trust::Trusted).count();
+            (count > 0).then(|| Change::HostEnrol { host: row.id.clone(), enrolment })
+        };
+        let changes = self.read(leader, |state| state.hosts().filter_map(repaired).collect::<Vec<_>>());
+        for change in changes.unwrap_or_default() {
+            drop(self.propose(change).await);
         }
     }
 

@@ -103,7 +103,7 @@ impl Devices for SimDevices {
     fn device(&self, host: &HostId, device: &Device) -> Outcome<SimBmc> {
         match device.driver {
             Driver::Laboratory => Outcome::Observed(SimBmc::behind(Arc::clone(&self.ether), self.me, host, device)),
-            Driver::Ipmi => Outcome::Refused(Refusal::Unsupported),
+            Driver::Ipmi | Driver::Named => Outcome::Refused(Refusal::Unsupported),
         }
     }
 }

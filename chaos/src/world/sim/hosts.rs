@@ -6,10 +6,12 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use quorumfence_drivers::hypervisor::{describe::describe, needs::HostView};
+use quorumfence_drivers::lab::Feed;
 use quorumfence_drivers::order::Domain;
 use quorumfence_machine::{
-    BootId, Change, Device, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId, InstanceState, Joiner,
-    Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind, SystemUuid,
+    Added, BootId, Change, Device, DeviceDetails, Driver, Enrolment, Host, HostId, HostState, Instance, InstanceId,
+    InstanceState, Joiner, Level, LogIndex, Millis, Presence, ProblemKind, Refused, Role, Segment, StopKind,
+    SystemUuid,
 };
 use quorumfence_node_core::agent;
 use quorumfence_node_core::agent::Agent;
@@ -373,6 +375,8 @@ fn device(number: u8, gear: &Gear) -> Device {
     let (driver, address, identity) = match gear {
         Gear::Bmc => (Driver::Laboratory, format!("bmc{number}:623"), own),
         Gear::Pdu => (Driver::Laboratory, format!("pdu{number}:161"), None),
+        Gear::Feed(Feed::A) => (Driver::Laboratory, "pdu-a:161".into(), None),
+        Gear::Feed(Feed::B) => (Driver::Laboratory, "pdu-b:161".into(), None),
         Gear::Ipmi => (Driver::Ipmi, format!("ipmi{number}:623"), None),
         Gear::BmcOf(other) => {
             let other: u8 = other.as_str().trim_start_matches("host").parse().unwrap_or_default();
@@ -381,7 +385,17 @@ fn device(number: u8, gear: &Gear) -> Device {
         Gear::StrangeBmc => (Driver::Laboratory, format!("strange{number}:623"), Some(STRANGER)),
         Gear::CabledTo(other) => (Driver::Laboratory, format!("bmc{number}-to-{other}:623"), None),
     };
-    Device { driver, address, user: "fence".into(), sealed_password: Vec::new(), suite: None, identity }
+    // Before cluster version 4 a device has no target, and hosts cannot share an address.
+    let target = if matches!(gear, Gear::Feed(_)) { format!("plug={number}") } else { String::new() };
+    Device {
+        driver,
+        address,
+        user: "fence".into(),
+        sealed_password: Vec::new(),
+        suite: None,
+        identity,
+        details: Added(DeviceDetails { target, ..DeviceDetails::default() }),
+    }
 }
 
 pub(in crate::world) fn domain(number: u8, which: u8) -> Domain {

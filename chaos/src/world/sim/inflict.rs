@@ -310,6 +310,8 @@ pub(in crate::world) fn bmc(trouble: BmcTrouble) -> BmcMode {
         BmcTrouble::LosesAnswer => BmcMode::LosesAnswer,
         BmcTrouble::Restarts(time) => BmcMode::Restarts(time.into()),
         BmcTrouble::Falters => BmcMode::Falters,
+        BmcTrouble::Slow(time) => BmcMode::Slow(time.into()),
+        BmcTrouble::SaysOff => BmcMode::SaysOff,
     }
 }
 

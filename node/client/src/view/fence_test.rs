@@ -1,11 +1,10 @@
 //! Tests of fencing devices as the command line shows them.
 
-use quorumfence_machine::{Driver, Outcome, Power, SystemUuid};
+use quorumfence_machine::{Outcome, Power, Refusal, SystemUuid};
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
 
-use super::host::driver;
-use super::{age, dash, required_field};
+use super::{age, dash, device, required_field};
 use crate::client::from_proto;
 use crate::output::Printed;
 use crate::output::columns::{Column, Listed};
@@ -16,11 +15,15 @@ use crate::{Exit, Failure};
 #[serde(rename_all = "camelCase")]
 pub struct Tested {
     pub level: usize,
-    driver: &'static str,
+    driver: String,
     address: String,
+    target: String,
     /// Whether the device answered with a power state, and for the right machine.
     pub fenceable: bool,
     answer: String,
+    /// The driver's words about a failure.
+    error: Option<String>,
+    restore_policy: Option<String>,
     identity: Option<SystemUuid>,
     suite: Option<u32>,
     took_ms: u64,
@@ -33,8 +36,8 @@ impl Printed for Tested {
 impl Listed for Tested {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("LEVEL", |test| test.level.to_string()),
-        Column::new("DRIVER", |test| test.driver.to_string()),
-        Column::new("ADDRESS", |test| test.address.clone()),
+        Column::new("DRIVER", |test| test.driver.clone()),
+        Column::new("ADDRESS", |test| device::name(&test.address, &test.target)),
         Column::new("ANSWER", |test| test.answer.clone()),
         Column::new("MACHINE", |test| dash(test.identity)),
         Column::new("SUITE", |test| dash(test.suite)),
@@ -44,6 +47,11 @@ impl Listed for Tested {
 }
 
 impl Tested {
+    /// Returns the device's name with its driver's words, if it failed.
+    pub fn cause(&self) -> Option<String> {
+        Some(format!("{}: {}", device::name(&self.address, &self.target), self.error.as_ref()?))
+    }
+
     /// Converts a controller's reply into one result for each device. Levels count from 1.
     pub fn list(reply: pb::FenceTestReply) -> Result<Vec<Self>, Failure> {
         let mut tests = Vec::new();
@@ -59,19 +67,21 @@ impl Tested {
 fn tested(level: usize, device: pb::DeviceTest) -> Result<Tested, Failure> {
     let malformed = |error: convert::Error| Failure::of(Exit::Failed, &error);
     let power: Outcome<Power> = from_proto(required_field(device.power)?)?;
-    let kind: Driver = convert::number::<pb::Driver, _>(device.driver, "driver").map_err(malformed)?;
+    let objection = device.objection.map(|why| convert::number::<pb::Refusal, Refusal>(why, "objection"));
+    let objection = objection.transpose().map_err(malformed)?;
+    // Release 0.1.0 sends no name.
+    let unnamed = if device.driver() == pb::Driver::Laboratory { "laboratory" } else { "ipmi" };
     let identity =
         device.identity.map(|identity| convert::uuid(identity, "identity")).transpose().map_err(malformed)?;
     Ok(Tested {
         level,
-        driver: driver(kind),
+        driver: if device.driver_name.is_empty() { unnamed.into() } else { device.driver_name },
         address: device.address,
-        fenceable: matches!(power, Outcome::Observed(_)),
-        answer: match power {
-            Outcome::Observed(power) => format!("power is {power}"),
-            Outcome::Refused(refusal) => format!("refused: {refusal}"),
-            Outcome::Unknown(doubt) => format!("unknown: {doubt}"),
-        },
+        target: device.target,
+        fenceable: matches!(power, Outcome::Observed(_)) && objection.is_none(),
+        answer: device::answer(&power, None) + &objection.map(|why| format!("; {why}")).unwrap_or_default(),
+        error: device.error,
+        restore_policy: device.restore_policy,
         identity: identity.map(SystemUuid),
         suite: device.suite,
         took_ms: device.took_ms,

@@ -1,8 +1,8 @@
 //! Hosts as the command line shows them.
 
 use quorumfence_machine::{
-    BootId, CastVote, ControllerId, Driver, Enrolment, Host, HostId, HostState, Millis, Power, Reason, Reserve,
-    SystemUuid, WallMillis,
+    BootId, CastVote, ControllerId, Enrolment, Host, HostId, HostState, Millis, Power, Reason, Reserve, SystemUuid,
+    Trust, WallMillis,
 };
 use quorumfence_proto::{convert, pb};
 use serde::Serialize;
@@ -11,7 +11,7 @@ use super::super::Failure;
 use super::super::client::from_proto;
 use super::super::output::{Printed, facts};
 use super::problem::{HostProblemView, span};
-use super::{age, dash, instant, required_field};
+use super::{age, dash, device, instant, required_field};
 use crate::output::columns::{Column, Listed};
 
 /// One host with what the answering controller knows of it.
@@ -97,8 +97,10 @@ struct LevelView {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 struct DeviceView {
-    driver: &'static str,
+    driver: String,
     address: String,
+    target: String,
+    trust: String,
     user: String,
     suite: Option<u8>,
     identity: Option<SystemUuid>,
@@ -226,7 +228,9 @@ impl BoundsView {
 impl LevelView {
     fn of(level: &quorumfence_machine::Level) -> Self {
         let devices = level.devices.iter().map(|device| DeviceView {
-            driver: driver(device.driver),
+            driver: device.driver_name().into(),
+            target: device.details.target.clone(),
+            trust: device.trust().to_string(),
             address: device.address.clone(),
             user: device.user.clone(),
             suite: device.suite,
@@ -247,14 +251,6 @@ impl VoteView {
             health_age_ms: vote.evidence.health_age.map(|age| age.0),
             power: vote.evidence.power.map(power),
         }
-    }
-}
-
-/// Returns a driver's name.
-pub fn driver(driver: Driver) -> &'static str {
-    match driver {
-        Driver::Ipmi => "ipmi",
-        Driver::Laboratory => "laboratory",
     }
 }
 
@@ -346,8 +342,13 @@ pub fn host_facts(host: &HostView) -> String {
         let description = host.readiness.as_ref().map_or_else(|| "not known yet".into(), ReadinessView::description);
         lines.push(("fenceable", description));
     }
-    for level in &host.levels {
-        lines.extend(level.devices.iter().map(|device| ("fencing", device.description())));
+    for (number, level) in (1..).zip(&host.levels) {
+        let level_of = if host.levels.iter().any(|level| level.devices.len() > 1) {
+            format!("level {number}: ")
+        } else {
+            String::new()
+        };
+        lines.extend(level.devices.iter().map(|device| ("fencing", level_of.clone() + &device.description())));
     }
     lines.extend(host.bounds.iter().flat_map(BoundsView::lines));
     lines.extend(host.reasons.iter().map(|reason| ("waits for", reason.clone())));
@@ -381,12 +382,18 @@ impl ReadinessView {
 
 impl DeviceView {
     fn description(&self) -> String {
-        let suite = dash(self.suite);
+        let user = if self.user.is_empty() { String::new() } else { format!(" as {}", self.user) };
+        let suite = self.suite.map(|suite| format!(", cipher suite {suite}")).unwrap_or_default();
+        let trust = if self.trust == Trust::Trusted.to_string() {
+            String::new()
+        } else {
+            format!(", {}", self.trust.to_uppercase())
+        };
         let identity = match &self.identity {
             Some(identity) => format!("machine {identity}"),
             None => "offers no identity: the cluster cannot verify that it belongs to this host".into(),
         };
-        format!("{} {} as {}, cipher suite {suite}, {identity}", self.driver, self.address, self.user)
+        format!("{} {}{user}{suite}{trust}, {identity}", self.driver, device::name(&self.address, &self.target))
     }
 }
 

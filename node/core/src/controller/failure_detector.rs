@@ -18,14 +18,15 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use quorumfence_machine::inventory::{differs, listed_in};
 use quorumfence_machine::{
-    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Settings, State, Vote, judge_changes,
-    outage, suspects,
+    Actor, Change, ControllerId, HostId, HostObservation, LogIndex, Millis, Power, Settings, State, Verdict, Vote,
+    judge_changes, outage, suspects,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, Members, ProposeError, Runtime};
 use tokio::sync::watch::Receiver;
 
 use self::overload_guard::OverloadGuard;
 use self::pending_votes::PendingVotes;
+use super::probes::trust::TrustMonitor;
 use super::probes::{bmc, network};
 use crate::controller::{NewTimelineEvent, Shared, TimelineKind, share_definitions};
 use crate::environment::Environment;
@@ -75,6 +76,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>) {
             Some(cast) = detector.casts.next(), if !detector.casts.is_empty() => detector.cast(cast),
             Some(result) = detector.bmc_probes.next(), if !detector.bmc_probes.is_empty() => detector.on_bmc_result(&result),
             Some(result) = detector.network_probes.next(), if !detector.network_probes.is_empty() => detector.on_network_result(&result),
+            Some(()) = detector.findings.next(), if !detector.findings.is_empty() => {}
             changed = events.changed() => match changed {
                 Ok(()) => detector.shared.follow_events(),
                 Err(_) => return,
@@ -102,6 +104,9 @@ struct FailureDetector<E: Environment> {
     casts: FuturesUnordered<BoxFuture<'static, VoteResult>>,
     bmc: bmc::Scheduler,
     bmc_probes: FuturesUnordered<BoxFuture<'static, bmc::ProbeResult>>,
+    trust: TrustMonitor,
+    /// Proposals about the trust of devices.
+    findings: FuturesUnordered<BoxFuture<'static, ()>>,
     network: network::Scheduler,
     network_probes: FuturesUnordered<BoxFuture<'static, network::ProbeResult>>,
     suspected: Vec<HostId>,
@@ -125,6 +130,7 @@ struct Judgement {
     bmc: Vec<bmc::ProbeRequest>,
     network: Vec<network::ProbeRequest>,
     suspects: Vec<HostId>,
+    findings: Vec<Change>,
     settings: Settings,
 }
 
@@ -139,6 +145,8 @@ impl<E: Environment> FailureDetector<E> {
             casts: FuturesUnordered::new(),
             bmc: bmc::Scheduler::default(),
             bmc_probes: FuturesUnordered::new(),
+            trust: TrustMonitor::default(),
+            findings: FuturesUnordered::new(),
             network: network::Scheduler::default(),
             network_probes: FuturesUnordered::new(),
             suspected: Vec::new(),
@@ -177,15 +185,16 @@ impl<E: Environment> FailureDetector<E> {
         self.next_judgement = now + self.tick;
         self.note_suspects(judged.suspects, now);
         self.propose(judged.votes);
-        let deadline: Duration = judged.settings.device_deadline.into();
+        self.propose_findings(judged.findings);
         for request in judged.bmc {
             if request.trigger == bmc::Trigger::Suspect {
                 self.shared.note(&request.host, None, TimelineKind::BmcAsked);
             }
-            let devices = self.shared.devices.clone();
+            let (devices, settings, version) =
+                (self.shared.devices.clone(), judged.settings.clone(), self.shared.replica.version());
             let probe = async move {
                 E::pass(Failpoint::EvidenceBeforeLook).await;
-                let result = bmc::probe(devices, request, deadline).await;
+                let result = bmc::probe(devices, request, settings, version).await;
                 E::pass(Failpoint::EvidenceAfterLook).await;
                 result
             };
@@ -230,6 +239,11 @@ impl<E: Environment> FailureDetector<E> {
             let is_unprobed = |id: &HostId, observation: &HostObservation| {
                 state.host(id).is_some_and(|host| self.network.may_answer(host, observation))
             };
+            // Off is no evidence while the host may answer a probe (rule 12 in deploy/docs/safety.md).
+            verdicts.retain(|vote| {
+                vote.verdict != Verdict::PoweredOff
+                    || local.view.hosts.get(&vote.host).is_none_or(|seen| !is_unprobed(&vote.host, seen))
+            });
             // A later reconnect storm does not withdraw a cast vote, or the controllers might never agree at once.
             let cast = |vote: &Vote| Some(state.host(&vote.host)?.votes.get(&self.me)?.verdict);
             let uncast = verdicts.iter_mut().filter(|vote| cast(vote) != Some(vote.verdict));
@@ -248,8 +262,11 @@ impl<E: Environment> FailureDetector<E> {
             let rank = rank(state, self.me);
             let mut bmc = self.bmc.suspects(&named.collect::<Vec<_>>(), rank, now);
             bmc.extend(self.bmc.sweep(state, rank, now));
-            let network = self.network.due(state, view, now);
-            Judgement { votes, bmc, network, suspects, settings: state.settings() }
+            for request in &mut bmc {
+                request.heard = view.hosts.get(&request.host).and_then(|seen| Some(seen.heartbeat?.boot));
+            }
+            let (network, findings) = (self.network.due(state, view, now), self.trust.contradicted(state, view, now));
+            Judgement { votes, bmc, network, suspects, findings, settings: state.settings() }
         })
     }
 
@@ -289,6 +306,19 @@ impl<E: Environment> FailureDetector<E> {
         self.casts.push(cast.boxed());
     }
 
+    /// A finding that does not reach the log is made again: by the next sweep, or by the trust monitor.
+    fn propose_findings(&mut self, findings: Vec<Change>) {
+        for change in findings {
+            let (replica, by) = (self.shared.replica.clone(), Actor::Controller(self.me));
+            let proposal = async move {
+                if !matches!(E::Runtime::timeout(CAST_DEADLINE, replica.propose(by, None, change)).await, Ok(Ok(_))) {
+                    tracing::debug!("a finding about a fencing device was not committed");
+                }
+            };
+            self.findings.push(proposal.boxed());
+        }
+    }
+
     fn cast(&mut self, (votes, ended): VoteResult) {
         match ended {
             Some(Ok(at)) => self.pending_votes.committed(&votes, at),
@@ -303,8 +333,9 @@ impl<E: Environment> FailureDetector<E> {
     fn on_bmc_result(&mut self, result: &bmc::ProbeResult) {
         let (now, wall) = (self.shared.clock.now(), self.shared.clock.wall());
         let host = &result.request.host;
-        let enrolment = self.shared.replica.read(|state| state.host(host).and_then(|row| row.enrolment.clone()));
-        self.bmc.ended(result, enrolment.as_ref(), now);
+        self.bmc.ended(result, now);
+        let findings = self.shared.replica.read(|state| self.trust.read(result, state, &self.shared.local().view, now));
+        self.propose_findings(findings);
         {
             let mut local = self.shared.local();
             if let Some(reading) = result.reading() {
@@ -337,6 +368,12 @@ impl<E: Environment> FailureDetector<E> {
         let results = local.probes.entry(result.request.host.clone()).or_default();
         results.retain(|(address, _)| *address != result.request.address);
         results.push((result.request.address.clone(), result.outcome.clone()));
+        // A reading of Off may have been waiting for this probe to fail.
+        let power = local.view.hosts.get(&result.request.host).and_then(|seen| seen.power);
+        drop(local);
+        if power.is_some_and(|reading| reading.power == Power::Off) {
+            self.evidence_changed();
+        }
     }
 
     /// Silence during an election is not a host's silence (rule 19 in deploy/docs/safety.md).

@@ -18,7 +18,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use quorumfence_machine::inventory::differs;
 use quorumfence_machine::{
-    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, Millis, Report, Work, decide,
+    Actor, AgentReport, Change, ClusterTime, ControllerId, HostId, HostState, HostStep, Millis, Report, Work, decide,
     lost_host_of, successors,
 };
 use quorumfence_raft::{Clock, Failpoint, Leadership, ProposeError, Replica, Runtime, Term};
@@ -226,14 +226,17 @@ impl<E: Environment> LeaderTerm<E> {
         });
         let is_own_host = |host: &HostId| own_lost_host.as_ref() == Some(host);
         work.retain(|work| !matches!(work, Work::Fence(work) if is_own_host(&work.host)));
+        let mut has_successor = false;
         if own_lost_host.is_some() {
             let able = shared.replica.read(successors);
             // Without a successor it keeps leading for all other hosts.
-            if let Some(to) = answering.iter().copied().find(|id| *id != me && able.contains(id))
+            let successor = answering.iter().copied().find(|id| *id != me && able.contains(id));
+            has_successor = successor.is_some();
+            if let Some(to) = successor
                 && self.may_hand_over(now)
             {
                 self.start_handover(
-                    "this leader's own host is lost; transferring leadership before the fence",
+                    "this leader's own host is about to be powered off; transferring leadership first",
                     Some(to),
                 );
             }
@@ -246,6 +249,7 @@ impl<E: Environment> LeaderTerm<E> {
         let waits = |change: &Change| {
             (is_planning && matches!(change, Change::RecoveryPlan { .. }))
                 || matches!(change, Change::FenceDecide { host, .. } if is_own_host(host))
+                || matches!(change, Change::Host { host, step: HostStep::DrillAdvance { .. } } if is_own_host(host) && has_successor)
         };
         for change in decision.changes.into_iter().filter(|change| !waits(change)) {
             self.proposals.offer(&shared.replica, by.clone(), change, now);

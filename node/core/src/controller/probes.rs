@@ -6,6 +6,7 @@
 
 pub(crate) mod bmc;
 pub(crate) mod network;
+pub(crate) mod trust;
 
 use std::ops::ControlFlow;
 

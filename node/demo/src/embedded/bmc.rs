@@ -115,7 +115,7 @@ async fn relay_once(laboratory: &Laboratory, host: &HostId, directory: &Path) ->
         if laboratory.is_on(host)
             && let Outcome::Observed(mut session) = laboratory.bmc(host).open(ANSWER).await
         {
-            let ordered = session.power_off(ANSWER).await;
+            let ordered = session.power_off(&true.into(), ANSWER).await;
             tracing::info!(%host, ?ordered, "a BMC ordered off");
         }
         fs::remove_file(&order)?;

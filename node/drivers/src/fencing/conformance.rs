@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use tokio::time::{Instant, sleep};
 
-use super::sequence::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, ensure_off, read_off_twice};
+use super::sequence::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, ensure_off, ensure_on, read_off_twice};
 use crate::order::{FenceDevice, FenceSession};
 
 /// Time for an order on a healthy network.
@@ -51,6 +51,11 @@ pub trait Bench: Send + Sync {
 
     /// Returns what the device ordered the machine to do, since the bench was set up.
     fn orders(&self) -> Vec<Order>;
+
+    /// Returns the time for an order on a healthy network.
+    fn timeout(&self) -> Duration {
+        TIMEOUT
+    }
 }
 
 /// A bench whose network can be impaired.
@@ -102,6 +107,7 @@ pub async fn all<B: Bench>(bench: &B) {
     readings_are_the_truth(bench).await;
     a_running_machine_is_switched_off_and_proven_off(bench).await;
     a_machine_that_is_off_gets_no_order(bench).await;
+    a_machine_is_switched_on_under_a_permit(bench).await;
     another_machine_is_refused_and_gets_no_order(bench).await;
     an_ended_permit_orders_nothing(bench).await;
     an_accepted_order_is_no_proof(bench).await;
@@ -166,6 +172,19 @@ pub async fn a_machine_that_is_off_gets_no_order<B: Bench>(bench: &B) {
     assert_eq!(bench.orders(), before);
 }
 
+/// Power-on needs a permit too, and a machine that is on gets no order.
+pub async fn a_machine_is_switched_on_under_a_permit<B: Bench>(bench: &B) {
+    bench.switch(Power::Off);
+    let before = bench.orders().len();
+    assert_eq!(ensure_on(&bench.device(), order(bench), false.into()).await, Outcome::Refused(Refusal::PermitEnded));
+    assert_eq!(bench.truth(), Power::Off);
+    for _ in 0..2 {
+        assert_eq!(ensure_on(&bench.device(), order(bench), true.into()).await, Outcome::Observed(()));
+        assert_eq!(bench.truth(), Power::On);
+    }
+    assert!(matches!(bench.orders()[before..], [] | [Order::Other]), "{:?}", &bench.orders()[before..]);
+}
+
 /// The wrong machine is never switched, not even if it is off already.
 pub async fn another_machine_is_refused_and_gets_no_order<B: Bench>(bench: &B) {
     let Some(mut other) = bench.machine() else { return };
@@ -196,10 +215,11 @@ pub async fn an_ended_permit_orders_nothing<B: Bench>(bench: &B) {
 pub async fn an_accepted_order_is_no_proof<B: Bench>(bench: &B) {
     bench.switch(Power::On);
     bench.obedience(Obedience::Ignores);
-    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
+    let order = OffOrder { deadline: SHORT_TIMEOUT * 2, settle: SHORT_TIMEOUT, ..order(bench) };
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     bench.obedience(Obedience::Follows);
-    assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
+    // A fence agent waits for the effect itself, and is ended when its time is over.
+    assert!(matches!(outcome, Outcome::Unknown(Doubt::NoEffect | Doubt::Timeout)), "{outcome:?}");
     assert_eq!(bench.truth(), Power::On);
 }
 
@@ -230,7 +250,7 @@ pub async fn silence_is_unknown_within_the_deadline<B: ImpairedBench>(bench: &B)
     bench.switch(Power::Off);
     bench.impairment(Impairment::Silent);
     let started = Instant::now();
-    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
+    let order = OffOrder::within(order(bench).expected, SHORT_TIMEOUT);
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     let took = started.elapsed();
     bench.impairment(Impairment::Clear);
@@ -241,7 +261,7 @@ pub async fn silence_is_unknown_within_the_deadline<B: ImpairedBench>(bench: &B)
 /// A single reading of Off is no proof.
 pub async fn silence_after_the_first_reading_is_unknown<B: ImpairedBench>(bench: &B) {
     bench.switch(Power::On);
-    let order = OffOrder { deadline: SHORT_TIMEOUT, ..order(bench) };
+    let order = OffOrder::within(order(bench).expected, SHORT_TIMEOUT);
     let outcome = ensure_off(
         &bench.device(),
         order,
@@ -294,7 +314,7 @@ pub async fn impairments_change_no_answer<B: ImpairedBench>(bench: &B, impairmen
         assert_eq!(session.power(IMPAIRED_TIMEOUT).await, Outcome::Observed(power), "{impairment:?}");
     }
     session.close().await;
-    let order = OffOrder { deadline: IMPAIRED_TIMEOUT, ..order(bench) };
+    let order = OffOrder::within(order(bench).expected, IMPAIRED_TIMEOUT);
     let outcome = ensure_off(&bench.device(), order, || async { true }, |_, _| {}).await;
     bench.impairment(Impairment::Clear);
     assert!(proof(outcome, &format!("a machine in {impairment:?}")).ordered);
@@ -305,7 +325,7 @@ pub async fn impairments_change_no_answer<B: ImpairedBench>(bench: &B, impairmen
 }
 
 fn order<B: Bench>(bench: &B) -> OffOrder {
-    OffOrder { expected: Expected::of(bench.machine(), None), deadline: TIMEOUT, answer: TIMEOUT }
+    OffOrder::within(Expected::of(bench.machine(), None), bench.timeout())
 }
 
 fn expected_check<B: Bench>(bench: &B) -> IdentityCheck {

@@ -2,6 +2,13 @@
 
 use quorumfence_machine::SystemUuid;
 
+/// Firmware defaults: AMI's, that of some Supermicro boards, and Dell's without a service tag.
+const PLACEHOLDERS: [u128; 3] = [
+    0x03000200_0400_0500_0006_000700080009,
+    0x12345678_1234_5678_90ab_cddeefaabbcc,
+    0x4c4c4544_0000_2010_8020_80c04f202020,
+];
+
 /// Returns whether a device's answer names the machine that is meant.
 ///
 /// `expected` is what the host's firmware prints (`/sys/class/dmi/id/product_uuid`), in RFC 4122 order. BMCs disagree
@@ -25,6 +32,12 @@ pub fn known(reported: SystemUuid) -> Option<SystemUuid> {
     (!unset).then_some(reported)
 }
 
+/// Returns whether a UUID is one that makers ship on many boards, so that it identifies no machine.
+pub fn is_placeholder(uuid: SystemUuid) -> bool {
+    let is_one_byte = uuid.0.iter().all(|byte| *byte == uuid.0[0]) && matches!(uuid.0[0], 0x00 | 0xfe | 0xff);
+    is_one_byte || PLACEHOLDERS.iter().any(|known| same_machine(uuid, SystemUuid(known.to_be_bytes())))
+}
+
 fn smbios_order(mut bytes: [u8; 16]) -> [u8; 16] {
     bytes[..4].reverse();
     bytes[4..6].reverse();
@@ -41,7 +54,7 @@ fn ipmi_order(mut bytes: [u8; 16]) -> [u8; 16] {
 mod tests {
     use quorumfence_machine::SystemUuid;
 
-    use super::{known, same_machine};
+    use super::{is_placeholder, known, same_machine};
 
     fn uuid(text: &str) -> SystemUuid {
         text.parse().expect("a UUID")
@@ -65,6 +78,13 @@ mod tests {
             other.0[position] ^= 0x01;
             assert!(!same_machine(other, machine), "byte {position}");
         }
+    }
+
+    #[test]
+    fn a_placeholder_is_known_in_any_byte_order() {
+        assert!(is_placeholder(uuid("03000200-0400-0500-0006-000700080009")));
+        assert!(is_placeholder(uuid("00020003-0004-0005-0006-000700080009")));
+        assert!(!is_placeholder(uuid("03000200-0400-0500-0006-00070008000a")));
     }
 
     #[test]

@@ -9,18 +9,20 @@
 //! A second session, because a session can be stuck with an old answer and a slot can be somebody else's. The identity is
 //! compared in both, because an address can move to another machine between them.
 //!
-//! One lost answer does not use up the attempt: a request that stays unanswered ends its session, and the sequence begins
-//! again at the top, as long as there is time. So off is sent again only after On was read again, and under a permit that
-//! is asked for again. A driver repeats its datagrams within a request. Everything else ends the attempt: further retries,
-//! levels and back-off are policy. Time is tokio's, so that a simulated run has simulated time.
+//! A lost answer, a busy device or a passing refusal ends its session, and the sequence begins again at the top while
+//! there is time. So off is sent again only after the power was read again, and under a permit that is asked for again.
+//! Every step gets its whole timeout, however late it begins: a slow device would never finish a shortened one. Further
+//! attempts and levels are policy. Time is tokio's, so that a simulated run has simulated time.
+
+mod run;
 
 use std::time::Duration;
 
-use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
-use tokio::time::{Instant, sleep_until, timeout};
+use quorumfence_machine::{Device, Doubt, Outcome, Power, Refusal, SystemUuid, Timeouts};
 
+use self::run::{Run, Stop};
 use super::identity::same_machine;
-use crate::order::{FenceDevice, FenceSession};
+use crate::order::{FenceDevice, FenceSession, SendDeadline};
 
 /// First pause between two readings while the power goes down. Hard off takes a few milliseconds to seconds.
 const POLL_FIRST: Duration = Duration::from_millis(25);
@@ -28,20 +30,40 @@ const POLL_FIRST: Duration = Duration::from_millis(25);
 /// Longest pause between two readings. Each pause is half as long again as the one before.
 const POLL_MAX: Duration = Duration::from_millis(500);
 
-/// How often the sequence begins within one attempt. As many answers as a whole sequence takes may be late by their whole
-/// time, and a BMC that always says at once that it timed out is not flooded.
-const TRIES_MAX: u32 = 4;
+/// An accepted order without effect is sent again after this long, if the permit still lasts.
+const REPEAT_AFTER: Duration = Duration::from_secs(10);
 
-/// What is to be off, and how long proving it may take.
+/// What is to be switched or read, and how long that may take.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OffOrder {
     /// The machine that is meant.
     pub expected: Expected,
-    /// Time for the whole sequence. MUST NOT be longer than what is left of the permit.
+    /// Time within which orders leave and failed steps are tried again. MUST NOT be longer than what is left of the permit.
     pub deadline: Duration,
-    /// Time for one answer, after which [`ensure_off`] begins again. Opening a session, which takes several answers, has
-    /// half of what is left if that is more.
+    /// Time for opening a session.
+    pub login: Duration,
+    /// Time for one answer.
     pub answer: Duration,
+    /// Time from the first order until the new state must show. It may outlast the permit, since only readings follow.
+    pub settle: Duration,
+}
+
+impl OffOrder {
+    /// Returns the order for an enrolled device of a host whose agent reports the machine `reported`.
+    pub fn of(device: &Device, reported: Option<SystemUuid>, timeouts: Timeouts, deadline: Duration) -> Self {
+        let expected = match (Expected::of(device.identity, reported), device.details.bound) {
+            (Expected::Contradiction, _) => Expected::Contradiction,
+            (_, Some(bound)) => Expected::Named(bound),
+            (expected, None) => expected,
+        };
+        let Timeouts { login, answer, off } = timeouts;
+        Self { expected, deadline, login: login.into(), answer: answer.into(), settle: off.into() }
+    }
+
+    /// Returns an order with one time for each of its limits.
+    pub fn within(expected: Expected, time: Duration) -> Self {
+        Self { expected, deadline: time, login: time, answer: time, settle: time }
+    }
 }
 
 /// The machine that is meant, as its own firmware names it.
@@ -134,60 +156,45 @@ pub enum OffStep {
 
 /// Makes sure that a host is off, and proves it.
 ///
-/// `permit` is called right before each irreversible call, and MUST NOT wait after its check. `progress` receives each
-/// step and its time since the start.
-pub async fn ensure_off<D: FenceDevice, P: Future<Output = bool> + Send>(
+/// `permit` is called before each order. The driver checks its result once more, right before the order leaves.
+/// `progress` receives each step and its time since the start.
+pub async fn ensure_off<D: FenceDevice, P: Future<Output: Into<SendDeadline>> + Send>(
     device: &D,
     order: OffOrder,
     mut permit: impl FnMut() -> P + Send,
     mut progress: impl FnMut(OffStep, Duration) + Send,
 ) -> Outcome<OffProof> {
-    let run = Run::start(order);
-    let mut sent_after = None;
-    for _ in 1..TRIES_MAX {
-        match prove_off(device, &run, &mut permit, &mut sent_after, &mut progress).await {
+    let mut run = Run::start(order);
+    loop {
+        match prove_off(device, &mut run, &mut permit, &mut progress).await {
             Ok(proof) => return Outcome::Observed(proof),
-            Err(Stop::Silent) if !run.left().is_zero() => {}
+            Err(stop) if run.pause_for_retry(stop).await => {}
             Err(stop) => return stop.into(),
         }
     }
-    match prove_off(device, &run, &mut permit, &mut sent_after, &mut progress).await {
-        Ok(proof) => Outcome::Observed(proof),
-        Err(stop) => stop.into(),
-    }
 }
 
-/// Powers a host on, unless it is on, and waits until the device says so. `permit` is asked right before the order.
-pub async fn ensure_on<D: FenceDevice>(
-    device: &D,
-    order: OffOrder,
-    permit: impl FnOnce() -> bool + Send,
-) -> Outcome<()> {
-    let run = Run::start(order);
-    let mut session = match open_checked(device, &run).await {
-        Ok((session, _)) => session,
-        Err(stop) => return stop.into(),
-    };
-    let switched = async {
-        if run.within(run.answer(), session.power(run.answer())).await? == Power::On {
-            return Ok(());
+/// Powers a host on, unless it is on, and waits until the device says so.
+pub async fn ensure_on<D: FenceDevice>(device: &D, order: OffOrder, permit: SendDeadline) -> Outcome<()> {
+    let mut run = Run::start(order);
+    loop {
+        match switch(device, &mut run, Power::On, &mut || std::future::ready(permit.clone()), &mut |_, _| {}).await {
+            Ok(()) => return Outcome::Observed(()),
+            Err(stop) if run.pause_for_retry(stop).await => {}
+            Err(stop) => return stop.into(),
         }
-        if !permit() {
-            return Err(Stop::Refused(Refusal::PermitEnded));
-        }
-        run.within(run.answer(), session.power_on(run.answer())).await?;
-        poll(&mut session, &run, Power::On).await
-    };
-    let switched = switched.await;
-    session.close().await;
-    switched.map_or_else(Into::into, Outcome::Observed)
+    }
 }
 
 /// Reads the power for evidence, and orders nothing: Off only if two sessions in a row read it.
 pub async fn read_off_twice<D: FenceDevice>(device: &D, order: OffOrder) -> Outcome<Power> {
-    match read_twice(device, Run::start(order)).await {
-        Ok(power) => Outcome::Observed(power),
-        Err(stop) => stop.into(),
+    let mut run = Run::start(order);
+    loop {
+        match read_twice(device, &run).await {
+            Ok(power) => return Outcome::Observed(power),
+            Err(stop) if run.pause_for_retry(stop).await => {}
+            Err(stop) => return stop.into(),
+        }
     }
 }
 
@@ -202,27 +209,24 @@ pub struct Reading {
 
 /// Reads identity and power in one session, for display. Proves nothing and orders nothing.
 pub async fn read_once<D: FenceDevice>(device: &D, order: OffOrder) -> Reading {
-    let mut named = None;
-    let power = match read_named(device, Run::start(order), &mut named).await {
-        Ok(power) => Outcome::Observed(power),
-        Err(stop) => stop.into(),
-    };
-    Reading { named, power }
+    let (mut run, mut named) = (Run::start(order), None);
+    loop {
+        match read_named(device, &run, &mut named).await {
+            Ok(power) => return Reading { named, power: Outcome::Observed(power) },
+            Err(stop) if run.pause_for_retry(stop).await => {}
+            Err(stop) => return Reading { named, power: stop.into() },
+        }
+    }
 }
 
-/// `sent_after` is when off was sent last, by this try or an earlier one.
-async fn prove_off<D: FenceDevice, P: Future<Output = bool> + Send>(
+async fn prove_off<D: FenceDevice, P: Future<Output: Into<SendDeadline>> + Send>(
     device: &D,
-    run: &Run,
+    run: &mut Run,
     permit: &mut (impl FnMut() -> P + Send),
-    sent_after: &mut Option<Duration>,
     progress: &mut (impl FnMut(OffStep, Duration) + Send),
 ) -> Result<OffProof, Stop> {
-    let (mut session, _) = open_checked(device, run).await?;
-    let switched = switch_off(&mut session, run, permit, sent_after, progress).await;
-    session.close().await;
-    switched?;
-    let order_sent_after = *sent_after;
+    switch(device, run, Power::Off, permit, progress).await?;
+    let order_sent_after = run.last_order();
     let first_off_after = run.elapsed();
     progress(OffStep::OffRead, first_off_after);
     let (power, identity) = read_anew(device, run).await?;
@@ -236,62 +240,75 @@ async fn prove_off<D: FenceDevice, P: Future<Output = bool> + Send>(
     Ok(OffProof { ordered: order_sent_after.is_some(), identity, order_sent_after, first_off_after, confirmed_after })
 }
 
-async fn read_twice<D: FenceDevice>(device: &D, run: Run) -> Result<Power, Stop> {
-    let (first, _) = read_anew(device, &run).await?;
+async fn read_twice<D: FenceDevice>(device: &D, run: &Run) -> Result<Power, Stop> {
+    let (first, _) = read_anew(device, run).await?;
     match first {
         Power::On => Ok(Power::On),
-        Power::Off => Ok(read_anew(device, &run).await?.0),
+        Power::Off => Ok(read_anew(device, run).await?.0),
     }
 }
 
-async fn read_named<D: FenceDevice>(device: &D, run: Run, named: &mut Option<SystemUuid>) -> Result<Power, Stop> {
-    let mut session = run.within(run.opening(), device.open(run.opening())).await?;
+async fn read_named<D: FenceDevice>(device: &D, run: &Run, named: &mut Option<SystemUuid>) -> Result<Power, Stop> {
+    let mut session = run.open(device).await?;
     let read = async {
-        *named = run.within(run.answer(), session.identity(run.answer())).await?;
+        *named = run.ask(session.identity(run.order.answer)).await?;
         run.order.expected.compare(*named).map_err(Stop::Refused)?;
-        run.within(run.answer(), session.power(run.answer())).await
+        run.ask(session.power(run.order.answer)).await
     };
     let read = read.await;
     session.close().await;
     read
 }
 
-/// Returns once Off was read; `sent_after` says when it was ordered, if it had to be.
-async fn switch_off<S: FenceSession, P: Future<Output = bool> + Send>(
-    session: &mut S,
-    run: &Run,
+/// Returns once the wanted state was read in one new session.
+async fn switch<D: FenceDevice, P: Future<Output: Into<SendDeadline>> + Send>(
+    device: &D,
+    run: &mut Run,
+    wanted: Power,
     permit: &mut (impl FnMut() -> P + Send),
-    sent_after: &mut Option<Duration>,
     progress: &mut (impl FnMut(OffStep, Duration) + Send),
 ) -> Result<(), Stop> {
-    match run.within(run.answer(), session.power(run.answer())).await? {
-        Power::Off => return Ok(()),
-        Power::On => {}
-    }
-    if !permit().await {
-        return Err(Stop::Refused(Refusal::PermitEnded));
-    }
-    progress(OffStep::OffSent, *sent_after.insert(run.elapsed()));
-    run.within(run.answer(), session.power_off(run.answer())).await?;
-    progress(OffStep::OffAccepted, run.elapsed());
-    poll(session, run, Power::Off).await
+    let (mut session, _) = open_checked(device, run).await?;
+    let switched = order_and_poll(&mut session, run, wanted, permit, progress).await;
+    session.close().await;
+    switched
 }
 
-/// Returns once the wanted state was read.
-async fn poll<S: FenceSession>(session: &mut S, run: &Run, wanted: Power) -> Result<(), Stop> {
-    let mut pause = POLL_FIRST;
+async fn order_and_poll<S: FenceSession, P: Future<Output: Into<SendDeadline>> + Send>(
+    session: &mut S,
+    run: &mut Run,
+    wanted: Power,
+    permit: &mut (impl FnMut() -> P + Send),
+    progress: &mut (impl FnMut(OffStep, Duration) + Send),
+) -> Result<(), Stop> {
+    let (mut pause, mut next_order) = (POLL_FIRST, Duration::ZERO);
     loop {
-        if run.within(run.answer(), session.power(run.answer())).await? == wanted {
-            return Ok(());
+        match run.ask(session.power(run.order.answer)).await {
+            Ok(power) if power == wanted => return Ok(()),
+            // A machine may hang in a state such as PoweringOff, so that gets the order too.
+            Ok(_) | Err(Stop::Unknown(Doubt::Ambiguous)) => {}
+            Err(stop) => return Err(stop),
         }
-        run.pause(pause).await?;
+        if run.elapsed() >= next_order {
+            next_order = run.elapsed() + REPEAT_AFTER;
+            let permit: SendDeadline = if run.may_order() { permit().await.into() } else { false.into() };
+            if run.may_order() && permit.lasts() {
+                progress(OffStep::OffSent, run.note_order());
+                run.send(session, wanted, &permit).await?;
+                progress(OffStep::OffAccepted, run.elapsed());
+                continue;
+            } else if !run.is_accepted() {
+                return Err(Stop::Refused(Refusal::PermitEnded));
+            }
+        }
+        run.pause(pause).await.ok_or(Stop::Unknown(Doubt::NoEffect))?;
         pause = POLL_MAX.min(pause * 3 / 2);
     }
 }
 
 async fn read_anew<D: FenceDevice>(device: &D, run: &Run) -> Result<(Power, IdentityCheck), Stop> {
     let (mut session, identity) = open_checked(device, run).await?;
-    let power = run.within(run.answer(), session.power(run.answer())).await;
+    let power = run.ask(session.power(run.order.answer)).await;
     session.close().await;
     Ok((power?, identity))
 }
@@ -301,87 +318,16 @@ async fn open_checked<D: FenceDevice>(device: &D, run: &Run) -> Result<(D::Sessi
         // No answer could change the result, and a silent device must not turn the refusal into `Unknown`.
         return Err(Stop::Refused(Refusal::WrongMachine));
     }
-    let mut session = run.within(run.opening(), device.open(run.opening())).await?;
+    let mut session = run.open(device).await?;
     if run.order.expected == Expected::Unknown {
         return Ok((session, IdentityCheck::NotAsked));
     }
-    let named = run.within(run.answer(), session.identity(run.answer())).await;
+    let named = run.ask(session.identity(run.order.answer)).await;
     match named.and_then(|named| run.order.expected.compare(named).map_err(Stop::Refused)) {
         Ok(identity) => Ok((session, identity)),
         Err(stop) => {
             session.close().await;
             Err(stop)
-        }
-    }
-}
-
-/// One sequence and its clock.
-struct Run {
-    order: OffOrder,
-    started: Instant,
-}
-
-impl Run {
-    fn start(order: OffOrder) -> Self {
-        Self { order, started: Instant::now() }
-    }
-
-    fn until(&self) -> Instant {
-        self.started + self.order.deadline
-    }
-
-    fn elapsed(&self) -> Duration {
-        self.started.elapsed()
-    }
-
-    fn left(&self) -> Duration {
-        self.until().saturating_duration_since(Instant::now())
-    }
-
-    /// Returns how long one answer may take.
-    fn answer(&self) -> Duration {
-        self.left().min(self.order.answer)
-    }
-
-    /// Returns how long opening a session may take.
-    fn opening(&self) -> Duration {
-        self.left().min(self.order.answer.max(self.left() / 2))
-    }
-
-    /// Holds a driver to the deadline that it was given, should it overrun.
-    async fn within<T>(&self, limit: Duration, call: impl Future<Output = Outcome<T>> + Send) -> Result<T, Stop> {
-        match timeout(limit, call).await {
-            Ok(Outcome::Observed(seen)) => Ok(seen),
-            Ok(Outcome::Refused(refusal)) => Err(Stop::Refused(refusal)),
-            Err(_) | Ok(Outcome::Unknown(Doubt::Timeout)) => Err(Stop::Silent),
-            Ok(Outcome::Unknown(doubt)) => Err(Stop::Unknown(doubt)),
-        }
-    }
-
-    async fn pause(&self, pause: Duration) -> Result<(), Stop> {
-        let end = Instant::now() + pause;
-        if end >= self.until() {
-            return Err(Stop::Unknown(Doubt::Timeout));
-        }
-        sleep_until(end).await;
-        Ok(())
-    }
-}
-
-/// Why a sequence ended early.
-enum Stop {
-    Refused(Refusal),
-    Unknown(Doubt),
-    /// A request stayed unanswered.
-    Silent,
-}
-
-impl<T> From<Stop> for Outcome<T> {
-    fn from(stop: Stop) -> Self {
-        match stop {
-            Stop::Refused(refusal) => Self::Refused(refusal),
-            Stop::Unknown(doubt) => Self::Unknown(doubt),
-            Stop::Silent => Self::Unknown(Doubt::Timeout),
         }
     }
 }

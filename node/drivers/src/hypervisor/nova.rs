@@ -7,7 +7,6 @@ pub mod clouds;
 pub mod credential;
 mod departures;
 pub mod diagnostics;
-mod http;
 mod messages;
 mod reading;
 mod restart;

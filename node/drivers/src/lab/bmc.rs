@@ -6,7 +6,7 @@ use quorumfence_machine::{Doubt, HostId, Millis, Outcome, Power, Refusal, System
 use tokio::time::{sleep, timeout};
 
 use super::{BmcMode, Laboratory, millis};
-use crate::order::{FenceDevice, FenceSession};
+use crate::order::{FenceDevice, FenceSession, SendDeadline};
 
 /// The BMC of one simulated host.
 #[derive(Debug, Clone)]
@@ -33,7 +33,9 @@ impl LaboratoryBmc {
                 BmcMode::Falters if self.laboratory.world().falters(&self.host) => {
                     return Outcome::Unknown(Doubt::Busy);
                 }
+                BmcMode::Slow(time) => sleep(time).await,
                 BmcMode::Works
+                | BmcMode::SaysOff
                 | BmcMode::Ignores
                 | BmcMode::RefusesLogin
                 | BmcMode::Late(_)
@@ -55,7 +57,7 @@ impl LaboratoryBmc {
     /// Returns how long after an accepted off order the power goes; `None` for never.
     fn obeys_after(&self, mode: BmcMode) -> Option<Millis> {
         match mode {
-            BmcMode::Ignores | BmcMode::Silent | BmcMode::Restarts(_) => None,
+            BmcMode::Ignores | BmcMode::SaysOff | BmcMode::Silent | BmcMode::Restarts(_) => None,
             BmcMode::Late(after) => Some(millis(after)),
             BmcMode::Works
             | BmcMode::RefusesLogin
@@ -63,6 +65,7 @@ impl LaboratoryBmc {
             | BmcMode::Busy
             | BmcMode::PowersBackOn(_)
             | BmcMode::LosesAnswer
+            | BmcMode::Slow(_)
             | BmcMode::Falters => Some(millis(self.laboratory.latency.power_off)),
         }
     }
@@ -83,6 +86,8 @@ impl FenceDevice for LaboratoryBmc {
             | BmcMode::PowersBackOn(_)
             | BmcMode::LosesAnswer
             | BmcMode::Restarts(_)
+            | BmcMode::Slow(_)
+            | BmcMode::SaysOff
             | BmcMode::Falters => Some(Outcome::Observed(bmc.clone())),
         })
         .await
@@ -98,7 +103,7 @@ impl FenceSession for LaboratoryBmc {
         self.answer(deadline, |bmc, _| Some(Outcome::Observed(bmc.laboratory.world().reading(&bmc.host)))).await
     }
 
-    async fn power_off(&mut self, deadline: Duration) -> Outcome<()> {
+    async fn power_off(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.answer(deadline, |bmc, mode| {
             bmc.laboratory.world().order_off(&bmc.host, bmc.obeys_after(mode));
             match mode {
@@ -110,15 +115,17 @@ impl FenceSession for LaboratoryBmc {
                 | BmcMode::Stale
                 | BmcMode::Busy
                 | BmcMode::PowersBackOn(_)
+                | BmcMode::Slow(_)
+                | BmcMode::SaysOff
                 | BmcMode::Falters => Some(Outcome::Observed(())),
             }
         })
         .await
     }
 
-    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+    async fn power_on(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.answer(deadline, |bmc, mode| {
-            if mode != BmcMode::Ignores {
+            if !matches!(mode, BmcMode::Ignores | BmcMode::SaysOff) {
                 bmc.laboratory.power_on(&bmc.host);
             }
             (mode != BmcMode::LosesAnswer).then_some(Outcome::Observed(()))

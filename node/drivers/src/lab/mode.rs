@@ -1,4 +1,4 @@
-//! Fault modes of simulated BMCs and hypervisors.
+//! Fault modes of simulated BMCs and hypervisors, and the feeds of a simulated host.
 
 use std::time::Duration;
 
@@ -28,6 +28,19 @@ pub enum BmcMode {
     Restarts(Duration),
     /// It is overloaded, and answers one request in four with "busy".
     Falters,
+    /// Each answer takes this long.
+    Slow(Duration),
+    /// It reports Off, whatever the power is, and ignores orders.
+    SaysOff,
+}
+
+/// One of a host's two power supplies, each on an outlet of another PDU.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Feed {
+    /// The first.
+    A,
+    /// The second.
+    B,
 }
 
 /// How a hypervisor behaves.

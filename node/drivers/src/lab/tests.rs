@@ -55,7 +55,7 @@ async fn an_off_order_takes_effect_even_when_nobody_waits_for_it() {
         Outcome::Observed(InstanceState::Running)
     );
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::On), "accepted is not off");
     sleep(Duration::from_millis(60)).await;
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::Off));
@@ -79,7 +79,7 @@ async fn a_bmc_that_is_silent_or_refuses_or_ignores_is_never_taken_for_off() {
     assert!(matches!(laboratory.bmc(&host()).open(DEADLINE).await, Outcome::Refused(Refusal::Credentials)));
     laboratory.set_bmc(&host(), BmcMode::Ignores);
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     sleep(Duration::from_secs(1)).await;
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::On));
 }
@@ -98,7 +98,7 @@ async fn a_late_bmc_obeys_every_order_that_it_took_even_when_the_host_booted_ane
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::Late(Duration::from_secs(20)));
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     drop(session);
     laboratory.set_bmc(&host(), BmcMode::Works);
     laboratory.cut_power(&host());
@@ -115,7 +115,7 @@ async fn a_stale_bmc_tells_the_power_of_when_it_became_so() {
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::Stale);
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     sleep(Duration::from_secs(1)).await;
     assert!(!laboratory.is_on(&host()), "it obeys");
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::On));
@@ -138,7 +138,7 @@ async fn an_answer_that_is_lost_leaves_the_order_obeyed() {
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::LosesAnswer);
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
     assert_eq!(laboratory.facts(), [ordered_off(6), powered_off(56)]);
 }
 
@@ -147,11 +147,11 @@ async fn a_bmc_that_starts_anew_forgets_the_order_and_works_then() {
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::Restarts(Duration::from_secs(20)));
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
     assert!(matches!(laboratory.bmc(&host()).open(DEADLINE).await, Outcome::Unknown(Doubt::Timeout)));
     sleep(Duration::from_secs(20)).await;
     assert_eq!(session.power(DEADLINE).await, Outcome::Observed(Power::On));
-    assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     sleep(Duration::from_secs(1)).await;
     assert!(!laboratory.is_on(&host()));
 }
@@ -178,7 +178,7 @@ async fn a_host_that_powers_back_on_is_in_a_new_boot_each_time_and_whoever_waits
     let watching = async {
         while boots.len() < 3 {
             let mut session = session(&laboratory).await;
-            assert_eq!(session.power_off(DEADLINE).await, Outcome::Observed(()));
+            assert_eq!(session.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
             loop {
                 let facts = laboratory.facts_from(seen);
                 seen += facts.len();
@@ -209,7 +209,7 @@ async fn a_host_that_powers_back_on_is_in_a_new_boot_each_time_and_whoever_waits
 async fn a_plug_that_is_pulled_while_the_host_is_off_keeps_it_off() {
     let laboratory = laboratory();
     laboratory.set_bmc(&host(), BmcMode::PowersBackOn(Duration::from_secs(3)));
-    assert_eq!(session(&laboratory).await.power_off(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session(&laboratory).await.power_off(&true.into(), DEADLINE).await, Outcome::Observed(()));
     sleep(Duration::from_secs(1)).await;
     laboratory.cut_power(&host());
     sleep(Duration::from_secs(10)).await;
@@ -459,7 +459,7 @@ async fn a_host_that_is_powered_on_reads_on_while_it_boots() {
     laboratory.set_boot_time(&host(), Duration::from_secs(180));
     laboratory.cut_power(&host());
     let mut session = session(&laboratory).await;
-    assert_eq!(session.power_on(DEADLINE).await, Outcome::Observed(()));
+    assert_eq!(session.power_on(&true.into(), DEADLINE).await, Outcome::Observed(()));
     sleep(Duration::from_secs(179)).await;
     assert_eq!((session.power(DEADLINE).await, laboratory.is_up(&host())), (Outcome::Observed(Power::On), false));
     sleep(Duration::from_secs(1)).await;

@@ -2,6 +2,7 @@
 
 mod boot;
 mod defined;
+mod devices;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +10,7 @@ use quorumfence_machine::{BootId, HostId, InstanceId, InstanceState, Millis, Pow
 use tokio::sync::watch;
 
 use super::fact::{Cause, Fact, FactKind};
-use super::mode::{BmcMode, HypervisorMode};
+use super::mode::{BmcMode, Feed, HypervisorMode};
 use super::storage::Storage;
 use crate::order::{Domain, StartPlan};
 
@@ -65,6 +66,8 @@ struct Machine {
     bmc_asked: u32,
     /// The power when the BMC's mode was set.
     power_then: Power,
+    /// The feeds whose outlets are switched off.
+    dead_feeds: BTreeSet<Feed>,
     hypervisor: HypervisorMode,
     /// What it listed when its mode was set, if that was in this boot.
     listed_then: Vec<Domain>,
@@ -108,6 +111,7 @@ impl World {
             bmc_away_until: Millis::ZERO,
             bmc_asked: 0,
             power_then: Power::On,
+            dead_feeds: BTreeSet::new(),
             hypervisor: HypervisorMode::default(),
             listed_then: Vec::new(),
             running: BTreeMap::new(),
@@ -132,19 +136,6 @@ impl World {
         self.hosts.get(host).map(|machine| machine.id)
     }
 
-    pub(super) fn bmc_mode(&self, host: &HostId) -> BmcMode {
-        let machine = self.hosts.get(host).filter(|machine| machine.bmc_away_until <= self.now);
-        machine.map_or(BmcMode::Silent, |machine| machine.bmc)
-    }
-
-    pub(super) fn set_bmc(&mut self, host: &HostId, mode: BmcMode) {
-        if let Some(machine) = self.hosts.get_mut(host) {
-            machine.power_then = machine.power();
-            machine.bmc = mode;
-            machine.bmc_away_until = Millis::ZERO;
-        }
-    }
-
     pub(super) fn hypervisor_mode(&self, host: &HostId) -> HypervisorMode {
         self.hosts.get(host).map_or(HypervisorMode::Hangs, |machine| machine.hypervisor)
     }
@@ -159,32 +150,6 @@ impl World {
 
     pub(super) fn listed_then(&self, host: &HostId) -> Vec<Domain> {
         self.hosts.get(host).map(|machine| machine.listed_then.clone()).unwrap_or_default()
-    }
-
-    /// Returns the power state that the host's BMC reports.
-    pub(super) fn reading(&self, host: &HostId) -> Power {
-        let Some(machine) = self.hosts.get(host) else { return Power::Off };
-        match machine.bmc {
-            BmcMode::Stale => machine.power_then,
-            BmcMode::Works
-            | BmcMode::Silent
-            | BmcMode::Ignores
-            | BmcMode::RefusesLogin
-            | BmcMode::Late(_)
-            | BmcMode::Busy
-            | BmcMode::PowersBackOn(_)
-            | BmcMode::LosesAnswer
-            | BmcMode::Restarts(_)
-            | BmcMode::Falters => machine.power(),
-        }
-    }
-
-    /// Counts a request to an overloaded BMC, and returns whether it is rejected.
-    pub(super) fn falters(&mut self, host: &HostId) -> bool {
-        self.hosts.get_mut(host).is_some_and(|machine| {
-            machine.bmc_asked += 1;
-            machine.bmc_asked.is_multiple_of(4)
-        })
     }
 
     /// Runs every event that is due by `now`, each at its own time.
@@ -231,19 +196,6 @@ impl World {
     fn publish_next_due(&mut self) {
         let next = self.due.keys().next().map(|(at, _)| *at);
         self.next_due.send_if_modified(|last_reported| std::mem::replace(last_reported, next) != next);
-    }
-
-    /// Takes an off order; the power goes that long after, or never when the BMC does not obey.
-    pub(super) fn order_off(&mut self, host: &HostId, after: Option<Millis>) {
-        self.note(FactKind::OffOrdered { host: host.clone() });
-        if let Some(machine) = self.hosts.get_mut(host)
-            && let BmcMode::Restarts(time) = machine.bmc
-        {
-            (machine.bmc, machine.bmc_away_until) = (BmcMode::Works, self.now + super::millis(time));
-        }
-        if let Some(after) = after {
-            self.schedule(after, Due::Off(host.clone()));
-        }
     }
 
     /// Takes a start order, unless the instance runs or the same order waits to be carried out. Returns false when the host
@@ -334,6 +286,8 @@ impl World {
                 | BmcMode::Busy
                 | BmcMode::LosesAnswer
                 | BmcMode::Restarts(_)
+                | BmcMode::Slow(_)
+                | BmcMode::SaysOff
                 | BmcMode::Falters,
             ) => None,
         };

@@ -171,6 +171,13 @@ impl SendDeadline {
     }
 }
 
+/// A deadline that never expires, or that has expired already.
+impl From<bool> for SendDeadline {
+    fn from(lasts: bool) -> Self {
+        Self::new(move || lasts)
+    }
+}
+
 impl fmt::Debug for SendDeadline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("Leave").field(&self.lasts()).finish()

@@ -12,8 +12,8 @@ fn host(name: &str) -> HostId {
     name.parse().expect("a name")
 }
 
-fn password_of<'a>(host: &'a HostId, address: &str) -> Purpose<'a> {
-    Purpose { host, address: address.parse().expect("an address"), part: SecretPart::Password }
+fn password_of<'a>(host: &'a HostId, address: &'a str) -> Purpose<'a> {
+    Purpose { host, address, part: SecretPart::Password }
 }
 
 #[test]
@@ -27,7 +27,7 @@ fn a_sealed_secret_opens_for_its_own_purpose_only() {
     assert_eq!(key(2).open(&purpose, &sealed), Err(Error::Closed));
     assert_eq!(key(1).open(&password_of(&host2, "10.0.0.1:623"), &sealed), Err(Error::Closed));
     assert_eq!(key(1).open(&password_of(&host1, "10.0.0.2:623"), &sealed), Err(Error::Closed));
-    assert_eq!(key(1).open(&Purpose { part: SecretPart::Kg, ..purpose }, &sealed), Err(Error::Closed));
+    assert_eq!(key(1).open(&Purpose { part: SecretPart::Option("kg"), ..purpose }, &sealed), Err(Error::Closed));
 }
 
 #[test]

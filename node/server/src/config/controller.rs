@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorumfence_drivers::fencing::{LocalSettings, agent};
 use quorumfence_raft::{Options, SNAPSHOTS_KEPT_MIN};
 use serde::{Deserialize, Serialize};
 
@@ -90,6 +91,9 @@ pub struct Controller {
     /// Lifetime of the certificates that this controller signs. Default: 90 days for nodes, a year for people.
     #[serde(default)]
     pub certificate_life_seconds: Option<u64>,
+    /// ClusterLabs fence agents that devices may use: names in `/usr/sbin`, or absolute paths. None by default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fence_agents: Vec<String>,
     /// Enables failpoints and accepts agents of simulated hosts. For tests only.
     #[serde(default)]
     pub laboratory: bool,
@@ -133,6 +137,7 @@ impl Controller {
             log_kept: default_log_kept(),
             snapshots_kept: default_snapshots_kept(),
             certificate_life_seconds: None,
+            fence_agents: Vec::new(),
             laboratory: false,
             laboratory_socket: None,
             openstack: None,
@@ -154,6 +159,11 @@ impl Controller {
         self.certificate_life_seconds.map(Duration::from_secs)
     }
 
+    /// Returns what fencing drivers take from this configuration.
+    pub fn driver_settings(&self) -> LocalSettings {
+        LocalSettings { fence_agents: self.fence_agents.clone() }
+    }
+
     /// Reads and checks a controller's configuration.
     pub fn load(path: &Path) -> Result<Self, Error> {
         let config: Self = load(path)?;
@@ -167,6 +177,9 @@ impl Controller {
             check_collector(endpoint).map_err(invalid)?;
         }
         masakari::check(&config).map_err(invalid)?;
+        for entry in &config.fence_agents {
+            agent::allowed_program(entry).map_err(|error| invalid(format!("fence_agents: {error}")))?;
+        }
         if is_unspecified(&config.advertise) {
             return Err(invalid(format!(
                 "advertise is {}, a wildcard address; write the address that peers and agents use",
@@ -218,6 +231,7 @@ impl File for Controller {
         "log_kept",
         "snapshots_kept",
         "certificate_life_seconds",
+        "fence_agents",
         "laboratory",
         "laboratory_socket",
         "openstack",

@@ -173,7 +173,7 @@ pub async fn start(config: &config::Controller) -> Result<Running, Error> {
 ///
 /// Boxed, or every calling crate would compile the whole controller again.
 pub fn start_release(config: &config::Controller, speaks: Version) -> LocalBoxFuture<'_, Result<Running, Error>> {
-    Box::pin(start_with(config, speaks, SealedDevices::new))
+    Box::pin(start_with(config, speaks, |key| SealedDevices::new(key, config.driver_settings())))
 }
 
 /// Starts a controller with the driver factory that `devices` builds from the cluster key.
@@ -223,6 +223,7 @@ pub async fn start_with<E: DaemonEnvironment>(
         identity,
         revocations: Arc::default(),
         cluster_key,
+        driver_settings: config.driver_settings(),
         description,
         laboratory: config.laboratory,
         settings_lock: tokio::sync::Mutex::default(),

@@ -5,7 +5,9 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::time::Duration;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::order::{Domain, FenceDevice, FenceSession, GuestControl, Hypervisor, Operation, StartOrder};
+use quorumfence_drivers::order::{
+    Domain, FenceDevice, FenceSession, GuestControl, Hypervisor, Operation, SendDeadline, StartOrder,
+};
 use quorumfence_machine::{
     Actor, BootId, Device, Doubt, GuardTable, Holding, HostDetails, HostId, InstanceId, InstanceState, LogIndex,
     Millis, Outcome, Power, Refusal, Refused, Settings, SystemUuid,
@@ -196,7 +198,7 @@ impl FenceSession for Machine {
         Outcome::Observed(if self.lab.truth()[&self.host].is_off { Power::Off } else { Power::On })
     }
 
-    async fn power_off(&mut self, _: Duration) -> Outcome<()> {
+    async fn power_off(&mut self, _: &SendDeadline, _: Duration) -> Outcome<()> {
         self.lab.cut(&self.host);
         self.lab.truth().get_mut(&self.host).unwrap().orders += 1;
         Outcome::Observed(())

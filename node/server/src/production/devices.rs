@@ -1,11 +1,10 @@
-//! Fencing driver factory: unseals an enrolled device's password and builds its driver.
+//! Fencing driver factory: unseals an enrolled device's secrets and builds its driver.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
-use quorumfence_drivers::fencing::{self, ipmi};
-use quorumfence_drivers::order::DeviceAccess;
-use quorumfence_drivers::secret::{ClusterKey, Purpose, SealedSecret, SecretPart};
+use quorumfence_drivers::fencing::ipmi::SUITE_OPTION;
+use quorumfence_drivers::fencing::{self, DeviceConfig, LocalSettings, Registration};
+use quorumfence_drivers::secret::{self, ClusterKey, Purpose, SealedSecret, SecretPart};
 use quorumfence_machine::{Device, Doubt, Driver, HostId, Outcome, Refusal};
 use quorumfence_node_core::environment::Devices;
 
@@ -13,12 +12,13 @@ use quorumfence_node_core::environment::Devices;
 #[derive(Debug, Clone)]
 pub struct SealedDevices {
     key: Arc<ClusterKey>,
+    local: Arc<LocalSettings>,
 }
 
 impl SealedDevices {
     /// Takes the key that opens the passwords.
-    pub fn new(key: ClusterKey) -> Self {
-        Self { key: Arc::new(key) }
+    pub fn new(key: ClusterKey, local: LocalSettings) -> Self {
+        Self { key: Arc::new(key), local: Arc::new(local) }
     }
 }
 
@@ -26,32 +26,37 @@ impl Devices for SealedDevices {
     type Device = fencing::Device;
 
     fn device(&self, host: &HostId, device: &Device) -> Outcome<fencing::Device> {
-        match device.driver {
-            Driver::Ipmi => {}
-            Driver::Laboratory => return Outcome::Refused(Refusal::Unsupported),
-        }
-        let Ok(address) = device.address.parse::<SocketAddr>() else {
-            tracing::error!(%host, address = device.address, "a fencing device's address is not an IP address and port; enrol the host again");
+        if device.driver == Driver::Laboratory {
             return Outcome::Refused(Refusal::Unsupported);
-        };
-        let purpose = Purpose { host, address, part: SecretPart::Password };
-        let password = match self.key.open(&purpose, &SealedSecret(device.sealed_password.clone())) {
-            Ok(password) => password,
+        }
+        let mut config = match unsealed(&self.key, host, device) {
+            Ok(config) => config,
             Err(error) => {
-                tracing::error!(%host, %address, %error, "a fencing device's password cannot be opened here; if no controller can, enrol the host again");
+                tracing::error!(%host, device = device.name(), %error, "a fencing device's password cannot be opened here; if no controller can, enrol the host again");
                 // Another controller may have the key that it was sealed with.
                 return Outcome::Unknown(Doubt::Internal);
             }
         };
-        let access = DeviceAccess { address, user: device.user.clone(), password, kg: None, suite: device.suite };
-        match ipmi::Bmc::new(access) {
-            Ok(bmc) => Outcome::Observed(fencing::Device::Ipmi(bmc)),
-            Err(error) => {
-                tracing::error!(%host, %address, %error, "a fencing device cannot be used; enrol the host again");
-                Outcome::Refused(Refusal::Unsupported)
-            }
-        }
+        config.options.extend(device.suite.map(|suite| (SUITE_OPTION.into(), suite.to_string())));
+        let built = Registration::find(device.driver_name()).and_then(|driver| (driver.build)(&config, &self.local));
+        Outcome::Observed(built.unwrap_or_else(fencing::Device::unusable))
     }
+}
+
+/// Returns a device's configuration with its secrets opened.
+pub(crate) fn unsealed(key: &ClusterKey, host: &HostId, device: &Device) -> Result<DeviceConfig, secret::Error> {
+    let open =
+        |part, sealed: &[u8]| key.open(&Purpose { host, address: &device.address, part }, &SealedSecret(sealed.into()));
+    let secrets = device.details.sealed_secrets.iter();
+    Ok(DeviceConfig {
+        address: device.address.clone(),
+        user: device.user.clone(),
+        password: open(SecretPart::Password, &device.sealed_password)?,
+        options: device.details.options.clone(),
+        secrets: secrets
+            .map(|(name, sealed)| Ok((name.clone(), open(SecretPart::Option(name), sealed)?)))
+            .collect::<Result<_, _>>()?,
+    })
 }
 
 #[cfg(test)]
@@ -69,16 +74,17 @@ mod tests {
     }
 
     fn sealed_for(name: &str) -> Device {
-        let address: SocketAddr = "192.0.2.1:623".parse().expect("an address");
+        let address = "192.0.2.1:623";
         let purpose = Purpose { host: &host(name), address, part: SecretPart::Password };
         let sealed = key(1).seal(&purpose, &Secret::new("s3cret"), [9; 24]).expect("it is short");
         Device {
             driver: Driver::Ipmi,
-            address: address.to_string(),
+            address: address.into(),
             user: "admin".into(),
             sealed_password: sealed.0,
             suite: Some(17),
             identity: None,
+            details: Default::default(),
         }
     }
 
@@ -90,16 +96,22 @@ mod tests {
     fn a_password_opens_only_with_its_key_and_for_its_host_and_address() {
         let device = sealed_for("host1");
         let moved = Device { address: "192.0.2.2:623".into(), ..device.clone() };
-        assert_eq!(outcome(&SealedDevices::new(key(1)), "host1", &device), Outcome::Observed(()));
+        assert_eq!(
+            outcome(&SealedDevices::new(key(1), LocalSettings::default()), "host1", &device),
+            Outcome::Observed(())
+        );
         let refused = Outcome::Unknown(Doubt::Internal);
-        assert_eq!(outcome(&SealedDevices::new(key(2)), "host1", &device), refused);
-        assert_eq!(outcome(&SealedDevices::new(key(1)), "host2", &device), refused);
-        assert_eq!(outcome(&SealedDevices::new(key(1)), "host1", &moved), refused);
+        assert_eq!(outcome(&SealedDevices::new(key(2), LocalSettings::default()), "host1", &device), refused);
+        assert_eq!(outcome(&SealedDevices::new(key(1), LocalSettings::default()), "host2", &device), refused);
+        assert_eq!(outcome(&SealedDevices::new(key(1), LocalSettings::default()), "host1", &moved), refused);
     }
 
     #[test]
     fn a_laboratory_device_is_refused() {
         let device = Device { driver: Driver::Laboratory, ..sealed_for("host1") };
-        assert_eq!(outcome(&SealedDevices::new(key(1)), "host1", &device), Outcome::Refused(Refusal::Unsupported));
+        assert_eq!(
+            outcome(&SealedDevices::new(key(1), LocalSettings::default()), "host1", &device),
+            Outcome::Refused(Refusal::Unsupported)
+        );
     }
 }

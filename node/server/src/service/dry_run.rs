@@ -33,6 +33,7 @@ async fn dispatch<E: Environment>(node: &Node<E>, by: Actor, wish: Option<Wish>)
         Some(Wish::HostEnrol(enrolment)) => enrolment::change(node, enrolment).await?,
         Some(Wish::Request(name)) => return check_unused_id(node, RequestId(convert::uuid(name, "request")?)),
         Some(Wish::HostCredentials(request)) => enrolment::login_change(node, request).await?,
+        Some(Wish::HostDevice(request)) => enrolment::devices::change(node, request).await?,
         Some(Wish::AuthorityRotate(request)) => authority::begin_rotation(node, request.brought)?,
         Some(Wish::Member(pb::MemberWish { wish: Some(wish) })) => return members::dry_run(node, by, wish).await,
         Some(Wish::Upgrade(_)) => match upgrade::next(node).await? {

@@ -3,37 +3,28 @@
 //! The password arrives in clear text over TLS, is tried once, and is kept only sealed. A device that does not work is
 //! refused now, so that it does not first fail during an outage.
 
+pub mod devices;
 mod edit;
+mod verify;
 
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumfence_drivers::fencing::identity::same_machine;
-use quorumfence_drivers::fencing::ipmi::{self, Bmc};
-use quorumfence_drivers::order::DeviceAccess;
-use quorumfence_drivers::secret::{NONCE_BYTES, Purpose, Secret, SecretPart};
-use quorumfence_machine::{
-    Change, Device, Doubt, Driver, Enrolment, HostId, Level, Outcome, Refusal, Rejected, SystemUuid,
-};
+use quorumfence_drivers::fencing::with_port;
+use quorumfence_machine::{Change, Device, Enrolment, HostId, Level, Rejected, RequestId};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use self::edit::Edit;
 pub use self::edit::differences;
+use self::verify::{Draft, resolve};
 use super::mutation::{propose, request_id};
 use super::{Caller, Error, Node, hosts};
 use crate::production::probes::{Probe, ProbeError};
 
 /// Time for one attempt at a new probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(1500);
-
-/// Time for one BMC to be found, logged in to and read: some take seconds for each suite that they lack.
-const ENROL_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// Time to find a BMC's address by its name.
-const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Devices in one request; the state machine has a limit of its own.
 const DEVICES_MAX: usize = 64;
@@ -48,11 +39,8 @@ pub async fn enrol<E: Environment>(
     let mutation = request.mutation.take();
     let id = request_id(mutation.as_ref())?;
     let replica = node.controller.replica();
-    replica.linearizable().await?;
-    // A retry gets the first answer. Checked again, it would fail on the probe that it has removed.
-    if let Some(first) = replica.read(|state| state.answered(&id).cloned()) {
-        let reply = first.reply?;
-        return Ok(pb::MutationReply { at: first.at.0, reply: Some(reply.into()) });
+    if let Some(first) = first_reply(node, id).await? {
+        return Ok(first);
     }
     let edit = checked(node, request).await?;
     // The checks take seconds, so the merge uses what the host has now; this controller merges one change at a time.
@@ -64,6 +52,14 @@ pub async fn enrol<E: Environment>(
         None
     };
     propose(node, by, mutation.as_ref(), merged(node, edit)?).await
+}
+
+/// Returns the answer to a request that is being retried. Checked again, it would fail on what it has removed.
+async fn first_reply<E: Environment>(node: &Node<E>, id: RequestId) -> Result<Option<pb::MutationReply>, Error> {
+    let replica = node.controller.replica();
+    replica.linearizable().await?;
+    let Some(first) = replica.read(|state| state.answered(&id).cloned()) else { return Ok(None) };
+    Ok(Some(pb::MutationReply { at: first.at.0, reply: Some(first.reply?.into()) }))
 }
 
 /// Tests an enrolment's devices and probes and returns the change. The caller has passed a read barrier.
@@ -89,13 +85,13 @@ fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Error> {
 /// Checks a request, sends its new probes and logs in to its devices.
 async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Edit, Error> {
     let mut edit = Edit::of(&request)?;
-    let (machine, probes) = node.controller.replica().read(|state| {
+    let probes = node.controller.replica().read(|state| {
         let host = hosts::known(state, &edit.host)?;
         let segment = edit.applied_to(host.enrolment.as_ref())?.segment;
         if state.segment(&segment).is_none() {
             return Err(Error::Rejected(Rejected::UnknownSegment(segment)));
         }
-        Ok((state.machine(host), edit.new_probes(host.enrolment.as_ref())?))
+        edit.new_probes(host.enrolment.as_ref())
     })?;
     if request.levels.iter().map(|level| level.devices.len()).sum::<usize>() > DEVICES_MAX {
         return Err(Error::InvalidArgument(format!("a host has at most {DEVICES_MAX} fencing devices")));
@@ -103,10 +99,11 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) 
     if !request.skip_probe_check {
         try_probes(node, probes).await?;
     }
+    let known = current(node, &edit.host).filter(|_| !request.clear_levels);
     for level in request.levels {
         let mut devices = Vec::with_capacity(level.devices.len());
         for device in level.devices {
-            devices.push(verify_device(node, &edit.host, machine, device).await?);
+            devices.push(Draft::of_enrolment(node, &edit.host, known.as_ref(), device)?.verify(node).await?);
         }
         edit.levels.push(Level { devices });
     }
@@ -154,27 +151,30 @@ pub(super) async fn login_change<E: Environment>(
     request: pb::HostCredentialsRequest,
 ) -> Result<Change, Error> {
     let host: HostId = convert::name(request.host, "host")?;
+    node.controller.replica().linearizable().await?;
+    let devices: Vec<Device> = node
+        .controller
+        .replica()
+        .read(|state| hosts::known(state, &host).map(|host| host.devices().cloned().collect()))?;
     let wanted = match &request.address {
-        Some(address) => Some(resolve(address).await?.to_string()),
+        Some(address) => Some(stored_address(&devices, address).await?),
         None => None,
     };
-    node.controller.replica().linearizable().await?;
-    let (devices, machine) = node.controller.replica().read(|state| {
-        let host = hosts::known(state, &host)?;
-        let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
-        let devices: Vec<Device> = levels.flat_map(|level| &level.devices).cloned().collect();
-        Ok::<_, Error>((devices, state.machine(host)))
-    })?;
     let known = select_device(&host, &devices, wanted.as_deref())?;
-    let clear = pb::ClearDevice {
-        driver: pb::Driver::from(known.driver).into(),
-        address: known.address.clone(),
-        user: request.user.unwrap_or_else(|| known.user.clone()),
+    let mut draft = Draft::of_known(node, &host, known)?;
+    draft.patch(pb::ClearDevice {
+        user: request.user.unwrap_or_default(),
         password: request.password,
-    };
-    let Device { address, user, sealed_password, suite, .. } =
-        verify_device(node, &host, machine.or(known.identity), clear).await?;
+        ..Default::default()
+    })?;
+    let Device { address, user, sealed_password, suite, .. } = draft.verify(node).await?;
     Ok(Change::DeviceCredentials { host, address, user, sealed_password, suite })
+}
+
+/// Returns an address as it was enrolled. Release 0.1.0 stored the IP address of a host name.
+async fn stored_address(devices: &[Device], given: &str) -> Result<String, Error> {
+    let address = with_port(given, None).map_err(|error| Error::InvalidArgument(error.to_string()))?;
+    if devices.iter().any(|device| device.address == address) { Ok(address) } else { resolve(&address).await }
 }
 
 /// Returns the device at an address; without one, the only device.
@@ -195,79 +195,4 @@ fn select_device<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>)
         )
     };
     Err(Error::FailedPrecondition(message))
-}
-
-async fn verify_device<E: Environment>(
-    node: &Node<E>,
-    host: &HostId,
-    machine: Option<SystemUuid>,
-    clear: pb::ClearDevice,
-) -> Result<Device, Error> {
-    let driver: Driver = convert::number::<pb::Driver, _>(clear.driver, "driver")?;
-    match driver {
-        Driver::Ipmi => {}
-        Driver::Laboratory => {
-            return Err(Error::FailedPrecondition(
-                "the laboratory driver is not part of this program; use ipmi".into(),
-            ));
-        }
-    }
-    let address = resolve(&clear.address).await?;
-    let password = Secret::new(clear.password.into_bytes());
-    let access = DeviceAccess { address, user: clear.user.clone(), password: password.clone(), kg: None, suite: None };
-    let bmc = Bmc::new(access).map_err(|error| Error::InvalidArgument(error.to_string()))?;
-    let learnt = answered(&clear.address, &clear.user, bmc.enrol(ENROL_TIMEOUT).await)?;
-    if let (Some(found), Some(machine)) = (learnt.identity, machine)
-        && !same_machine(found, machine)
-    {
-        return Err(Error::Rejected(Rejected::WrongMachine { address: clear.address, host: host.clone() }));
-    }
-    let purpose = Purpose { host, address, part: SecretPart::Password };
-    let sealed = node.cluster_key.seal(&purpose, &password, nonce::<E>());
-    let sealed = sealed.map_err(|error| Error::Internal(error.to_string()))?;
-    Ok(Device {
-        driver,
-        address: address.to_string(),
-        user: clear.user,
-        sealed_password: sealed.0,
-        suite: Some(learnt.suite.number()),
-        // Prefer the UUID that the host reports: the BMC may send its bytes in another order.
-        identity: learnt.identity.map(|found| machine.unwrap_or(found)),
-    })
-}
-
-/// Resolves the address once. The log stores the IP address, so a DNS change cannot redirect a fence.
-async fn resolve(address: &str) -> Result<SocketAddr, Error> {
-    let found = tokio::time::timeout(RESOLVE_TIMEOUT, tokio::net::lookup_host(address)).await;
-    let first = found.ok().and_then(Result::ok).and_then(|mut addresses| addresses.next());
-    first.ok_or_else(|| {
-        Error::FailedPrecondition(format!(
-            "the BMC's address {address} is not found, so nothing was changed; give its IP address and port"
-        ))
-    })
-}
-
-fn answered(address: &str, user: &str, learnt: Outcome<ipmi::Enrolment>) -> Result<ipmi::Enrolment, Error> {
-    let message = match learnt {
-        Outcome::Observed(learnt) => return Ok(learnt),
-        Outcome::Refused(Refusal::Credentials) => format!(
-            "the BMC at {address} refused user {user}, so nothing was changed; correct the name or the password file. \
-             It was tried once only, because BMCs lock accounts"
-        ),
-        Outcome::Refused(why) => format!("the BMC at {address} cannot be used: {why}; nothing was changed"),
-        Outcome::Unknown(Doubt::Timeout | Doubt::Unreachable) => format!(
-            "the BMC at {address} did not answer, so nothing was changed; check its address, that IPMI over LAN is on, \
-             and that every controller can reach UDP port 623"
-        ),
-        Outcome::Unknown(why) => {
-            format!("the BMC at {address} gave no clear answer: {why}; nothing was changed, try again")
-        }
-    };
-    Err(Error::FailedPrecondition(message))
-}
-
-fn nonce<E: Environment>() -> [u8; NONCE_BYTES] {
-    let mut nonce = [0; NONCE_BYTES];
-    nonce.chunks_exact_mut(8).for_each(|chunk| chunk.copy_from_slice(&E::random().to_be_bytes()));
-    nonce
 }

@@ -1,12 +1,17 @@
 //! Fence listing, and the read-only test of fencing devices.
 
-use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, Reading, read_once};
-use quorumfence_machine::{Device, Fence, HostId, Outcome};
+use futures_util::future::join_all;
+use quorumfence_drivers::fencing::sequence::{OffOrder, Reading, read_once};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
+use quorumfence_machine::{Device, Fence, Host, HostId, Millis, Outcome, Power};
 use quorumfence_node_core::environment::{Devices, Environment};
 use quorumfence_proto::{convert, pb};
 use quorumfence_raft::Clock;
 
 use super::{Caller, Error, Node, hosts, status};
+
+/// Longest wait for a further heartbeat, within a call.
+const HEARTBEAT_WAIT_MAX: Millis = Millis(5000);
 
 /// Lists the retained fences of one host or of all hosts.
 pub async fn list<E: Environment>(
@@ -35,8 +40,7 @@ pub(super) fn kept<E: Environment>(node: &Node<E>, host: Option<&HostId>) -> Res
 /// Logs in to every fencing device of a host, compares its identity as a fence would, and reads the power. Switches
 /// nothing.
 ///
-/// Each device gets the configured device deadline for the whole exchange, as in the slow schedule, so a device that is
-/// too slow for a real fence fails here too.
+/// Each device gets its own timeouts, so one that is too slow for a real fence fails here too.
 pub async fn test<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
@@ -45,43 +49,63 @@ pub async fn test<E: Environment>(
     caller.authorize_change()?;
     let host: HostId = convert::name(request.host, "host")?;
     node.read_barrier(request.local).await?;
-    let (row, settings) = node
-        .controller
-        .replica()
-        .read(|state| hosts::known(state, &host).map(|row| (row.clone(), state.settings())))?;
-    let reported = row.agent.and_then(|agent| agent.system_uuid);
-    let mut levels = Vec::new();
-    for level in row.enrolment.map(|enrolment| enrolment.levels).unwrap_or_default() {
-        let mut devices = Vec::new();
-        for device in &level.devices {
-            let expected = Expected::of(device.identity, reported);
-            let deadline = settings.device_deadline.into();
-            let order = OffOrder { expected, deadline, answer: deadline };
-            devices.push(read_device(node, &host, device, order).await);
-        }
-        levels.push(pb::LevelTest { devices });
-    }
-    Ok(pb::FenceTestReply { levels })
+    read_devices(node, &host).await
 }
 
-async fn read_device<E: Environment>(
-    node: &Node<E>,
-    host: &HostId,
-    device: &Device,
-    order: OffOrder,
-) -> pb::DeviceTest {
+/// Reads all devices at once, so that a dead one does not use up the caller's time.
+pub(super) async fn read_devices<E: Environment>(node: &Node<E>, host: &HostId) -> Result<pb::FenceTestReply, Error> {
+    let row = node.controller.replica().read(|state| hosts::known(state, host).cloned())?;
+    let levels = row.enrolment.iter().flat_map(|enrolment| &enrolment.levels).map(|level| async {
+        pb::LevelTest { devices: join_all(level.devices.iter().map(|device| read_device(node, &row, device))).await }
+    });
+    Ok(pb::FenceTestReply { levels: join_all(levels).await })
+}
+
+async fn read_device<E: Environment>(node: &Node<E>, host: &Host, device: &Device) -> pb::DeviceTest {
+    let timeouts = node.controller.replica().read(|state| device.timeouts(&state.settings(), state.version()));
+    let machine = host.agent.as_ref().and_then(|agent| agent.system_uuid);
+    let order = OffOrder::of(device, machine, timeouts, timeouts.login.into());
     let began = node.clock.now();
-    let Reading { named, power } = match node.devices.device(host, device) {
-        Outcome::Observed(driver) => read_once(&driver, order).await,
-        Outcome::Refused(refusal) => Reading { named: None, power: Outcome::Refused(refusal) },
-        Outcome::Unknown(doubt) => Reading { named: None, power: Outcome::Unknown(doubt) },
+    let (Reading { named, power }, notes) = match node.devices.device(&host.id, device) {
+        Outcome::Observed(driver) => (read_once(&driver, order).await, driver.notes()),
+        Outcome::Refused(refusal) => {
+            (Reading { named: None, power: Outcome::Refused(refusal) }, DeviceNotes::default())
+        }
+        Outcome::Unknown(doubt) => (Reading { named: None, power: Outcome::Unknown(doubt) }, DeviceNotes::default()),
+    };
+    let took_ms = (node.clock.now() - began).0;
+    let objection = match power {
+        Outcome::Observed(power) if !device.trust().believes(power) => Some(pb::Refusal::Untrusted),
+        Outcome::Observed(Power::Off) if keeps_running(node, &host.id).await => Some(pb::Refusal::StillRuns),
+        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => None,
     };
     pb::DeviceTest {
         driver: pb::Driver::from(device.driver).into(),
+        driver_name: device.driver_name().into(),
         address: device.address.clone(),
+        target: device.details.target.clone(),
         power: Some(power.into()),
+        objection: objection.map(Into::into),
         identity: named.map(|named| named.0.to_vec()),
         suite: device.suite.map(u32::from),
-        took_ms: (node.clock.now() - began).0,
+        error: notes.error,
+        restore_policy: notes.restore_policy.map(Into::into),
+        took_ms,
     }
+}
+
+/// Returns whether this controller has a recent heartbeat of a host.
+pub(super) fn is_heard<E: Environment>(node: &Node<E>, host: &HostId) -> bool {
+    let suspect_after = node.controller.replica().read(|state| state.settings().suspect_after);
+    node.controller.host_health(host).heartbeat_age.is_some_and(|age| age <= suspect_after)
+}
+
+/// Returns whether a host's heartbeats go on. The last one may be recent although the host has just lost its power.
+pub(super) async fn keeps_running<E: Environment>(node: &Node<E>, host: &HostId) -> bool {
+    if !is_heard(node, host) {
+        return false;
+    }
+    let wait = node.controller.replica().read(|state| state.settings().suspect_after).min(HEARTBEAT_WAIT_MAX);
+    tokio::time::sleep(wait.into()).await;
+    is_heard(node, host)
 }

@@ -3,17 +3,14 @@
 use std::sync::Arc;
 
 use quorumfence_machine::{
-    Host, HostId, Instance, Millis, Outcome, Power, Presence, Refusal, Rejected, Report, State, failure_timeout,
+    Host, HostId, Instance, Millis, Outcome, Presence, Refusal, Rejected, Report, State, Timeouts, failure_timeout,
 };
-use quorumfence_node_core::controller::HostHealth;
+use quorumfence_node_core::controller::{DeviceCheck, HostHealth};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
 use super::problems::{self, Now, Problem};
 use super::{Caller, Error, Node, instances, status};
-
-/// Answers of a device that one attempt may wait for.
-const ANSWERS_PER_ATTEMPT: u64 = 4;
 
 /// Allowance for handing an attempt to a voter and for committing its permit and result.
 const ATTEMPT_OVERHEAD: Millis = Millis(4000);
@@ -101,22 +98,25 @@ impl FenceFacts {
     }
 }
 
-/// Returns the bounds of L1. The worst case is that only the last level works, and only from the voter that tries last;
-/// `chaos/src/liveness/reach.rs` holds simulated fences to the same sum.
+/// Returns the bounds of L1. The worst case is that only the last level works, and only from the voter that tries last.
+/// Each failed attempt has retried for the whole permit, and one at each level has also waited for Off in vain.
 fn bounds(state: &State, host: &Host) -> Option<pb::FenceBounds> {
     let (cluster, levels) = (state.cluster()?, host.enrolment.as_ref()?.levels.len() as u64);
+    let timeouts = || host.devices().map(|device| device.timeouts(&cluster.settings, cluster.version));
+    let reading = timeouts().map(Timeouts::reading).max().unwrap_or_default();
+    let settle = timeouts().map(|timeouts| timeouts.off + timeouts.reading()).max().unwrap_or_default();
     let settings = &cluster.settings;
     let attempts = u64::from(settings.attempts_per_level);
-    let attempt = settings.device_deadline.times(ANSWERS_PER_ATTEMPT) + ATTEMPT_OVERHEAD;
+    let attempt = settings.permit_life + reading + ATTEMPT_OVERHEAD;
     let pauses = settings.retry_pause.times(1 << attempts.saturating_sub(1).min(10));
     let slow_rounds = (cluster.voters.len() as u64).saturating_sub(attempts);
     let slow_rounds = (settings.human_retry_pause + attempt.times(levels)).times(slow_rounds);
-    let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses).times(levels) + slow_rounds;
+    let fence = FENCE_OVERHEAD + (attempt.times(attempts) + pauses + settle).times(levels) + slow_rounds;
     let silence = failure_timeout(state, host);
     Some(pb::FenceBounds {
         suspect_ms: settings.suspect_after.0,
         silence_ms: silence.0,
-        dead_ms: (levels > 0).then(|| ((settings.suspect_after + attempt).min(silence) + fence).0),
+        dead_ms: (levels > 0).then(|| ((settings.suspect_after + reading.times(2 * levels)).min(silence) + fence).0),
         silent_ms: (levels > 0).then(|| (silence + fence).0),
         stop_grace_ms: state.protects_hosts().then(|| state.stop_grace(host).0),
     })
@@ -146,7 +146,7 @@ fn host_report(
         readiness: health.readiness.as_ref().map(|readiness| pb::Readiness {
             at_ms: readiness.at.0,
             fenceable_at_ms: readiness.fenceable_at.map(|at| at.0),
-            devices: readiness.outcomes.iter().map(reading).collect(),
+            devices: readiness.devices.iter().map(reading).collect(),
         }),
     }
 }
@@ -164,8 +164,10 @@ fn probe((address, outcome): &(String, Outcome<bool>)) -> pb::ProbeReading {
     }
 }
 
-fn reading((address, power): &(String, Outcome<Power>)) -> pb::DeviceReading {
-    pb::DeviceReading { address: address.clone(), power: Some(power.clone().into()) }
+fn reading(check: &DeviceCheck) -> pb::DeviceReading {
+    let DeviceCheck { address, target, power, notes } = check.clone();
+    let restore_policy = notes.restore_policy.map(Into::into);
+    pb::DeviceReading { address, target, power: Some(power.into()), error: notes.error, restore_policy }
 }
 
 fn owned(instance: &Instance, presence: Presence) -> pb::OwnedInstance {

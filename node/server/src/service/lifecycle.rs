@@ -1,11 +1,11 @@
 //! Host lifecycle: fence, cancel, power, maintenance, reservation, quarantine and removal.
 
-use quorumfence_machine::{BootId, Change, HostId, HostStep, Millis, ServiceStep};
+use quorumfence_machine::{Actor, BootId, Change, HostId, HostStep, Millis, Outcome, Power, ServiceStep};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
-use super::mutation::{checked_reason, propose, propose_with_reason, reason};
-use super::{Caller, Error, Node};
+use super::mutation::{checked_reason, propose, propose_with_reason, reason, request_id};
+use super::{Caller, Error, Node, dry_run, fences};
 
 /// Carries out an operator's order for a host, such as a fence or a power-on.
 pub async fn act<E: Environment>(
@@ -19,8 +19,38 @@ pub async fn act<E: Environment>(
     check_step(&step)?;
     let mutation = mutation.map(|mutation| with_one_reason(mutation, &step));
     node.leader_read_barrier(false).await?;
+    if let HostStep::Drill { level, .. } = step {
+        check_drill(node, &by, mutation.as_ref(), &host, level, &step).await?;
+    }
     let at = propose_with_reason(node, by, mutation.as_ref(), Change::Host { host: host.clone(), step }).await?.at;
     Ok(pb::HostActReply { at, delay_ms: power_delay(node, &host).0 })
+}
+
+/// Refuses a drill unless each of its devices reads On. One that reads Off now would pass without having switched anything.
+async fn check_drill<E: Environment>(
+    node: &Node<E>,
+    by: &Actor,
+    mutation: Option<&pb::Mutation>,
+    host: &HostId,
+    level: Option<u8>,
+    step: &HostStep,
+) -> Result<(), Error> {
+    let id = request_id(mutation)?;
+    if node.controller.replica().read(|state| state.answered(&id).is_some()) {
+        return Ok(());
+    }
+    let (by, change) = (by.clone(), Change::Host { host: host.clone(), step: step.clone() });
+    dry_run::evaluate(node, Vec::new(), move |controller| controller.dry_run(by, change)).await?;
+    let levels = (0..).zip(fences::read_devices(node, host).await?.levels);
+    let mut devices =
+        levels.filter(|(number, _)| level.is_none_or(|level| level == *number)).flat_map(|(_, level)| level.devices);
+    let on = Some(Outcome::Observed(Power::On).into());
+    devices.find(|device| device.power != on).map_or(Ok(()), |device| {
+        Err(Error::FailedPrecondition(format!(
+            "device {} does not read on, so nothing was switched; see 'quorumfence fence test {host}'",
+            format!("{} {}", device.address, device.target).trim()
+        )))
+    })
 }
 
 /// Starts or ends a host's maintenance.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use futures_util::FutureExt;
+use quorumfence_drivers::fencing::LocalSettings;
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::secret::ClusterKey;
 use quorumfence_machine::LogIndex;
@@ -37,6 +38,8 @@ pub struct Node<E: Environment> {
     pub revocations: Arc<RevocationCache>,
     /// Seals the passwords that operators give.
     pub cluster_key: ClusterKey,
+    /// What fencing drivers take from this controller's configuration.
+    pub driver_settings: LocalSettings,
     /// The ids of this controller and its cluster.
     pub description: ControllerDescription,
     /// Whether laboratory agents are admitted.

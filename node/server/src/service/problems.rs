@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Outcome, Stage, State, Verdict,
+    ClusterTime, ConditionKind, Host, HostCondition, HostId, HostState, Millis, Outcome, Stage, State, Trust, Verdict,
     WallMillis,
 };
 use quorumfence_node_core::controller::HostHealth;
@@ -33,6 +33,7 @@ pub(crate) enum ProblemKind {
     Fenced,
     HypervisorDown,
     Unfenceable,
+    DeviceDistrusted,
     ProbesNotSent,
     NoFencingDevice,
 }
@@ -45,6 +46,7 @@ impl ProblemKind {
             Self::Fenced => "fenced",
             Self::HypervisorDown => "hypervisor_down",
             Self::Unfenceable => "unfenceable",
+            Self::DeviceDistrusted => "device_distrusted",
             Self::ProbesNotSent => "probes_not_sent",
             Self::NoFencingDevice => "no_fencing_device",
         }
@@ -63,6 +65,7 @@ impl ProblemKind {
             Self::Fenced => "fenced",
             Self::HypervisorDown => "degraded (the hypervisor does not answer)",
             Self::Unfenceable => "unfenceable (no fencing level answers)",
+            Self::DeviceDistrusted => "enrolled with a distrusted fencing device (it read off while the host ran)",
             Self::ProbesNotSent => "unfenceable when silent (a probe cannot be sent)",
             Self::NoFencingDevice => "unfenceable (no fencing device)",
         }
@@ -180,6 +183,11 @@ fn find(state: &State, host: &Host, condition: Option<HostCondition>, health: &H
     } else if let Some(since) = health.readiness.as_ref().and_then(|readiness| readiness.unfenceable_since) {
         let advice = "'quorumfence fence test {host}' shows what each device answers; repair it or the route to it.";
         add(ProblemKind::Unfenceable, Some(Millis(now.wall.0.saturating_sub(since.0))), true, advice);
+    }
+    if host.devices().any(|device| device.trust() == Trust::Distrusted) {
+        let advice = "No fence uses its level. Find it with 'quorumfence host device list {host}'; correct it, or if it was right \
+                      after all, run 'quorumfence host device set {host} DEVICE --trust'.";
+        add(ProblemKind::DeviceDistrusted, None, true, advice);
     }
     if probes(host, health).any(|(_, outcome)| matches!(outcome, Outcome::Refused(_))) {
         add(ProblemKind::ProbesNotSent, None, true, "'quorumfence doctor' names the controllers and the cause.");

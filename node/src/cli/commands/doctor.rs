@@ -6,6 +6,7 @@ mod capacity;
 mod clocks;
 mod collect;
 mod controllers;
+mod devices;
 mod fencing;
 mod grouping;
 mod guests;
@@ -125,12 +126,16 @@ struct HostObservation {
 }
 
 /// Power readings from a host's fencing devices.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 struct Readings {
     /// Whether every device of some level answered.
     fenceable: bool,
-    /// By address, level by level.
+    /// By name, level by level.
     devices: Vec<(String, Outcome<Power>)>,
+    /// The drivers' words about failures, by name.
+    errors: BTreeMap<String, String>,
+    /// What the host does when mains power returns.
+    restore_policy: Option<String>,
 }
 
 /// What a finding means for arming.
@@ -269,6 +274,7 @@ impl Diagnosis {
             controllers::check(cluster),
             hosts::check(cluster),
             fencing::check(cluster),
+            devices::check(cluster),
             times::check(cluster),
             guests::check(cluster),
             capacity::check(cluster),

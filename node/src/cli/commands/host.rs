@@ -2,6 +2,7 @@
 
 mod confirm_dead;
 mod credentials;
+mod device;
 mod drain;
 mod edit;
 mod enrol;
@@ -41,6 +42,9 @@ pub enum Verb {
     Set(set::Args),
     /// Change the user or password for a host's BMC.
     Credentials(credentials::Args),
+    /// Add, list, change or remove fencing devices: BMCs, PDU outlets and other fence agents.
+    #[command(subcommand)]
+    Device(device::Verb),
     /// List the hosts.
     List(list::Args),
     /// Show a host's state, votes and instances.
@@ -69,6 +73,7 @@ impl Verb {
         match self {
             Self::Enrol(args) => enrol::run(args, globals).await,
             Self::Credentials(args) => credentials::run(args, globals).await,
+            Self::Device(verb) => verb.run(globals).await,
             Self::Reserve(args) => reserve::run(args, globals).await,
             Self::List(args) => list::run(args, globals).await,
             Self::Show(args) => show::run(args, globals).await,
@@ -85,13 +90,13 @@ impl Verb {
 }
 
 /// Returns what the leader knows of a host.
-async fn shown(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
+pub(super) async fn shown(client: &mut Client, host: &HostId) -> Result<pb::HostShowReply, Failure> {
     let request = pb::HostRequest { host: host.to_string(), local: false };
     client.read(request, |mut client, request| async move { client.host_show(request).await }).await
 }
 
 /// Returns the host's record from such an answer.
-fn record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
+pub(super) fn record(shown: &pb::HostShowReply) -> Result<Host, Failure> {
     from_proto(required_field(shown.host.as_ref().and_then(|report| report.host.clone()))?)
 }
 

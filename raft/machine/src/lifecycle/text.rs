@@ -17,6 +17,10 @@ impl fmt::Display for HostStep {
             Self::Withdraw => f.write_str("withdraw its fence"),
             Self::PowerPermit { executor, .. } => write!(f, "let {executor} switch its power"),
             Self::PowerResult { .. } => f.write_str("result of switching its power"),
+            Self::Drill { level: None, .. } => f.write_str("drill its fencing levels"),
+            Self::Drill { level: Some(level), .. } => write!(f, "drill its fencing level {}", u16::from(*level) + 1),
+            Self::DrillAdvance { .. } => f.write_str("go on with its drill"),
+            Self::DeviceRead { device, power, .. } => write!(f, "device {device} read {power} while it was running"),
         }
     }
 }
@@ -42,6 +46,17 @@ impl fmt::Display for HostEvent {
             Self::Quarantined => f.write_str("was lost three times in an hour, and is quarantined for two hours"),
             Self::QuarantineEnded => f.write_str("is out of quarantine"),
             Self::Removed => f.write_str("was removed from the cluster"),
+            Self::DeviceTrusted { device } => write!(f, "reads on at device {device}, which is now trusted"),
+            Self::DeviceDistrusted { device } => {
+                write!(f, "was running while device {device} read off; no fence uses that device now")
+            }
+            Self::DrillStarted { level } => write!(f, "begins the drill of level {}", u16::from(*level) + 1),
+            Self::DrillPassed { level, off_took, boot_took } => write!(
+                f,
+                "passed the drill of level {}: off after {off_took}, admitted {boot_took} after the power-on",
+                u16::from(*level) + 1
+            ),
+            Self::DrillFailed { level, why } => write!(f, "failed the drill of level {}: {why}", u16::from(*level) + 1),
         }
     }
 }

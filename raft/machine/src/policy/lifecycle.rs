@@ -1,11 +1,20 @@
-//! The leader's lifecycle decisions: withdrawing fences, powering hosts on, and ending quarantines.
+//! The leader's lifecycle decisions: withdrawing fences, powering hosts on, driving drills, and ending quarantines.
 
+use super::quorum::SurvivingVoters;
 use super::report::Decision;
-use crate::state::lifecycle::{order, power};
-use crate::{Change, ClusterTime, Host, HostStep, State};
+use crate::state::lifecycle::{drill, order, power};
+use crate::{Change, ClusterTime, DrillPhase, Host, HostStep, LogIndex, State};
 
-pub(super) fn decide(state: &State, host: &Host, clock: ClusterTime, decision: &mut Decision) {
-    let step = if order::withdrawal(state, host, clock).is_some() {
+pub(super) fn decide(
+    state: &State,
+    host: &Host,
+    clock: ClusterTime,
+    survivors: &mut SurvivingVoters,
+    decision: &mut Decision,
+) {
+    let step = if let Some(after) = drill_to_advance(state, host, clock, survivors, decision) {
+        HostStep::DrillAdvance { after }
+    } else if order::withdrawal(state, host, clock).is_some() {
         HostStep::Withdraw
     } else if host.life.quarantined_until.is_some_and(|until| until <= clock) {
         HostStep::EndQuarantine
@@ -15,4 +24,24 @@ pub(super) fn decide(state: &State, host: &Host, clock: ClusterTime, decision: &
         return;
     };
     decision.propose(Change::Host { host: host.id.clone(), step });
+}
+
+/// Returns the entry that began a drill's phase, if that phase is to end now.
+fn drill_to_advance(
+    state: &State,
+    host: &Host,
+    clock: ClusterTime,
+    survivors: &mut SurvivingVoters,
+    decision: &mut Decision,
+) -> Option<LogIndex> {
+    let running = host.life.drill?;
+    if drill::is_due(state, host, &running, clock) {
+        return Some(running.at);
+    }
+    if running.phase != DrillPhase::Ready || host.up_boot().is_none() || !drill::may_power_off(state, host) {
+        return None;
+    }
+    let Some(reason) = survivors.holds(state, host) else { return Some(running.at) };
+    decision.report.note(&host.id, reason);
+    None
 }

@@ -36,6 +36,7 @@ pub fn judge(state: &State, view: &View, now: Millis) -> Vec<Vote> {
 pub fn judge_changes(state: &State, view: &View, controller: ControllerId, now: Millis) -> Vec<Vote> {
     let may_need_vote = |host: &Host, beat: Heartbeat| {
         host.up_boot().is_none()
+            || host.life.drill.is_some()
             || host.is_changed_by(beat.announcement())
             || needs_vote(state, controller, host, Verdict::Alive { boot: beat.boot })
     };
@@ -239,7 +240,7 @@ fn needs_vote(state: &State, controller: ControllerId, host: &Host, verdict: Ver
     };
     match verdict {
         Verdict::Alive { boot } if refutes_a_proof(boot) => true,
-        Verdict::Alive { .. } if host.life.order.is_some_and(|order| cast.at < order.at) => true,
+        Verdict::Alive { .. } if host.ordered_off_at().is_some_and(|at| cast.at < at) => true,
         Verdict::CannotTell(Uncertainty::NeverSeen) => !cast.verdict.is_dead() && cast.verdict != verdict,
         Verdict::Alive { .. } if state.lost_at(host).is_some_and(|lost_at| cast.at <= lost_at) => true,
         Verdict::Alive { .. } if cast.verdict == verdict && unclear_since(state, host).is_some() => is_old(),

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 use super::guard;
 use super::report::Reason;
-use crate::{BootId, ControllerId, Host, HostId, HostState, State, Uncertainty, Verdict, View};
+use crate::{BootId, ControllerId, DrillPhase, Host, HostId, HostState, State, Uncertainty, Verdict, View};
 
 /// The voters that answer the leader and survive the fences decided so far.
 #[derive(Debug)]
@@ -19,7 +19,11 @@ impl SurvivingVoters {
     pub(super) fn of(state: &State, view: &View) -> Self {
         let is_voter = |id: &&ControllerId| state.cluster().is_some_and(|cluster| cluster.voters.contains(id));
         let mut survivors: BTreeSet<ControllerId> = view.answering.iter().filter(is_voter).copied().collect();
-        for host in state.lost_or_fencing_hosts().filter(|host| matches!(host.state, HostState::Fencing { .. })) {
+        let is_decided = |host: &&Host| {
+            matches!(host.state, HostState::Fencing { .. })
+                || host.life.drill.is_some_and(|drill| drill.phase == DrillPhase::Off)
+        };
+        for host in state.hosts_going_off().filter(is_decided) {
             survivors.retain(|voter| !may_be_on(state, host, *voter));
         }
         Self(survivors)
@@ -43,18 +47,18 @@ impl SurvivingVoters {
     }
 }
 
-/// Returns the host of a controller that runs in this boot, if that host is lost or being fenced.
+/// Returns the host of a controller that runs in this boot, if that host is lost, being fenced or drilled.
 ///
 /// A leader there first transfers leadership: the fence would kill its own executor, and the cluster would wait for an
 /// election and for the old permit to expire.
 pub fn lost_host_of(state: &State, boot: BootId) -> Option<&HostId> {
-    state.lost_or_fencing_hosts().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
+    state.hosts_going_off().find(|host| boot_of(state, host) == Some(boot)).map(|host| &host.id)
 }
 
 /// Returns the voters that may lead while hosts are lost: those that are on none of them.
 pub fn successors(state: &State) -> BTreeSet<ControllerId> {
     let mut voters = state.cluster().map(|cluster| cluster.voters.clone()).unwrap_or_default();
-    for host in state.lost_or_fencing_hosts() {
+    for host in state.hosts_going_off() {
         voters.retain(|voter| !may_be_on(state, host, *voter));
     }
     voters
@@ -73,7 +77,7 @@ fn may_be_on(state: &State, host: &Host, voter: ControllerId) -> bool {
     host.votes.get(&voter).is_some_and(|vote| match vote.verdict {
         // After an order, a controller on the host votes `RunsThere` even while it receives heartbeats.
         Verdict::Alive { boot } => {
-            boot_of(state, host) == Some(boot) && host.life.order.is_none_or(|order| vote.at < order.at)
+            boot_of(state, host) == Some(boot) && host.ordered_off_at().is_none_or(|at| vote.at < at)
         }
         Verdict::CannotTell(Uncertainty::RunsThere) => true,
         Verdict::CannotTell(_) | Verdict::Unreachable | Verdict::PoweredOff => false,

@@ -8,7 +8,7 @@ use crate::{
 };
 
 /// A probe's answer shows for this long that the host is running. Several probes are sent in that time.
-const ANSWER_FRESH: Millis = Millis(10_000);
+pub const ANSWER_FRESH: Millis = Millis(10_000);
 
 /// Returns the heartbeat by which a host counts as alive.
 pub(super) fn fresh(observed: &HostObservation, settings: &Settings, now: Millis) -> Option<Heartbeat> {
@@ -62,7 +62,7 @@ impl VerdictInput<'_> {
             // A live host is powered off only by an order or after a wrong proof. The leader must know which
             // controllers run on it.
             let is_at_stake =
-                host.life.order.is_some() || (state.protects_hosts() && state.proven_fence(host).is_some());
+                host.ordered_off_at().is_some() || (state.protects_hosts() && state.proven_fence(host).is_some());
             let goes_with_it = runs_here && is_at_stake && view.boot == Some(beat.boot);
             return Some(if goes_with_it {
                 Verdict::CannotTell(Uncertainty::RunsThere)
@@ -72,10 +72,13 @@ impl VerdictInput<'_> {
         }
         let (stop, last) = (self.planned_stop(), observed.heartbeat.map_or(view.since, |beat| beat.at));
         let reads_off = observed.power.is_some_and(|reading| reading.power == Power::Off && reading.at > last);
-        if reads_off && !runs_here && stop != Some(StopKind::Host) {
+        let threshold = silence_max(state, view, &host.id, settings);
+        // Off is no evidence against a host that answers (rule 12 in deploy/docs/safety.md).
+        let answers =
+            observed.answered_without_heartbeats(settings).is_some_and(|at| now - at <= threshold.min(ANSWER_FRESH));
+        if reads_off && !answers && !runs_here && stop != Some(StopKind::Host) {
             return Some(Verdict::PoweredOff);
         }
-        let threshold = silence_max(state, view, &host.id, settings);
         let first_vote = if state.protects_hosts() {
             silence_min(settings) + view.slack(&host.id, settings.heartbeat_interval)
         } else {

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
-    Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, State,
-    StopKind,
+    Announcement, BootId, ClusterTime, ControllerId, HEARTBEAT_INTERVAL_MAX, Host, HostId, Millis, Power, Settings,
+    State, StopKind,
 };
 
 /// Everything that one controller has seen, on its own monotonic clock.
@@ -50,6 +50,15 @@ pub struct HostObservation {
     pub powered_on: Option<Millis>,
     /// When a probe last could not be sent.
     pub probe_failed: Option<Millis>,
+}
+
+impl HostObservation {
+    /// Returns when the host last answered a probe, if its next heartbeat was overdue by then. An earlier answer says no
+    /// more than the last heartbeat did.
+    pub fn answered_without_heartbeats(&self, settings: &Settings) -> Option<Millis> {
+        let due = self.heartbeat.map(|beat| beat.at + settings.heartbeat_interval.max(beat.next_within));
+        self.ping.max(self.health).filter(|at| Some(*at) > due)
+    }
 }
 
 /// One heartbeat of an agent.

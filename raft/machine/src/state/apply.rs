@@ -8,8 +8,8 @@ use super::{
     certificates, cluster, fence, guest, host, lifecycle, location, recovery, segment, vote,
 };
 use crate::{
-    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Event, EventRecord, LogIndex, Reason, Rejected,
-    Reply, Version,
+    Actor, Added, Applied, Change, ClusterTime, Command, ControllerId, Enrolment, Event, EventRecord, LogIndex, Reason,
+    Rejected, Reply, Version,
 };
 
 /// What one change did: its answer and its events, or why it did nothing.
@@ -66,6 +66,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
     if state.version() < needs {
         return Err(Rejected::NeedsVersion(needs));
     }
+    lifecycle::drill::check_undisturbed(state, &command.change)?;
     match &command.change {
         Change::ClusterCreate { cluster, name, address, settings, version } => {
             if state.cluster().is_some() {
@@ -100,6 +101,8 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
         Change::ControllerRetire { controller } => cluster::retire(state, *controller),
         Change::SettingsSet { settings } => {
             settings.check()?;
+            let enrolments = state.hosts().filter_map(|host| host.enrolment.as_ref());
+            enrolments.flat_map(Enrolment::devices).try_for_each(|device| device.check_budget(settings))?;
             with_cluster(state, |cluster| cluster.settings = settings.clone())?;
             Ok((Reply::Done, vec![Event::SettingsChanged { settings: Some(Box::new(settings.clone())) }]))
         }
@@ -185,7 +188,7 @@ fn change(state: &mut State, at: LogIndex, command: &Command) -> Effect {
             recovery::result(state, at, *instance, *token, outcome, reason)
         }
         Change::InstanceRequest { instance, action } => guest::request(state, at, *instance, action),
-        Change::Host { host, step } => lifecycle::step(state, at, &command.by, host, step),
+        Change::Host { host, step } => lifecycle::step(state, at, command, host, step),
         Change::Policy(change) => location::change(state, change),
         Change::InstanceForget { instance } => guest::forget(state, *instance),
         Change::SegmentPlacement { segment, overcommit_percent, shared_storage } => {

@@ -19,8 +19,8 @@ use super::{AgentFacts, Host, HostState, State, recovery, vote};
 use crate::policy::access::{self, Access};
 use crate::policy::guard::{self, LimitCache};
 use crate::{
-    Added, BootId, ClusterTime, ControllerId, Event, FenceControl, FenceWork, HostEvent, HostId, LogIndex, Millis,
-    OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Work,
+    Added, BootId, ClusterTime, ControllerId, Device, Event, FenceControl, FenceWork, HostEvent, HostId, LogIndex,
+    Millis, OffSeen, Outcome, Refusal, Rejected, Reply, STORM_WINDOW_MAX, Settings, StopKind, Token, Trust, Work,
 };
 
 /// A host whose heartbeats show another boot gets this long to report it, which proves the old boot over without
@@ -49,7 +49,7 @@ pub struct Fence {
     pub attempt: u32,
     /// Failed attempts at this level in this round.
     pub failed: u32,
-    /// Levels whose devices refused; they are not asked again until the host is enrolled anew (rule 11 in
+    /// Levels whose devices refused the password (before cluster version 4: anything); they are not asked again until the host is enrolled anew (rule 11 in
     /// deploy/docs/safety.md).
     pub refused: BTreeSet<u8>,
     /// The next attempt waits for this.
@@ -241,18 +241,19 @@ pub(super) fn result(
 ) -> Effect {
     let cluster = state.cluster().ok_or(Rejected::NoCluster)?.clone();
     let host = open_fence(state, token)?.host.clone();
-    let devices = |level: u8| {
-        let enrolment = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref());
-        enrolment.and_then(|row| row.levels.get(usize::from(level))).map_or(0, |level| level.devices.len())
-    };
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
     let given = fence.permits.iter().find(|given| given.at == permit && !given.ended);
     let &Permit { level, executor, read_only: Added(read_only), .. } = given.ok_or(Rejected::NoParent(permit))?;
     let is_paused = state.fence_hold(fence).is_some();
-    let complete = outcomes.len() == devices(level) && !outcomes.is_empty();
+    let devices = level_devices(state, &host, level);
+    let complete = outcomes.len() == devices.len() && !outcomes.is_empty();
+    let trust = devices.iter().map(Device::trust).chain(std::iter::repeat(Trust::Trusted));
+    let bad: Vec<Outcome<()>> = outcomes.iter().zip(trust).filter_map(|(seen, trust)| not_off(seen, trust)).collect();
     // A refusal takes precedence over unknown outcomes: a device that refused its password is not asked again.
-    let bad: Vec<Outcome<()>> = outcomes.iter().filter_map(not_off).collect();
-    let doubt = bad.iter().find(|outcome| matches!(outcome, Outcome::Refused(_))).or(bad.first()).cloned();
+    let locked_out =
+        bad.iter().find(|outcome| state.protects_hosts() && **outcome == Outcome::Refused(Refusal::Credentials));
+    let refusal = locked_out.or(bad.iter().find(|outcome| matches!(outcome, Outcome::Refused(_))));
+    let doubt = refusal.or(bad.first()).cloned();
     let levels = state.hosts.get(&host).and_then(|row| row.enrolment.as_ref()).map_or(0, |row| row.levels.len());
 
     let fence = open_fence(state, token)?;
@@ -279,13 +280,20 @@ pub(super) fn result(
 }
 
 /// Returns why an outcome does not show its device off; `None` when it does.
-fn not_off(outcome: &Outcome<OffSeen>) -> Option<Outcome<()>> {
+fn not_off(outcome: &Outcome<OffSeen>, trust: Trust) -> Option<Outcome<()>> {
     match outcome {
-        Outcome::Observed(seen) if seen.reads >= 2 && seen.sessions >= 2 => None,
+        Outcome::Observed(seen) if seen.reads >= 2 && seen.sessions >= 2 => {
+            (!trust.proves_off(seen.ordered)).then_some(Outcome::Refused(Refusal::Untrusted))
+        }
         Outcome::Observed(_) => Some(Outcome::Observed(())),
         Outcome::Refused(refusal) => Some(Outcome::Refused(*refusal)),
         Outcome::Unknown(doubt) => Some(Outcome::Unknown(*doubt)),
     }
+}
+
+fn level_devices<'a>(state: &'a State, host: &HostId, level: u8) -> &'a [Device] {
+    let enrolment = state.hosts.get(host).and_then(|row| row.enrolment.as_ref());
+    enrolment.and_then(|row| row.levels.get(usize::from(level))).map_or(&[], |level| &level.devices)
 }
 
 impl Fence {

@@ -1,14 +1,15 @@
-//! Host lifecycle in the state: planned stops, quarantine and removal. Orders and power jobs are in the submodules.
+//! Host lifecycle in the state: planned stops, quarantine and removal. The submodules have the rest.
 
 mod condition;
+pub(crate) mod drill;
 pub(crate) mod order;
 pub(crate) mod power;
 
 use super::apply::Effect;
 use super::{Certificates, Host, HostState, Instance, State, recovery, segment};
 use crate::{
-    Actor, Announcement, CertificatesEnd, ClusterTime, Event, GuestEvent, HostEvent, HostId, HostStep, InstanceState,
-    LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Version,
+    Actor, Announcement, CertificatesEnd, ClusterTime, Command, DrillPhase, Event, GuestEvent, HostEvent, HostId,
+    HostStep, InstanceState, LogIndex, Millis, Power, Rejected, Reply, SegmentPolicy, StopKind, Trust, Version,
 };
 
 /// A host that is lost this often within [`FLAP_WINDOW`] is quarantined.
@@ -51,6 +52,12 @@ impl Host {
         self.life.announcement?.stop
     }
 
+    /// Returns the entry since which its power is to be cut although it may be running well.
+    pub(crate) fn ordered_off_at(&self) -> Option<LogIndex> {
+        let drill = self.life.drill.filter(|drill| matches!(drill.phase, DrillPhase::Ready | DrillPhase::Off));
+        self.life.order.map(|order| order.at).or(drill.map(|drill| drill.at))
+    }
+
     /// Returns whether the log has a later announcement of the same boot.
     pub(crate) fn supersedes(&self, other: Announcement) -> bool {
         self.life
@@ -76,11 +83,13 @@ impl Host {
     }
 }
 
-pub(super) fn step(state: &mut State, at: LogIndex, by: &Actor, name: &HostId, step: &HostStep) -> Effect {
+pub(super) fn step(state: &mut State, at: LogIndex, command: &Command, name: &HostId, step: &HostStep) -> Effect {
     let host = state.host(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?.clone();
-    let by_operator = matches!(by, Actor::Operator(_));
+    let by_operator = matches!(command.by, Actor::Operator(_));
     let events = match step {
-        HostStep::Fence { .. } | HostStep::Cancel { .. } | HostStep::Remove if !by_operator => {
+        HostStep::Fence { .. } | HostStep::Cancel { .. } | HostStep::Remove | HostStep::Drill { .. }
+            if !by_operator =>
+        {
             return Err(Rejected::Invalid("only an operator can ask for this".into()));
         }
         HostStep::Fence { reason, boot, force } => order::fence(state, at, host, reason, *boot, *force)?,
@@ -88,7 +97,10 @@ pub(super) fn step(state: &mut State, at: LogIndex, by: &Actor, name: &HostId, s
         HostStep::Withdraw => order::withdraw(state, at, host),
         HostStep::PowerOn => power::request_on(state, at, &host, by_operator)?,
         HostStep::PowerPermit { job, executor, life } => return power::grant(state, at, host, *job, *executor, *life),
-        HostStep::PowerResult { permit, outcome } => power::result(state, host, *permit, outcome)?,
+        HostStep::PowerResult { permit, outcome } => power::result(state, at, host, *permit, outcome)?,
+        HostStep::Drill { level, assume_empty } => drill::start(state, at, host, *level, *assume_empty)?,
+        HostStep::DrillAdvance { after } => drill::advance(state, at, command.wall, host, *after),
+        HostStep::DeviceRead { device, power, as_of } => device_read(state, at, host, device, *power, *as_of),
         HostStep::EndQuarantine => end_quarantine(state, host, by_operator),
         HostStep::Remove => remove(state, at, &host)?,
     };
@@ -122,6 +134,32 @@ pub(super) fn returned(state: &mut State, at: LogIndex, name: &HostId) {
     life.announcement.take_if(|announcement| Some(announcement.boot) != boot);
     life.power.take_if(|job| job.power == Power::Off || !job.by_operator);
     (life.order, life.cancelled, life.returned, life.returned_at) = (None, false, clock, at);
+}
+
+/// On makes an unverified device trusted. Off ends the trust until an operator has the device checked again: a later On
+/// may only mean that the other machine behind it was switched on.
+fn device_read(
+    state: &mut State,
+    at: LogIndex,
+    mut host: Host,
+    name: &str,
+    power: Power,
+    as_of: LogIndex,
+) -> Vec<Event> {
+    let (trust, what) = match power {
+        Power::On => (Trust::Trusted, HostEvent::DeviceTrusted { device: name.into() }),
+        Power::Off => (Trust::Distrusted, HostEvent::DeviceDistrusted { device: name.into() }),
+    };
+    let devices =
+        host.enrolment.iter_mut().flat_map(|enrolment| &mut enrolment.levels).flat_map(|level| &mut level.devices);
+    let mut is_changed = false;
+    for device in devices.filter(|device| device.name() == name) {
+        let status = &mut device.details.status;
+        if status.as_of == as_of && status.trust != trust && status.trust != Trust::Distrusted {
+            (status.trust, status.as_of, is_changed) = (trust, at, true);
+        }
+    }
+    if is_changed { store(state, host, what) } else { Vec::new() }
 }
 
 fn end_quarantine(state: &mut State, mut host: Host, by_operator: bool) -> Vec<Event> {

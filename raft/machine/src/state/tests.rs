@@ -5,6 +5,8 @@ mod authority;
 mod back;
 mod certificates;
 mod cluster;
+mod devices;
+mod drill;
 mod evacuated;
 mod evacuation;
 mod executor;

@@ -182,6 +182,7 @@ fn a_change_is_told_without_what_is_sealed_or_hashed() {
         sealed_password: b"sealed".into(),
         suite: None,
         identity: None,
+        details: Default::default(),
     };
     let levels = vec![Level { devices: vec![device] }];
     let enrolment = Enrolment {

@@ -68,6 +68,7 @@ impl Cluster {
             sealed_password: vec![1],
             suite: Some(3),
             identity: None,
+            details: Default::default(),
         };
         let levels = vec![Level { devices: vec![device] }];
         let enrolment = Enrolment {

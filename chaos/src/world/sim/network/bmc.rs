@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{FenceDevice, FenceSession};
+use quorumfence_drivers::order::{FenceDevice, FenceSession, SendDeadline};
 use quorumfence_machine::{ControllerId, Device, Doubt, HostId, Outcome, Power, SystemUuid};
 
 use super::wired::Wired;
@@ -89,13 +89,13 @@ impl FenceSession for SimBmc {
         self.ask("power", deadline, |bmc| async move { bmc.power(PATIENCE).await }).await
     }
 
-    async fn power_off(&mut self, deadline: Duration) -> Outcome<()> {
+    async fn power_off(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.ether.note(format_args!("{} sends off to the BMC of {}", self.controller, self.host));
         self.ether.tell(NetworkEvent::OffSent { controller: self.controller, host: self.host.clone() });
         self.ask("off", deadline, |bmc| async move { bmc.power_off(PATIENCE).await }).await
     }
 
-    async fn power_on(&mut self, deadline: Duration) -> Outcome<()> {
+    async fn power_on(&mut self, _: &SendDeadline, deadline: Duration) -> Outcome<()> {
         self.ether.tell(NetworkEvent::OnSent { controller: self.controller, host: self.host.clone() });
         self.ask("on", deadline, |bmc| async move { bmc.power_on(PATIENCE).await }).await
     }

@@ -173,12 +173,16 @@ fn an_off_order_that_was_sent_takes_effect_unless_its_line_is_cut() {
             sessions.push(session);
         }
         sim.ether.cut(there.clone(), bmc(1));
-        assert_eq!(sessions[0].power_off(DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
+        assert_eq!(sessions[0].power_off(&true.into(), DEADLINE).await, Outcome::Unknown(Doubt::Timeout));
         assert_eq!(offs(&sim), []);
         sim.ether.cut(bmc(2), there);
-        assert_eq!(sessions[1].power_off(DEADLINE).await, Outcome::Unknown(Doubt::Timeout), "only the answer is lost");
+        assert_eq!(
+            sessions[1].power_off(&true.into(), DEADLINE).await,
+            Outcome::Unknown(Doubt::Timeout),
+            "only the answer is lost"
+        );
         assert_eq!(offs(&sim), [host(2)]);
-        assert!(timeout(Duration::ZERO, sessions[2].power_off(DEADLINE)).await.is_err(), "nobody waits");
+        assert!(timeout(Duration::ZERO, sessions[2].power_off(&true.into(), DEADLINE)).await.is_err(), "nobody waits");
         sim.crash(controller, 0);
         sim.pass(DEADLINE).await;
         assert_eq!(offs(&sim), [host(2), host(3)]);

@@ -7,26 +7,25 @@
 //!
 //! The permit's life counts from before it was requested, so it expires here before it does on the cluster's clock. A
 //! leader also stops when it loses leadership, and an assigned voter when it learns that its assignment has ended.
+//! Readings need no permit, so the wait for Off may outlast it.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumfence_drivers::fencing::sequence::{self, Expected, OffOrder, ensure_off};
+use quorumfence_drivers::fencing::sequence::{self, ensure_off};
+use quorumfence_drivers::order::{FenceDevice, SendDeadline};
 use quorumfence_machine::{
     Actor, Change, Device, Event, FenceWork, LogIndex, Millis, OffSeen, Outcome, RECONNECT_TIME, Refusal, Reply,
-    Settings,
+    Settings, State, Token,
 };
 use quorumfence_raft::{Clock, Failpoint, Runtime};
 
 use super::assignment::ExecutorRole;
-use super::{assignment, log};
+use super::{assignment, device, log};
 use crate::controller::{Shared, TimelineKind};
 use crate::environment::{Devices, Environment};
 
-/// Answers of a device that the whole sequence may take: identity and power, off, and both again in the second session.
-pub(super) const ANSWERS_MAX: u32 = 4;
 /// A device that takes longer to report its power may have been unreachable when the attempt began.
 const ANSWER_PROMPT: Millis = Millis(1000);
 
@@ -45,9 +44,18 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, role: ExecutorRo
     E::pass(Failpoint::FenceBeforePermit).await;
     let Some(permit) = ask_permit(&shared, &work, &settings).await else { return };
     E::pass(Failpoint::FenceAfterPermit).await;
-    let outcomes =
-        join_all(work.devices.iter().map(|device| switch_off(&shared, role, &work, device, permit, &settings)));
-    let outcomes = outcomes.await;
+    let mut outcomes = if device::is_usable(&work.devices) {
+        join_all(work.devices.iter().map(|device| switch_off(&shared, role, &work, device, permit))).await
+    } else {
+        vec![Outcome::Refused(Refusal::Untrusted); work.devices.len()]
+    };
+    let is_off = outcomes.iter().all(|outcome| matches!(outcome, Outcome::Observed(seen) if seen.reads > 0));
+    if is_off && device::still_runs(&shared, &work.host).await {
+        outcomes.fill(Outcome::Refused(Refusal::StillRuns));
+    }
+    if !shared.replica.read(State::protects_hosts) {
+        outcomes = outcomes.into_iter().map(device::for_older_versions).collect();
+    }
     tracing::info!(host = %work.host, token = %work.token, level = work.level, attempt = work.attempt, ?outcomes, "fencing devices answered");
     E::pass(Failpoint::FenceBeforeResult).await;
     let result = Change::FenceResult { token: work.token, permit: permit.at, outcomes };
@@ -78,59 +86,63 @@ async fn ask_permit<E: Environment>(shared: &Shared<E>, work: &FenceWork, settin
 }
 
 async fn switch_off<E: Environment>(
-    shared: &Shared<E>,
+    shared: &Arc<Shared<E>>,
     role: ExecutorRole,
     work: &FenceWork,
     device: &Device,
     permit: Permit,
-    settings: &Settings,
 ) -> Outcome<OffSeen> {
     let driver = match shared.devices.device(&work.host, device) {
         Outcome::Observed(driver) => driver,
         Outcome::Refused(refusal) => return Outcome::Refused(refusal),
         Outcome::Unknown(doubt) => return Outcome::Unknown(doubt),
     };
-    let leadership = shared.replica.leadership();
-    let holds_role = || match role {
-        ExecutorRole::Leader(term) => leadership.borrow().lead_term == Some(term),
-        ExecutorRole::Assignee { .. } => true,
+    let Some(order) = device::order(shared, device, work.identity, permit.until) else {
+        return Outcome::Refused(Refusal::PermitEnded);
     };
     let begun = shared.clock.now();
     let is_automatic = shared
         .replica
         .read(|state| state.protects_hosts() && state.host(&work.host).is_some_and(|host| host.life.order.is_none()));
-    let has_failed = || work.attempt > 1 || shared.clock.now() - begun > ANSWER_PROMPT;
     let read_on = AtomicBool::new(false);
-    let is_permitted = || async {
-        E::pass(Failpoint::FenceBeforePermitCheck).await;
-        let waits = !read_on.swap(true, Ordering::Relaxed) && is_automatic && has_failed();
-        let is_wanted = !permit.read_only && !waits && shared.replica.read(|state| state.may_power_off(work.token));
-        is_wanted && holds_role() && shared.clock.now() < permit.until
-    };
-    let sequence = || async {
-        let answer = Duration::from(settings.device_deadline);
-        let deadline = Duration::from(permit.until - shared.clock.now()).min(answer * ANSWERS_MAX);
-        if deadline.is_zero() {
-            return Outcome::Refused(Refusal::PermitEnded);
-        }
-        let order = OffOrder { expected: Expected::of(device.identity, work.identity), deadline, answer };
-        let progress = |step, _| shared.note(&work.host, Some(work.token), kind(shared, work, device, step));
-        ensure_off(&driver, order, &is_permitted, progress).await
-    };
-    let mut seen = sequence().await;
-    if seen == Outcome::Refused(Refusal::PermitEnded) && read_on.load(Ordering::Relaxed) {
-        if permit.read_only {
-            return Outcome::Observed(OffSeen { reads: 0, sessions: 0, ordered: false });
-        }
-        if is_automatic {
+    let may_order = || async {
+        let is_late = work.attempt > 1 || shared.clock.now() - begun > ANSWER_PROMPT;
+        if !read_on.swap(true, Ordering::Relaxed) && is_automatic && is_late && !permit.read_only {
             // A device that answers only now may share a switch with its host, whose agent is then about to reconnect.
             let left = permit.until - shared.clock.now();
             E::Runtime::sleep(RECONNECT_TIME.min(Millis(left.0 / 2)).into()).await;
-            seen = sequence().await;
         }
+        E::pass(Failpoint::FenceBeforePermitCheck).await;
+        send_deadline(Arc::clone(shared), role, work.token, permit)
+    };
+    let progress = |step, _| shared.note(&work.host, Some(work.token), kind(shared, work, device, step));
+    let seen = ensure_off(&driver, order, may_order, progress).await;
+    if let Some(error) = driver.notes().error {
+        tracing::warn!(host = %work.host, token = %work.token, device = device.name(), error, "a fencing device failed");
+    }
+    if permit.read_only && read_on.load(Ordering::Relaxed) && seen == Outcome::Refused(Refusal::PermitEnded) {
+        return Outcome::Observed(OffSeen { reads: 0, sessions: 0, ordered: false });
     }
     // The sequence returns a proof only after off was read in each of two sessions.
     seen.map(|proof| OffSeen { reads: 2, sessions: 2, ordered: proof.ordered })
+}
+
+/// Returns the check that a driver makes right before an order leaves.
+fn send_deadline<E: Environment>(
+    shared: Arc<Shared<E>>,
+    role: ExecutorRole,
+    token: Token,
+    permit: Permit,
+) -> SendDeadline {
+    let leadership = shared.replica.leadership();
+    SendDeadline::new(move || {
+        let holds_role = match role {
+            ExecutorRole::Leader(term) => leadership.borrow().lead_term == Some(term),
+            ExecutorRole::Assignee { .. } => true,
+        };
+        let is_wanted = !permit.read_only && shared.replica.read(|state| state.may_power_off(token));
+        is_wanted && holds_role && shared.clock.now() < permit.until
+    })
 }
 
 fn kind<E: Environment>(
@@ -139,7 +151,7 @@ fn kind<E: Environment>(
     device: &Device,
     step: sequence::OffStep,
 ) -> TimelineKind {
-    let device = device.address.clone();
+    let device = device.name();
     match step {
         sequence::OffStep::OffSent => {
             let lost = shared.timeline.committed_at(&work.host, |event| matches!(event, Event::HostLost { .. }));

@@ -1,14 +1,15 @@
 //! Power job attempt: obtains a permit, switches the level's devices, and commits the result. Leader only.
 
+use std::future::ready;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, ensure_off, ensure_on};
+use quorumfence_drivers::fencing::sequence::{ensure_off, ensure_on};
+use quorumfence_drivers::order::{FenceDevice, SendDeadline};
 use quorumfence_machine::{Actor, Change, Device, HostStep, Millis, Outcome, Power, PowerWork, Refusal};
 use quorumfence_raft::Clock;
 
-use super::log;
+use super::{device, log};
 use crate::controller::Shared;
 use crate::environment::{Devices, Environment};
 
@@ -26,40 +27,61 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: PowerWork)
             return tracing::warn!(host = %work.host, power = %work.power, %error, "no permit was obtained, so this attempt sends nothing");
         }
     };
-    let answer = settings.device_deadline.into();
-    let outcomes = join_all(work.devices.iter().map(|device| switch(&shared, &work, device, until, answer))).await;
-    let worst = outcomes.into_iter().max_by_key(|outcome| match outcome {
-        Outcome::Observed(()) => 0,
-        Outcome::Unknown(_) => 1,
-        Outcome::Refused(_) => 2,
-    });
-    let outcome = worst.expect("a level has a device");
+    let outcome = switch_level(&shared, &work, until).await;
     log::report_result(&shared, change(HostStep::PowerResult { permit, outcome })).await;
 }
 
+async fn switch_level<E: Environment>(shared: &Arc<Shared<E>>, work: &PowerWork, until: Millis) -> Outcome<()> {
+    if !work.is_drill && !device::is_usable(&work.devices) {
+        return Outcome::Refused(Refusal::Untrusted);
+    }
+    let outcomes = join_all(work.devices.iter().map(|device| switch(shared, work, device, until))).await;
+    let worst = outcomes.into_iter().max_by_key(|outcome| match outcome {
+        Outcome::Observed(()) => 0,
+        Outcome::Unknown(_) => 1,
+        Outcome::Refused(Refusal::Credentials) => 3,
+        Outcome::Refused(_) => 2,
+    });
+    let outcome = worst.expect("a level has a device");
+    // The state machine judges a drill by the votes, before the power returns.
+    let is_proof = outcome == Outcome::Observed(()) && work.power == Power::Off && !work.is_drill;
+    if is_proof && device::still_runs(shared, &work.host).await {
+        Outcome::Refused(Refusal::StillRuns)
+    } else {
+        outcome
+    }
+}
+
 async fn switch<E: Environment>(
-    shared: &Shared<E>,
+    shared: &Arc<Shared<E>>,
     work: &PowerWork,
     device: &Device,
     until: Millis,
-    answer: Duration,
 ) -> Outcome<()> {
     let driver = match shared.devices.device(&work.host, device) {
         Outcome::Observed(driver) => driver,
         Outcome::Refused(refusal) => return Outcome::Refused(refusal),
         Outcome::Unknown(doubt) => return Outcome::Unknown(doubt),
     };
-    let deadline = Duration::from(until - shared.clock.now()).min(answer * super::fence::ANSWERS_MAX);
-    if deadline.is_zero() {
+    let Some(order) = device::order(shared, device, work.identity, until) else {
         return Outcome::Refused(Refusal::PermitEnded);
-    }
-    let is_permitted = || {
-        let wanted = shared.replica.read(|state| state.power_work(state.host(&work.host)?));
-        wanted.is_some_and(|wanted| wanted.job == work.job) && shared.clock.now() < until
     };
-    let order = OffOrder { expected: Expected::of(device.identity, work.identity), deadline, answer };
-    match work.power {
-        Power::On => ensure_on(&driver, order, is_permitted).await,
-        Power::Off => ensure_off(&driver, order, || async { is_permitted() }, |_, _| {}).await.map(drop),
+    let (shared, host, job) = (Arc::clone(shared), work.host.clone(), work.job);
+    let permit = SendDeadline::new(move || {
+        let wanted = shared.replica.read(|state| state.power_work(state.host(&host)?));
+        wanted.is_some_and(|wanted| wanted.job == job) && shared.clock.now() < until
+    });
+    let outcome = match work.power {
+        Power::On => ensure_on(&driver, order, permit).await,
+        Power::Off => match ensure_off(&driver, order, || ready(permit.clone()), |_, _| {}).await {
+            Outcome::Observed(proof) if !work.is_drill && !device.trust().proves_off(proof.ordered) => {
+                Outcome::Refused(Refusal::Untrusted)
+            }
+            outcome @ (Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_)) => outcome.map(drop),
+        },
+    };
+    if let Some(error) = driver.notes().error {
+        tracing::warn!(host = %work.host, power = %work.power, device = device.name(), error, "a fencing device failed");
     }
+    outcome
 }

@@ -5,24 +5,28 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use futures_util::future::join_all;
-use quorumfence_drivers::fencing::sequence::{Expected, OffOrder, read_off_twice};
+use quorumfence_drivers::fencing::sequence::{OffOrder, read_off_twice};
+use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
 use quorumfence_machine::{
-    Enrolment, Host, HostId, HostState, Level, Millis, Outcome, Power, PowerReading, Refusal, State, SystemUuid,
-    WallMillis,
+    BootId, Device, Host, HostId, HostState, Level, Millis, Outcome, Power, PowerReading, Refusal, Settings, State,
+    SystemUuid, Version, WallMillis,
 };
 
 use super::round_robin;
-use crate::controller::Readiness;
+use crate::controller::{DeviceCheck, Readiness};
 use crate::environment::Devices;
 
-/// Hosts that this controller probes concurrently.
-const IN_FLIGHT_MAX: usize = 8;
+/// Suspects that this controller probes concurrently. A dead device holds its place for its whole login timeout, so
+/// there is room for several racks of them.
+const IN_FLIGHT_MAX: usize = 256;
 
-/// The sweep's share of those, so that suspects never wait for it.
-const SWEEPS_MAX: usize = 4;
+/// The same for the sweep, which has places of its own.
+const SWEEPS_MAX: usize = 128;
+
+/// Sweep probes that start in one tick.
+const SWEEPS_PER_TICK: usize = 4;
 
 /// Shortest pause between probes of one host: BMCs are slow and have few sessions.
 const PAUSE_MIN: Millis = Millis(1000);
@@ -39,7 +43,7 @@ const SWEEP_INTERVAL: Millis = Millis(60_000);
 /// Each voter asks this much later than the one before it, so that one BMC serves one session at a time.
 const STAGGER: Millis = Millis(40);
 
-/// The same for the sweep, where a probe may take as long as a device's deadline.
+/// The same for the sweep, where a slow device takes seconds.
 const SWEEP_STAGGER: Millis = Millis(5000);
 
 /// A reading of Off is reused for this long.
@@ -60,36 +64,59 @@ pub(crate) struct ProbeRequest {
     pub(crate) host: HostId,
     pub(crate) trigger: Trigger,
     pub(crate) levels: Vec<Level>,
+    /// The accounts that were refused, and are not tried.
+    pub(crate) refused: BTreeSet<Account>,
     pub(crate) identity: Option<SystemUuid>,
+    /// The boot of the host's last heartbeat before the probe.
+    pub(crate) heard: Option<BootId>,
     pub(crate) asked: Millis,
 }
 
-/// The devices' outcomes, by level.
+/// A device's name and sealed password, which differs each time that an operator gives it.
+type Account = (String, Vec<u8>);
+
+fn account(device: &Device) -> Account {
+    (device.name(), device.sealed_password.clone())
+}
+
+/// The devices' readings, by level.
 #[derive(Debug)]
 pub(crate) struct ProbeResult {
     pub(crate) request: ProbeRequest,
-    pub(crate) levels: Vec<Vec<Outcome<Power>>>,
+    pub(crate) levels: Vec<Vec<DeviceReading>>,
+}
+
+/// What one device answered.
+#[derive(Debug, Clone)]
+pub(crate) struct DeviceReading {
+    pub(crate) power: Outcome<Power>,
+    pub(crate) notes: DeviceNotes,
 }
 
 /// Reads every device, level by level. For a suspect it stops at the first level that knows the power state.
-pub(crate) async fn probe<D: Devices>(devices: D, request: ProbeRequest, deadline: Duration) -> ProbeResult {
+pub(crate) async fn probe<D: Devices>(
+    devices: D,
+    request: ProbeRequest,
+    settings: Settings,
+    version: Version,
+) -> ProbeResult {
     let mut levels = Vec::new();
     for level in &request.levels {
         let asked = level.devices.iter().map(|device| {
-            let order =
-                OffOrder { expected: Expected::of(device.identity, request.identity), deadline, answer: deadline };
-            let driver = devices.device(&request.host, device);
-            async move {
-                match driver {
-                    Outcome::Observed(driver) => read_off_twice(&driver, order).await,
-                    Outcome::Refused(refusal) => Outcome::Refused(refusal),
-                    Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
-                }
-            }
+            let timeouts = device.timeouts(&settings, version);
+            // A suspect is probed again soon. The sweep is not, so a busy moment must not make a host unfenceable.
+            let retry_for = if request.trigger == Trigger::Sweep { timeouts.reading() } else { Millis::ZERO };
+            let order = OffOrder::of(device, request.identity, timeouts, retry_for.into());
+            let driver = if request.refused.contains(&account(device)) {
+                Outcome::Refused(Refusal::Credentials)
+            } else {
+                devices.device(&request.host, device)
+            };
+            read(driver, order)
         });
-        let outcomes = join_all(asked).await;
-        let is_known = matches!(power(&outcomes), Some(Outcome::Observed(_)));
-        levels.push(outcomes);
+        let readings = join_all(asked).await;
+        let is_known = matches!(power(&evidence(level, &readings)), Some(Outcome::Observed(_)));
+        levels.push(readings);
         match request.trigger {
             Trigger::Suspect if is_known => break,
             Trigger::Suspect | Trigger::Sweep => {}
@@ -98,10 +125,39 @@ pub(crate) async fn probe<D: Devices>(devices: D, request: ProbeRequest, deadlin
     ProbeResult { request, levels }
 }
 
+async fn read<D: FenceDevice>(driver: Outcome<D>, order: OffOrder) -> DeviceReading {
+    let power = match driver {
+        Outcome::Observed(driver) => {
+            return DeviceReading { power: read_off_twice(&driver, order).await, notes: driver.notes() };
+        }
+        Outcome::Refused(refusal) => Outcome::Refused(refusal),
+        Outcome::Unknown(doubt) => Outcome::Unknown(doubt),
+    };
+    DeviceReading { power, notes: DeviceNotes::default() }
+}
+
+/// Returns a level's readings without those that its devices' trust does not allow.
+fn evidence(level: &Level, readings: &[DeviceReading]) -> Vec<Outcome<Power>> {
+    let counted = |(device, reading): (&Device, &DeviceReading)| match reading.power {
+        Outcome::Observed(power) if !device.trust().believes(power) => Outcome::Refused(Refusal::Untrusted),
+        Outcome::Observed(_) | Outcome::Refused(_) | Outcome::Unknown(_) => reading.power.clone(),
+    };
+    level.devices.iter().zip(readings).map(counted).collect()
+}
+
 impl ProbeResult {
+    /// Returns each device that was read, with its reading.
+    pub(crate) fn devices(&self) -> impl Iterator<Item = (&Device, &DeviceReading)> {
+        self.request.levels.iter().flat_map(|level| &level.devices).zip(self.levels.iter().flatten())
+    }
+
+    fn evidence(&self) -> impl DoubleEndedIterator<Item = Vec<Outcome<Power>>> + Clone {
+        self.request.levels.iter().zip(&self.levels).map(|(level, readings)| evidence(level, readings))
+    }
+
     /// Returns the first level's known power state, or else the last level's failure.
     pub(crate) fn power(&self) -> Option<Outcome<Power>> {
-        let mut levels = self.levels.iter().filter_map(|outcomes| power(outcomes));
+        let mut levels = self.evidence().filter_map(|outcomes| power(&outcomes));
         let known = levels.clone().find(|power| matches!(power, Outcome::Observed(_)));
         known.or_else(|| levels.next_back())
     }
@@ -114,9 +170,9 @@ impl ProbeResult {
         }
     }
 
-    /// Returns whether every device of some level answered.
+    /// Returns whether every device of some level answered, and is believed.
     pub(crate) fn is_fenceable(&self) -> bool {
-        self.levels.iter().any(|outcomes| {
+        self.evidence().any(|outcomes| {
             !outcomes.is_empty() && outcomes.iter().all(|outcome| matches!(outcome, Outcome::Observed(_)))
         })
     }
@@ -128,20 +184,20 @@ impl ProbeResult {
 
     /// Returns the host's fencing readiness after this probe.
     pub(crate) fn readiness(&self, at: WallMillis, before: Option<&Readiness>) -> Readiness {
-        let devices = self.request.levels.iter().flat_map(|level| &level.devices);
-        let outcomes = devices.zip(self.levels.iter().flatten());
+        let check = |((device, reading), power): ((&Device, &DeviceReading), _)| DeviceCheck {
+            address: device.address.clone(),
+            target: device.details.target.clone(),
+            power,
+            notes: reading.notes.clone(),
+        };
         let earlier = before.and_then(|before| before.fenceable_at);
         Readiness {
             at,
-            outcomes: outcomes.map(|(device, outcome)| (device.address.clone(), outcome.clone())).collect(),
+            devices: self.devices().zip(self.evidence().flatten()).map(check).collect(),
             fenceable_at: if self.is_fenceable() { Some(at) } else { earlier },
             unfenceable_since: (!self.is_fenceable())
                 .then(|| before.and_then(|before| before.unfenceable_since).unwrap_or(at)),
         }
-    }
-
-    fn credentials_refused(&self) -> bool {
-        self.levels.iter().flatten().any(|outcome| matches!(outcome, Outcome::Refused(Refusal::Credentials)))
     }
 }
 
@@ -169,9 +225,8 @@ struct HostSchedule {
     next_sweep: Millis,
     /// The devices that were asked last, with their accounts.
     asked: Option<Vec<Level>>,
-    /// The enrolment under which credentials were refused; they are not tried again under it (rule 11 in
-    /// deploy/docs/safety.md).
-    refused: Option<Enrolment>,
+    /// The accounts that were refused; they are not tried again (rule 11 in deploy/docs/safety.md).
+    refused: BTreeSet<Account>,
 }
 
 impl Scheduler {
@@ -194,14 +249,14 @@ impl Scheduler {
             // Longest wait first, or a rack of silent devices would keep every slot from the hosts named after it.
             suspects.sort_by_cached_key(|(host, _)| self.hosts.get(&host.id).map(|schedule| schedule.not_before));
         }
-        let mut requests = Vec::new();
+        let (mut requests, room) = (Vec::new(), IN_FLIGHT_MAX.saturating_sub(self.in_flight(Trigger::Suspect)));
         for (host, off) in suspects {
             let schedule = self.hosts.entry(host.id.clone()).or_default();
             let since = *schedule.suspect_since.get_or_insert(now);
             let known_off =
                 off.is_some_and(|off| off.power == Power::Off && off.at >= since && now - off.at < OFF_MAX_AGE);
             let due = now >= since + STAGGER.times(rank) && now >= schedule.not_before;
-            if due && !known_off && self.in_flight.len() < IN_FLIGHT_MAX {
+            if due && !known_off && requests.len() < room {
                 let pause = (schedule.pause + schedule.pause).max(PAUSE_MIN).min(PAUSE_MAX);
                 requests.extend(self.request(host, Trigger::Suspect, pause, now));
             }
@@ -212,6 +267,7 @@ impl Scheduler {
     /// Returns the due probes of the sweep, and marks them in flight.
     pub(crate) fn sweep(&mut self, state: &State, rank: u64, now: Millis) -> Vec<ProbeRequest> {
         let (mut requests, soon) = (Vec::new(), now + SWEEP_STAGGER.times(rank));
+        let room = SWEEPS_PER_TICK.min(SWEEPS_MAX.saturating_sub(self.in_flight(Trigger::Sweep)));
         self.next = round_robin(state, self.next.take(), |host| {
             // A fence in flight has the device to itself, and a lost host is a suspect.
             let is_free = match host.state {
@@ -231,7 +287,7 @@ impl Scheduler {
             if !is_due || self.in_flight.contains_key(&host.id) {
                 return ControlFlow::Continue(());
             }
-            if self.in_flight.values().filter(|trigger| **trigger == Trigger::Sweep).count() >= SWEEPS_MAX {
+            if requests.len() >= room {
                 return ControlFlow::Break(());
             }
             requests.extend(self.request(host, Trigger::Sweep, Millis::ZERO, now));
@@ -241,7 +297,7 @@ impl Scheduler {
     }
 
     /// Records a probe's result.
-    pub(crate) fn ended(&mut self, result: &ProbeResult, enrolment: Option<&Enrolment>, now: Millis) {
+    pub(crate) fn ended(&mut self, result: &ProbeResult, now: Millis) {
         self.in_flight.remove(&result.request.host);
         let Some(schedule) = self.hosts.get_mut(&result.request.host) else { return };
         schedule.not_before = match result.request.trigger {
@@ -250,16 +306,20 @@ impl Scheduler {
         };
         schedule.next_sweep = now + SWEEP_INTERVAL;
         schedule.asked = Some(result.request.levels.clone());
-        let asked_under = enrolment.filter(|enrolment| enrolment.levels == result.request.levels);
-        if result.credentials_refused() {
-            schedule.refused = asked_under.cloned();
-        }
+        let refused = result.devices().filter(|(_, reading)| reading.power == Outcome::Refused(Refusal::Credentials));
+        schedule.refused.extend(refused.map(|(device, _)| account(device)));
+    }
+
+    fn in_flight(&self, trigger: Trigger) -> usize {
+        self.in_flight.values().filter(|of| **of == trigger).count()
     }
 
     fn request(&mut self, host: &Host, trigger: Trigger, pause: Millis, now: Millis) -> Option<ProbeRequest> {
         let enrolment = host.enrolment.as_ref().filter(|enrolment| !enrolment.levels.is_empty())?;
         let schedule = self.hosts.get_mut(&host.id)?;
-        if schedule.refused.as_ref() == Some(enrolment) || self.in_flight.contains_key(&host.id) {
+        schedule.refused.retain(|refused| enrolment.devices().any(|device| account(device) == *refused));
+        let is_locked_out = enrolment.devices().all(|device| schedule.refused.contains(&account(device)));
+        if is_locked_out || self.in_flight.contains_key(&host.id) {
             return None;
         }
         schedule.pause = pause;
@@ -268,6 +328,8 @@ impl Scheduler {
             host: host.id.clone(),
             trigger,
             levels: enrolment.levels.clone(),
+            refused: schedule.refused.clone(),
+            heard: None,
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
             asked: now,
         })

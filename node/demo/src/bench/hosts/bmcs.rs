@@ -49,6 +49,7 @@ impl Bmcs {
             address: address.to_string(),
             user: access.user.clone(),
             password: access.password.clone(),
+            ..Default::default()
         };
         tokio::select! {
             biased;

@@ -5,10 +5,16 @@ use quorumfence_machine::{Power, SystemUuid};
 
 use super::error::Error;
 
-/// Privilege level of an operator: the least that may switch power. Sessions never ask for more.
-pub(super) const OPERATOR: u8 = 0x03;
+/// The privilege level that a session asks for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Privilege {
+    /// The least that may switch power, by the specification.
+    Operator = 3,
+    /// For BMCs that demand it.
+    Administrator = 4,
+}
 
-/// Get Chassis Status (IPMI 2.0, section 28.2): whether the power is on.
+/// Get Chassis Status (IPMI 2.0, section 28.2): whether the power is on, and the power-restore policy.
 pub(super) struct ChassisStatus;
 
 impl From<ChassisStatus> for Message {
@@ -18,13 +24,14 @@ impl From<ChassisStatus> for Message {
 }
 
 impl IpmiCommand for ChassisStatus {
-    type Output = Power;
+    type Output = (Power, Option<&'static str>);
     type Error = NotEnoughData;
 
-    fn parse_success_response(data: &[u8]) -> Result<Power, NotEnoughData> {
+    fn parse_success_response(data: &[u8]) -> Result<Self::Output, NotEnoughData> {
         // Power state, last power event and chassis state are mandatory; less is not this answer.
         let [power_state, _, _, ..] = data else { return Err(NotEnoughData) };
-        Ok(if power_state & 0x01 == 0x01 { Power::On } else { Power::Off })
+        let policy = ["always-off", "last-state", "always-on"].get(usize::from(power_state >> 5 & 0x03)).copied();
+        Ok((if power_state & 0x01 == 0x01 { Power::On } else { Power::Off }, policy))
     }
 }
 
@@ -72,16 +79,17 @@ impl IpmiCommand for SystemGuid {
 }
 
 /// Set Session Privilege Level (IPMI 2.0, section 22.18). Without it a session stays at User, which may not switch.
-pub(super) struct BecomeOperator;
+pub(super) struct SetPrivilege(pub(super) Privilege);
 
-impl From<BecomeOperator> for Message {
-    fn from(_: BecomeOperator) -> Self {
-        Self::new_request(NetFn::App, 0x3b, vec![OPERATOR])
+impl From<SetPrivilege> for Message {
+    fn from(SetPrivilege(level): SetPrivilege) -> Self {
+        Self::new_request(NetFn::App, 0x3b, vec![level as u8])
     }
 }
 
-impl IpmiCommand for BecomeOperator {
-    type Output = ();
+impl IpmiCommand for SetPrivilege {
+    /// The level that was granted.
+    type Output = u8;
     type Error = Error;
 
     fn handle_completion_code(code: CompletionErrorCode, _: &[u8]) -> Option<Error> {
@@ -89,12 +97,8 @@ impl IpmiCommand for BecomeOperator {
         matches!(code, CompletionErrorCode::CommandSpecific(0x80 | 0x81)).then_some(Error::Privilege { granted: 0 })
     }
 
-    fn parse_success_response(data: &[u8]) -> Result<(), Error> {
-        match data {
-            [OPERATOR, ..] => Ok(()),
-            [granted, ..] => Err(Error::Privilege { granted: *granted }),
-            [] => Err(Error::Truncated),
-        }
+    fn parse_success_response(data: &[u8]) -> Result<u8, Error> {
+        data.first().copied().ok_or(Error::Truncated)
     }
 }
 

@@ -28,11 +28,15 @@ pub enum AccessError {
 /// Why a request to a BMC failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Error {
-    #[error("no answer before the deadline")]
+    #[error("no answer in time; check the address, that IPMI over LAN is on, and that UDP reaches the BMC")]
     Timeout,
-    #[error("the BMC is unreachable")]
+    #[error("the BMC answered, but did not finish the login in time; check the user name, or raise --login-timeout")]
+    LoginTimeout,
+    #[error("the permit ended before the order was answered")]
+    PermitEnded,
+    #[error("the BMC is unreachable: {0}")]
     Network(#[source] io::Error),
-    #[error("RMCP+ {stage} was answered with status {status:#04x}")]
+    #[error("{} (RMCP+ {stage} was answered with status {status:#04x})", setup_meaning(*status))]
     Setup { stage: Stage, status: u8 },
     #[error("the BMC does not offer cipher suite {}, status {status:#04x}", suite.number())]
     SuiteRefused { suite: super::Suite, status: u8 },
@@ -40,9 +44,9 @@ pub(super) enum Error {
     Downgraded { suite: super::Suite },
     #[error("the password does not match the BMC's")]
     Password,
-    #[error("the Kg does not match the BMC's")]
+    #[error("the password is right, but the BMC has another key (Kg); give it with --kg-file")]
     BmcKey,
-    #[error("the BMC granted privilege {granted}")]
+    #[error("the account lacks the privilege that was asked for (it was granted level {granted})")]
     Privilege { granted: u8 },
     #[error("the BMC answered with completion code {code:#04x}")]
     Completion { code: u8 },
@@ -71,7 +75,8 @@ impl Error {
     /// Classifies the error, which decides whether a retry is allowed.
     pub(super) fn classify(&self) -> ErrorClass {
         match self {
-            Self::Timeout | Self::Over => ErrorClass::Unknown(Doubt::Timeout),
+            Self::PermitEnded => ErrorClass::Refused(Refusal::PermitEnded),
+            Self::Timeout | Self::LoginTimeout | Self::Over => ErrorClass::Unknown(Doubt::Timeout),
             Self::Network(_) => ErrorClass::Unknown(Doubt::Unreachable),
             Self::Setup { status, .. } => classify_setup(*status),
             Self::SuiteRefused { .. } | Self::Downgraded { .. } => ErrorClass::Refused(Refusal::Insecure),
@@ -82,15 +87,17 @@ impl Error {
         }
     }
 
-    /// Returns whether the handshake may be begun again: datagrams were lost, or one came twice and the BMC went on
-    /// from the other. The BMC has proven by then that it knows the password, so no account is locked by it.
+    /// Returns whether the handshake may be begun again: a datagram came twice and the BMC went on from the other.
+    /// The BMC has proven by then that it knows the password, so no account is locked by it.
     pub(super) fn is_transient_handshake_error(&self) -> bool {
         match self {
-            Self::Timeout => true,
             Self::Setup { stage: Stage::Rakp4, status } => {
                 matches!(*status, INVALID_SESSION | INACTIVE_SESSION | INVALID_INTEGRITY_CHECK)
             }
             Self::Setup { stage: Stage::OpenSession | Stage::Rakp2, .. }
+            | Self::Timeout
+            | Self::LoginTimeout
+            | Self::PermitEnded
             | Self::Network(_)
             | Self::SuiteRefused { .. }
             | Self::Downgraded { .. }
@@ -135,6 +142,15 @@ pub(super) const INVALID_INTEGRITY_CHECK: u8 = 0x0f;
 /// Returns whether a status of Open Session says that the proposed algorithms are not offered.
 pub(super) fn is_about_the_suite(status: u8) -> bool {
     matches!(status, 0x04..=0x07 | 0x10 | 0x11)
+}
+
+fn setup_meaning(status: u8) -> &'static str {
+    match classify_setup(status) {
+        ErrorClass::Unknown(Doubt::Busy) => "the BMC has no free session",
+        ErrorClass::Refused(Refusal::Privilege) => "the account lacks the privilege that was asked for",
+        ErrorClass::Refused(Refusal::Credentials) => "the BMC does not know the user",
+        ErrorClass::Refused(_) | ErrorClass::Unknown(_) => "the BMC refused the login",
+    }
 }
 
 fn classify_setup(status: u8) -> ErrorClass {

@@ -38,8 +38,10 @@ pub(super) fn encode(request: &Request, request_key: RequestKey) -> Vec<u8> {
 }
 
 /// Parses the response to this request; `None` for any other message.
+///
+/// The checksums are not compared: some BMCs get them wrong, and the packet's HMAC has covered every byte.
 pub(super) fn parse(bytes: &[u8], request_key: RequestKey) -> Option<Response> {
-    if bytes.len() < RESPONSE_BYTES_MIN || checksum(&bytes[..3]) != 0 || checksum(&bytes[3..]) != 0 {
+    if bytes.len() < RESPONSE_BYTES_MIN {
         return None;
     }
     let [_, netfn, _, _, sequence, command, data @ .., _] = bytes else { return None };

@@ -14,7 +14,7 @@
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
 
-use super::commands::OPERATOR;
+use super::commands::Privilege;
 use super::error::{self, Error, Stage};
 use super::packet::SessionKeys;
 use super::suite::{AES_CBC_128, Suite};
@@ -22,8 +22,6 @@ use crate::order::DeviceAccess;
 
 /// Look the user up by name alone: with the other way BMCs refuse an account whose level is not exactly the role.
 const NAME_ONLY_LOOKUP: u8 = 0x10;
-
-const ROLE: u8 = NAME_ONLY_LOOKUP | OPERATOR;
 
 /// The value that K1 and K2 are made of, repeated (section 13.32): 20 bytes with every hash.
 const KEY_CONSTANT_BYTES: usize = 20;
@@ -35,6 +33,7 @@ const ANSWER_HEADER_BYTES: usize = 8;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Attempt {
     pub(super) suite: Suite,
+    pub(super) privilege: Privilege,
     /// Marks the answers to this attempt.
     pub(super) tag: u8,
     /// The session as we name it. Not zero, which means no session.
@@ -57,7 +56,7 @@ pub(super) struct BmcChallenge {
 impl Attempt {
     /// Proposes exactly one algorithm of each kind.
     pub(super) fn open_session(&self) -> Vec<u8> {
-        let mut body = vec![self.tag, OPERATOR, 0, 0];
+        let mut body = vec![self.tag, self.privilege as u8, 0, 0];
         body.extend(self.ours.to_le_bytes());
         for (kind, algorithm) in self.algorithms() {
             body.extend([kind, 0, 0, 8, algorithm, 0, 0, 0]);
@@ -92,7 +91,7 @@ impl Attempt {
         let mut body = vec![self.tag, 0, 0, 0];
         body.extend(theirs.to_le_bytes());
         body.extend(self.challenge);
-        body.extend([ROLE, 0, 0, name_bytes(user)]);
+        body.extend([self.role(), 0, 0, name_bytes(user)]);
         body.extend(user.as_bytes());
         body
     }
@@ -122,7 +121,7 @@ impl Attempt {
                 &self.challenge,
                 challenge,
                 guid,
-                &[ROLE, name_bytes(&access.user)],
+                &[self.role(), name_bytes(&access.user)],
                 access.user.as_bytes(),
             ],
         );
@@ -139,7 +138,7 @@ impl Attempt {
             &[
                 &bmc_challenge.challenge,
                 &self.ours.to_le_bytes(),
-                &[ROLE, name_bytes(&access.user)],
+                &[self.role(), name_bytes(&access.user)],
                 access.user.as_bytes(),
             ],
         );
@@ -184,7 +183,12 @@ impl Attempt {
     fn session_key(&self, bmc_challenge: &BmcChallenge, access: &DeviceAccess) -> Zeroizing<Vec<u8>> {
         self.suite.code(
             access.kg.as_ref().unwrap_or(&access.password).expose(),
-            &[&self.challenge, &bmc_challenge.challenge, &[ROLE, name_bytes(&access.user)], access.user.as_bytes()],
+            &[
+                &self.challenge,
+                &bmc_challenge.challenge,
+                &[self.role(), name_bytes(&access.user)],
+                access.user.as_bytes(),
+            ],
         )
     }
 
@@ -200,15 +204,20 @@ impl Attempt {
         }
     }
 
+    const fn role(&self) -> u8 {
+        NAME_ONLY_LOOKUP | self.privilege as u8
+    }
+
     /// Kind and number of each algorithm, in the order in which both sides list them.
     const fn algorithms(&self) -> [(u8, u8); 3] {
         [(0, self.suite.authentication()), (1, self.suite.integrity()), (2, AES_CBC_128)]
     }
 
-    /// Returns the status, if this is an answer to this attempt. A refusal may be as short as its status.
+    /// Returns the status, if this is an answer to this attempt. A refusal may be as short as its status, and OpenBMC's
+    /// has no tag; each attempt has a port of its own, so it cannot be meant for another.
     fn status(&self, body: &[u8]) -> Option<u8> {
         match body {
-            [tag, status, ..] if *tag == self.tag => Some(*status),
+            [tag, status, ..] if *tag == self.tag || (*tag == 0 && *status != 0) => Some(*status),
             _ => None,
         }
     }

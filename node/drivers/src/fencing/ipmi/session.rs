@@ -6,23 +6,18 @@ use std::time::Duration;
 use ipmi_rs::connection::{CompletionErrorCode, IpmiCommand, LogicalUnit, Request, RequestTargetAddress, Response};
 use tokio::time::Instant;
 
-use super::commands::{BecomeOperator, CloseSession};
-use super::error::Error;
+use super::Bmc;
+use super::commands::{CloseSession, SetPrivilege};
+use super::error::{Error, is_unknown_command};
+use super::handshake::Link;
 use super::message::{self, RequestKey};
-use super::packet::{self, Payload, ReplayWindow, SessionKeys};
-use super::rakp::Attempt;
+use super::packet::{ReplayWindow, SessionKeys};
 use super::suite::Suite;
 use super::wire::Transport;
-use crate::order::DeviceAccess;
+use crate::fencing::Notes;
+use crate::order::SendDeadline;
 
-/// Most handshakes within one deadline: a lost or duplicated datagram can break one. Each may take a session slot.
-const HANDSHAKES_MAX: u32 = 4;
-
-/// Initial resend interval of a handshake; it grows with each attempt. It is long because a BMC generates a new
-/// challenge for each duplicate, which takes old ones most of a second.
-const HANDSHAKE_RESEND: Duration = Duration::from_secs(1);
-
-/// Initial resend interval of a command. It can be shorter because duplicates are harmless.
+/// Shortest resend interval of a command. Duplicates are harmless, but a slow BMC works through each.
 const COMMAND_RESEND: Duration = Duration::from_millis(400);
 
 /// Longest wait for the response to Close Session, which is not needed.
@@ -43,6 +38,10 @@ pub struct Session {
     /// The last request sequence number; each request has its own, and keeps it when it is sent again.
     request: u8,
     state: State,
+    /// Initial resend interval, from the round trip that the handshake measured.
+    resend: Duration,
+    pub(super) reads_guid: bool,
+    pub(super) notes: Notes,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,19 +53,31 @@ enum State {
 }
 
 impl Session {
-    /// Logs in with one suite and no other, and becomes operator.
-    pub(super) async fn open(access: &DeviceAccess, suite: Suite, until: Instant) -> Result<Self, Error> {
-        let (wire, seal) = handshake(access, suite, until).await?;
-        let peer = access.address;
-        let mut session =
-            Self { peer, wire, seal, window: ReplayWindow::default(), sent: 0, request: 0, state: State::Usable };
-        match session.command(BecomeOperator, until).await {
-            Ok(()) => Ok(session),
-            Err(error) => {
-                session.end().await;
-                Err(error)
-            }
-        }
+    /// Completes a login by raising the session's privilege.
+    pub(super) async fn open(bmc: &Bmc, link: Link, until: Instant) -> Result<Self, Error> {
+        let Link { peer, wire, seal, round_trip } = link;
+        let mut session = Self {
+            peer,
+            wire,
+            seal,
+            resend: COMMAND_RESEND.max(round_trip * 2),
+            window: ReplayWindow::default(),
+            sent: 0,
+            request: 0,
+            state: State::Usable,
+            reads_guid: bmc.reads_guid,
+            notes: bmc.notes.clone(),
+        };
+        let error = match session.command(SetPrivilege(bmc.privilege), until).await {
+            Ok(granted) if granted >= bmc.privilege as u8 => return Ok(session),
+            // Such a BMC has opened the session at the level that the handshake asked for.
+            Err(Error::Completion { code }) if is_unknown_command(code) => return Ok(session),
+            Ok(granted) => Error::Privilege { granted },
+            Err(Error::Timeout) => Error::LoginTimeout,
+            Err(error) => error,
+        };
+        session.end().await;
+        Err(error)
     }
 
     /// Returns the cipher suite that this session speaks.
@@ -74,12 +85,22 @@ impl Session {
         self.seal.suite
     }
 
-    pub(super) const fn peer(&self) -> SocketAddr {
-        self.peer
-    }
-
     /// Sends one command, again and again with the same request number, until it is answered.
     pub(super) async fn command<C>(&mut self, command: C, until: Instant) -> Result<C::Output, Error>
+    where
+        C: IpmiCommand,
+        C::Error: Into<Error>,
+    {
+        self.order(command, &true.into(), until).await
+    }
+
+    /// Like [`Self::command`], but no datagram leaves after the permit has ended.
+    pub(super) async fn order<C>(
+        &mut self,
+        command: C,
+        permit: &SendDeadline,
+        until: Instant,
+    ) -> Result<C::Output, Error>
     where
         C: IpmiCommand,
         C::Error: Into<Error>,
@@ -89,7 +110,7 @@ impl Session {
         }
         // If this future is dropped half-way, the request went unanswered.
         self.state = State::Over;
-        let response = self.exchange(command.into(), until).await?;
+        let response = self.exchange(command.into(), permit, until).await?;
         self.state = State::Usable;
         if let Ok(code) = CompletionErrorCode::try_from(response.cc()) {
             let special = C::handle_completion_code(code, response.data()).map(Into::into);
@@ -109,21 +130,29 @@ impl Session {
         }
     }
 
-    async fn exchange(&mut self, message: ipmi_rs::connection::Message, until: Instant) -> Result<Response, Error> {
+    async fn exchange(
+        &mut self,
+        message: ipmi_rs::connection::Message,
+        permit: &SendDeadline,
+        until: Instant,
+    ) -> Result<Response, Error> {
         self.request = (self.request + 1) & REQUEST_SEQUENCE_MASK;
         let request = Request::new(message, RequestTargetAddress::Bmc(LogicalUnit::Zero));
         let request_key = RequestKey::of(&request, self.request);
         let message = message::encode(&request, request_key);
-        let Self { wire, seal, window, sent, .. } = self;
+        let Self { wire, seal, window, sent, resend, .. } = self;
         let write = || {
+            if !permit.lasts() {
+                return Err(Error::PermitEnded);
+            }
             *sent = sent.checked_add(1).expect("a session ends long before four thousand million datagrams");
-            seal.close(*sent, rand::random(), &message)
+            Ok(seal.close(*sent, rand::random(), &message))
         };
         let read = |datagram: &[u8]| {
             let opened = seal.open(datagram).filter(|opened| window.admit(opened.sequence));
             Ok(opened.and_then(|opened| message::parse(&opened.message, request_key)))
         };
-        wire.round_trip(COMMAND_RESEND, until, write, read).await
+        wire.round_trip(*resend, until, write, read).await
     }
 }
 
@@ -139,81 +168,6 @@ impl Drop for Session {
         let datagram = self.seal.close(self.sent.saturating_add(1), rand::random(), &message);
         if let Err(error) = self.wire.send_once(&datagram) {
             tracing::debug!(device = %self.peer, %error, "ipmi: the session was not closed");
-        }
-    }
-}
-
-/// Negotiates keys, retrying transient failures. Each attempt gets half of the remaining time, and the last all of it.
-async fn handshake(access: &DeviceAccess, suite: Suite, until: Instant) -> Result<(Transport, SessionKeys), Error> {
-    for number in 1..HANDSHAKES_MAX {
-        let now = Instant::now();
-        let half = now + until.saturating_duration_since(now) / 2;
-        match Handshake::begin(access, suite, number, half).await?.negotiate().await {
-            Err(error) if error.is_transient_handshake_error() => {
-                tracing::debug!(device = %access.address, %error, number, "ipmi: the handshake begins again");
-            }
-            concluded => return concluded,
-        }
-    }
-    Handshake::begin(access, suite, HANDSHAKES_MAX, until).await?.negotiate().await
-}
-
-/// One handshake.
-///
-/// It has a port of its own: pyghmi's server, and so VirtualBMC, takes a port that it has seen for the session that it
-/// had there, and answers with that session's keys.
-struct Handshake<'a> {
-    access: &'a DeviceAccess,
-    wire: Transport,
-    attempt: Attempt,
-    pause: Duration,
-    until: Instant,
-}
-
-impl<'a> Handshake<'a> {
-    async fn begin(access: &'a DeviceAccess, suite: Suite, number: u32, until: Instant) -> Result<Self, Error> {
-        let wire = Transport::connect(access.address).await?;
-        let ours = rand::random::<u32>().max(1);
-        let attempt = Attempt { suite, tag: rand::random(), ours, challenge: rand::random() };
-        Ok(Self { access, wire, attempt, pause: HANDSHAKE_RESEND * number, until })
-    }
-
-    async fn negotiate(mut self) -> Result<(Transport, SessionKeys), Error> {
-        let Self { access, attempt, .. } = self;
-        let open_session = packet::plain(Payload::OpenSessionRequest, &attempt.open_session());
-        let theirs = self
-            .round_trip(&open_session, Payload::OpenSessionResponse, |body| attempt.read_open_session(body))
-            .await?;
-        let rakp1 = packet::plain(Payload::Rakp1, &attempt.rakp1(theirs, &access.user));
-        let bmc_challenge =
-            self.round_trip(&rakp1, Payload::Rakp2, |body| attempt.read_rakp2(body, theirs, access)).await;
-        if matches!(bmc_challenge, Err(Error::Password)) {
-            self.release_slot(theirs);
-        }
-        let bmc_challenge = bmc_challenge?;
-        // A BMC that has answered RAKP 3 once takes the session for open and may not answer again: begin again soon.
-        self.until = self.until.min(Instant::now() + self.pause * 3);
-        let rakp3 = packet::plain(Payload::Rakp3, &attempt.rakp3(&bmc_challenge, access));
-        let seal =
-            self.round_trip(&rakp3, Payload::Rakp4, |body| attempt.read_rakp4(body, &bmc_challenge, access)).await?;
-        Ok((self.wire, seal))
-    }
-
-    async fn round_trip<T>(
-        &self,
-        request_key: &[u8],
-        answer: Payload,
-        mut read: impl FnMut(&[u8]) -> Result<Option<T>, Error>,
-    ) -> Result<T, Error> {
-        let read = |datagram: &[u8]| packet::parse_plain(datagram, answer).map_or(Ok(None), &mut read);
-        self.wire.round_trip(self.pause, self.until, || request_key.to_vec(), read).await
-    }
-
-    /// Frees the slot of a half-open session at once, on BMCs that support it.
-    fn release_slot(&self, theirs: u32) {
-        let refusal = packet::plain(Payload::Rakp3, &self.attempt.rakp3_refusing(theirs));
-        if let Err(error) = self.wire.send_once(&refusal) {
-            tracing::debug!(device = %self.access.address, %error, "ipmi: the half-open session was not given back");
         }
     }
 }

@@ -13,7 +13,7 @@ use super::error::Error;
 const DATAGRAM_BYTES_MAX: usize = 1024;
 
 /// Longest resend interval.
-const RESEND_MAX: Duration = Duration::from_secs(4);
+pub(super) const RESEND_MAX: Duration = Duration::from_secs(4);
 
 /// A UDP socket connected to one BMC.
 #[derive(Debug)]
@@ -38,12 +38,12 @@ impl Transport {
         &self,
         resend_after: Duration,
         until: Instant,
-        mut write: impl FnMut() -> Vec<u8>,
+        mut write: impl FnMut() -> Result<Vec<u8>, Error>,
         mut read: impl FnMut(&[u8]) -> Result<Option<T>, Error>,
     ) -> Result<T, Error> {
         let mut pause = resend_after;
         while Instant::now() < until {
-            self.socket.send(&write()).await.map_err(Error::Network)?;
+            self.send(&write()?).await?;
             let resend_at = until.min(Instant::now() + pause);
             if let Some(answer) = self.receive(resend_at, &mut read).await? {
                 return Ok(answer);
@@ -53,13 +53,18 @@ impl Transport {
         Err(Error::Timeout)
     }
 
+    /// Sends once.
+    pub(super) async fn send(&self, datagram: &[u8]) -> Result<(), Error> {
+        self.socket.send(datagram).await.map(drop).map_err(Error::Network)
+    }
+
     /// Sends once, without waiting, and does not care whether it arrives.
     pub(super) fn send_once(&self, datagram: &[u8]) -> io::Result<usize> {
         self.socket.try_send(datagram)
     }
 
     /// The clock is read before each datagram, so a flood of them does not outlast the deadline.
-    async fn receive<T>(
+    pub(super) async fn receive<T>(
         &self,
         until: Instant,
         read: &mut impl FnMut(&[u8]) -> Result<Option<T>, Error>,

@@ -8,7 +8,9 @@ use quorumfence_machine::{Doubt, Outcome, Power, Refusal, SystemUuid};
 use tokio::time::sleep;
 
 use super::{Expected, IdentityCheck, OffOrder, OffProof, OffStep, Reading, ensure_off, read_off_twice, read_once};
-use crate::order::{FenceDevice, FenceSession};
+use crate::order::{FenceDevice, FenceSession, SendDeadline};
+
+mod habits;
 
 const MACHINE: SystemUuid = SystemUuid([0x5a; 16]);
 const OTHER: SystemUuid = SystemUuid([0xa5; 16]);
@@ -85,7 +87,7 @@ impl FenceSession for Scripted {
         }
     }
 
-    async fn power_off(&mut self, _: Duration) -> Outcome<()> {
+    async fn power_off(&mut self, _: &SendDeadline, _: Duration) -> Outcome<()> {
         match self.next().await {
             ScriptStep::TakesOff => Outcome::Observed(()),
             ScriptStep::RefusesOff => Outcome::Refused(Refusal::Privilege),
@@ -99,8 +101,12 @@ impl FenceSession for Scripted {
 }
 
 fn order() -> OffOrder {
-    let deadline = Duration::from_secs(60);
-    OffOrder { expected: Expected::IfNamed(MACHINE), deadline, answer: deadline }
+    OffOrder::within(Expected::IfNamed(MACHINE), Duration::from_secs(60))
+}
+
+/// Returns a failing try as often as the sequence makes it.
+fn tries(once: &[ScriptStep]) -> Vec<ScriptStep> {
+    [once; 4].concat()
 }
 
 /// Runs the whole script, and returns the outcome and the reported steps.
@@ -197,44 +203,41 @@ async fn without_a_permit_nothing_is_ordered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_is_on_again_in_the_second_session_is_ambiguous() {
+async fn a_host_that_is_on_again_in_each_second_session_is_ambiguous() {
     use ScriptStep::{Closes, Names, Open, Reads};
-    let (outcome, _) = run(
-        &[Open, Names(Some(MACHINE)), Reads(Power::Off), Closes, Open, Names(Some(MACHINE)), Reads(Power::On), Closes],
-        true,
-    )
-    .await;
-    assert_eq!(outcome, Outcome::Unknown(Doubt::Ambiguous));
+    let round =
+        [Open, Names(Some(MACHINE)), Reads(Power::Off), Closes, Open, Names(Some(MACHINE)), Reads(Power::On), Closes];
+    assert_eq!(run(&tries(&round), true).await.0, Outcome::Unknown(Doubt::Ambiguous));
 }
 
 #[tokio::test(start_paused = true)]
-async fn refusals_and_doubts_end_the_sequence_and_close_the_session() {
-    use ScriptStep::{Closes, Garbles, Names, NoSlot, Open, Reads, RefusesOff, TakesOff};
+async fn lasting_refusals_and_doubts_end_the_sequence_and_close_each_session() {
+    use ScriptStep::{Closes, Garbles, Names, Open, Reads, RefusesOff, TakesOff};
     let begun = [Open, Names(Some(MACHINE))];
     let cases = [
-        (vec![NoSlot], Outcome::Unknown(Doubt::Busy)),
-        ([&begun[..], &[Garbles, Closes]].concat(), Outcome::Unknown(Doubt::Garbled)),
-        ([&begun[..], &[Reads(Power::On), RefusesOff, Closes]].concat(), Outcome::Refused(Refusal::Privilege)),
-        ([&begun[..], &[Reads(Power::On), TakesOff, Garbles, Closes]].concat(), Outcome::Unknown(Doubt::Garbled)),
-        ([&begun[..], &[Reads(Power::Off), Closes, NoSlot]].concat(), Outcome::Unknown(Doubt::Busy)),
+        (vec![Garbles, Closes], Outcome::Unknown(Doubt::Garbled)),
+        (vec![Reads(Power::On), RefusesOff, Closes], Outcome::Refused(Refusal::Privilege)),
+        (vec![Reads(Power::On), TakesOff, Garbles, Closes], Outcome::Unknown(Doubt::Garbled)),
     ];
-    for (script, expected) in cases {
-        assert_eq!(run(&script, true).await.0, expected, "{script:?}");
+    for (rest, expected) in cases {
+        assert_eq!(run(&tries(&[&begun[..], &rest].concat()), true).await.0, expected, "{rest:?}");
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_driver_that_overruns_is_held_to_the_deadline() {
+async fn a_driver_that_overruns_is_held_to_the_steps_timeout() {
     use ScriptStep::{Closes, Hangs, Names, Open, Reads};
-    for script in [
-        vec![Hangs],
-        vec![Open, Hangs, Closes],
-        vec![Open, Names(Some(MACHINE)), Hangs, Closes],
-        vec![Open, Names(Some(MACHINE)), Reads(Power::On), Hangs, Closes],
+    let deadline = order().deadline;
+    for (script, took) in [
+        (vec![Hangs], deadline),
+        (vec![Open, Hangs, Closes], CALL + deadline),
+        (vec![Open, Names(Some(MACHINE)), Hangs, Closes], CALL * 2 + deadline),
+        // An order, unlike a reading, ends with the permit.
+        (vec![Open, Names(Some(MACHINE)), Reads(Power::On), Hangs, Closes], deadline),
     ] {
         let started = tokio::time::Instant::now();
         assert_eq!(run(&script, true).await.0, Outcome::Unknown(Doubt::Timeout), "{script:?}");
-        assert_eq!(started.elapsed(), order().deadline, "{script:?}");
+        assert_eq!(started.elapsed(), took, "{script:?}");
     }
 }
 
@@ -262,8 +265,8 @@ async fn a_lost_answer_to_the_order_costs_one_answers_time_and_no_second_order()
         ordered: true,
         identity: IdentityCheck::Matched,
         order_sent_after: Some(CALL * 3),
-        first_off_after: CALL * 16,
-        confirmed_after: CALL * 19,
+        first_off_after: CALL * 16 + CALL / 4,
+        confirmed_after: CALL * 19 + CALL / 4,
     };
     let moments = vec![(OffStep::OffSent, 3), (OffStep::OffRead, 16), (OffStep::OffConfirmed, 19)];
     assert_eq!(run_with_silence(&script, &[true]).await, (Outcome::Observed(proof), moments));
@@ -286,23 +289,10 @@ async fn off_is_sent_again_only_after_on_was_read_again_and_under_a_permit_that_
 }
 
 #[tokio::test(start_paused = true)]
-async fn silence_is_asked_again_a_few_times_and_not_beyond_the_deadline() {
-    use ScriptStep::Hangs;
-    let started = tokio::time::Instant::now();
-    // Half of what is left each time, at least ten seconds, and at last the rest: 30, 15, 10 and 5.
-    assert_eq!(run_with_silence(&vec![Hangs; 4], &[]).await, (Outcome::Unknown(Doubt::Timeout), Vec::new()));
-    assert_eq!(started.elapsed(), order().deadline);
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_host_that_never_goes_off_is_polled_until_the_deadline() {
-    use ScriptStep::{Closes, Names, Open, Reads, TakesOff};
-    let opening = [Open, Names(Some(MACHINE)), Reads(Power::On), TakesOff];
-    let device = Scripted::new(&[&opening[..], &vec![Reads(Power::On); 40], &[Closes]].concat());
-    let outcome = ensure_off(&device, order(), || async { true }, |_, _| {}).await;
-    assert_eq!(outcome, Outcome::Unknown(Doubt::Timeout));
-    // A poll takes a second and the pauses are 25 ms growing to 500 ms: 39 fit in the 56 seconds, the fortieth is cut off.
-    assert_eq!(device.left(), []);
+async fn silence_within_a_session_is_asked_again_a_few_times() {
+    use ScriptStep::{Closes, Hangs, Open};
+    let script = tries(&[Open, Hangs, Closes]);
+    assert_eq!(run_with_silence(&script, &[]).await, (Outcome::Unknown(Doubt::Timeout), Vec::new()));
 }
 
 #[tokio::test(start_paused = true)]
@@ -314,7 +304,8 @@ async fn evidence_of_off_needs_two_sessions_and_evidence_of_on_one() {
         ([off.clone(), off.clone()].concat(), Outcome::Observed(Power::Off)),
         (on.to_vec(), Outcome::Observed(Power::On)),
         ([off.clone(), on].concat(), Outcome::Observed(Power::On)),
-        ([&off[..], &[ScriptStep::NoSlot]].concat(), Outcome::Unknown(Doubt::Busy)),
+        ([&off[..], &[ScriptStep::Hangs]].concat(), Outcome::Unknown(Doubt::Timeout)),
+        ([&off[..], &[ScriptStep::NoSlot], &off, &off].concat(), Outcome::Observed(Power::Off)),
     ] {
         let device = Scripted::new(&script);
         assert_eq!(read_off_twice(&device, order()).await, expected, "{script:?}");
@@ -376,7 +367,7 @@ async fn a_host_in_another_chassis_than_enrolled_is_neither_switched_nor_read_by
 
 #[tokio::test(start_paused = true)]
 async fn one_reading_shows_the_name_also_of_the_wrong_machine() {
-    use ScriptStep::{Closes, Names, NoSlot, Open, Reads};
+    use ScriptStep::{Closes, Hangs, Names, Open, Reads};
     let contradiction = Expected::of(Some(MACHINE), Some(OTHER));
     let refused = Outcome::Refused(Refusal::WrongMachine);
     for (expected, script, named, power) in [
@@ -390,7 +381,7 @@ async fn one_reading_shows_the_name_also_of_the_wrong_machine() {
         (Expected::Named(MACHINE), vec![Open, Names(Some(OTHER)), Closes], Some(OTHER), refused.clone()),
         (contradiction, vec![Open, Names(Some(MACHINE)), Closes], Some(MACHINE), refused.clone()),
         (contradiction, vec![Open, Names(None), Closes], None, refused),
-        (Expected::Unknown, vec![NoSlot], None, Outcome::Unknown(Doubt::Busy)),
+        (Expected::Unknown, vec![Hangs], None, Outcome::Unknown(Doubt::Timeout)),
     ] {
         let device = Scripted::new(&script);
         let reading = read_once(&device, OffOrder { expected, ..order() }).await;
@@ -400,24 +391,19 @@ async fn one_reading_shows_the_name_also_of_the_wrong_machine() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_reading_has_one_deadline_for_the_whole_conversation() {
+async fn each_step_of_a_reading_has_its_own_timeout() {
     use ScriptStep::{Closes, Names, Open, Reads};
     let timeout = Outcome::Unknown(Doubt::Timeout);
-    // Each line takes a second: no call is late by itself, and the third ends after three.
-    for (deadline, script, named, power) in [
-        (CALL / 2, vec![Open], None, timeout.clone()),
-        (CALL * 3 / 2, vec![Open, Names(Some(MACHINE)), Closes], None, timeout.clone()),
-        (CALL * 5 / 2, vec![Open, Names(Some(MACHINE)), Reads(Power::On), Closes], Some(MACHINE), timeout),
-        (
-            CALL * 7 / 2,
-            vec![Open, Names(Some(MACHINE)), Reads(Power::On), Closes],
-            Some(MACHINE),
-            Outcome::Observed(Power::On),
-        ),
+    let whole = vec![Open, Names(Some(MACHINE)), Reads(Power::On), Closes];
+    // Each line takes a second, and the deadline leaves no time for a second try.
+    for (login, answer, script, named, power) in [
+        (CALL / 2, CALL * 2, vec![Open], None, timeout.clone()),
+        (CALL * 2, CALL / 2, vec![Open, Names(Some(MACHINE)), Closes], None, timeout),
+        (CALL * 3 / 2, CALL * 3 / 2, whole, Some(MACHINE), Outcome::Observed(Power::On)),
     ] {
         let device = Scripted::new(&script);
-        let reading = read_once(&device, OffOrder { deadline, ..order() }).await;
-        assert_eq!(reading, Reading { named, power }, "{deadline:?}");
-        assert_eq!(device.left(), [], "{deadline:?}");
+        let reading = read_once(&device, OffOrder { deadline: CALL, login, answer, ..order() }).await;
+        assert_eq!(reading, Reading { named, power }, "{script:?}");
+        assert_eq!(device.left(), [], "{script:?}");
     }
 }

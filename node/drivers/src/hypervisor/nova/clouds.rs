@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::credential::Credential;
-use super::http::HttpClient;
+use crate::http::HttpClient;
 use crate::secret::Secret;
 
 /// How to reach one cloud.

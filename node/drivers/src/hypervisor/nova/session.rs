@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use super::clouds::Cloud;
 use super::credential::{CredentialRequest, CredentialResponse};
-use super::http::{self, HttpClient};
 use super::messages::{CatalogEntry, ErrorBody, LoginRequest, TokenBody, TokenEnvelope, TokenInfo, Versioned};
 use super::traffic::Meter;
+use crate::http::{self, HttpClient};
 use crate::order::SendDeadline;
 
 /// The preferred microversion. From 2.95 on an evacuated instance stays stopped.

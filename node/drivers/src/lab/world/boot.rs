@@ -15,6 +15,7 @@ impl Machine {
 impl World {
     pub(in crate::lab) fn power_on(&mut self, host: &HostId, boot: BootId) {
         self.forget_return(host);
+        self.ensure_mains(host);
         let Some(machine) = self.hosts.get_mut(host) else { return };
         if machine.boot.is_none() {
             machine.boot = Some(boot);

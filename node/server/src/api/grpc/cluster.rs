@@ -62,6 +62,7 @@ rpcs! {
         host_set(HostEnrolRequest) -> MutationReply = enrolment::enrol;
         host_act(HostActRequest) -> HostActReply = lifecycle::act;
         host_credentials(HostCredentialsRequest) -> MutationReply = enrolment::change_login;
+        host_device(HostDeviceRequest) -> MutationReply = enrolment::devices::edit;
         host_list(ReadRequest) -> HostListReply = hosts::list;
         host_show(HostRequest) -> HostShowReply = hosts::show;
         host_maintenance(HostMaintenanceRequest) -> MutationReply = lifecycle::set_maintenance;

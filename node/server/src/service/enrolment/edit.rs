@@ -1,8 +1,9 @@
 //! Merges an enrolment request into what a host has, so that a request never drops what it does not mention.
 
-use quorumfence_machine::{Added, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
+use quorumfence_machine::{Added, Device, Driver, Enrolment, HostId, Level, PROBES_MAX, SegmentId};
 use quorumfence_proto::{convert, pb};
 
+use super::verify::noun;
 use crate::production::probes::{Probe, ProbeError};
 use crate::service::Error;
 
@@ -55,15 +56,27 @@ impl Edit {
         let segment = self.segment.as_ref().or(known.map(|known| &known.segment)).cloned().ok_or_else(|| {
             Error::InvalidArgument(format!("host {host} is not enrolled yet, so it needs a segment; add --segment"))
         })?;
-        let kept = known.map(|known| known.levels.clone());
-        let kept = kept.filter(|kept| !self.clear_levels && self.levels.len() < kept.len());
-        let levels = kept.map_or_else(|| self.levels.clone(), |kept| merged(kept, &self.levels, has_same_devices));
+        let levels = self.levels_after(known.filter(|_| !self.clear_levels).map_or(&[], |known| &known.levels));
         let mut enrolment = Enrolment { segment, ping: None, health: None, levels, more_probes: Added::default() };
         enrolment.set_probes(
             self.pings.applied_to(host, known.into_iter().flat_map(Enrolment::pings).cloned().collect())?,
             self.health.applied_to(host, known.into_iter().flat_map(Enrolment::health_checks).cloned().collect())?,
         );
         Ok(enrolment)
+    }
+
+    /// A request can replace only levels of IPMI BMCs. Those with other drivers stay where they are.
+    fn levels_after(&self, known: &[Level]) -> Vec<Level> {
+        let is_bmc = |level: &Level| level.devices.iter().all(|device| device.driver != Driver::Named);
+        if self.levels.len() < known.iter().filter(|level| is_bmc(level)).count() || self.levels.is_empty() {
+            return merged(known.into(), &self.levels, has_same_devices);
+        }
+        let mut given = self.levels.iter().cloned();
+        let is_given = |level: &Level| is_bmc(level) || self.levels.iter().any(|other| has_same_devices(level, other));
+        let mut levels: Vec<Level> =
+            known.iter().filter_map(|level| if is_given(level) { given.next() } else { Some(level.clone()) }).collect();
+        levels.extend(given);
+        levels
     }
 
     /// Returns the given probes that the host lacks, each with its name for messages. Refuses malformed ones.
@@ -115,15 +128,14 @@ fn merged<T: Clone>(mut known: Vec<T>, given: &[T], is_same: fn(&T, &T) -> bool)
 }
 
 fn has_same_devices(one: &Level, other: &Level) -> bool {
-    one.devices.iter().map(|device| &device.address).eq(other.devices.iter().map(|device| &device.address))
+    one.devices.iter().map(Device::name).eq(other.devices.iter().map(Device::name))
 }
 
 /// Names each probe and device of an enrolment.
 fn parts(enrolment: &Enrolment) -> Vec<String> {
     let pings = enrolment.pings().map(|address| format!("{PING} {address}"));
     let health = enrolment.health_checks().map(|address| format!("{HEALTH} {address}"));
-    let devices = enrolment.levels.iter().flat_map(|level| &level.devices);
-    pings.chain(health).chain(devices.map(|device| format!("BMC {}", device.address))).collect()
+    pings.chain(health).chain(enrolment.devices().map(|device| format!("{} {}", noun(device), device.name()))).collect()
 }
 
 /// Describes how the segment, the probes and the devices of two enrolments differ.

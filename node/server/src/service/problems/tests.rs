@@ -49,7 +49,7 @@ fn break_everything(host: &mut Host, health: &mut HostHealth) {
     health.probes = vec![("a.example".into(), Outcome::Refused(Refusal::Privilege))];
     health.hypervisor_down_for = Some(Millis(31_000));
     let at = WallMillis(10_000);
-    health.readiness = Some(Readiness { at, outcomes: Vec::new(), fenceable_at: None, unfenceable_since: Some(at) });
+    health.readiness = Some(Readiness { at, devices: Vec::new(), fenceable_at: None, unfenceable_since: Some(at) });
 }
 
 #[test]

@@ -8,8 +8,8 @@ use quorumfence_machine::{
 };
 use quorumfence_node_client::client::{Client, from_proto};
 use quorumfence_node_client::output::progress::waiting;
-use quorumfence_node_client::view::required_field;
 use quorumfence_node_client::view::targets::TargetsView;
+use quorumfence_node_client::view::{device, required_field};
 use quorumfence_node_client::{Exit, Failure};
 use quorumfence_proto::pb::cluster_client::ClusterClient;
 use quorumfence_proto::pb::contact::Kind;
@@ -22,7 +22,7 @@ use super::super::{instance, segment, status};
 use super::{Clock, ClusterView, ControllerObservation, Devices, HostObservation, Member, Readings};
 
 /// Hosts whose devices are tested concurrently. A device that does not answer takes its whole deadline.
-const TESTS_MAX: usize = 8;
+const TESTS_MAX: usize = 64;
 
 /// One controller's reply, with this machine's wall clock before and after the call.
 struct TimedReply {
@@ -55,7 +55,7 @@ pub(super) async fn collect(client: &mut Client, devices: Devices) -> Result<Clu
         }
     }
     let doubtful = hosts.iter().filter(|host| devices == Devices::TestDoubtful && is_doubtful(host, &observations));
-    let tests = doubtful.map(|host| test(client.clone(), &host.id));
+    let tests = doubtful.map(|host| test(client.clone().patient(), &host.id));
     let tests = stream::iter(tests).buffer_unordered(TESTS_MAX).try_collect().await?;
     Ok(ClusterView {
         settings: cluster.settings,
@@ -136,9 +136,19 @@ fn clock(asked: &TimedReply) -> Clock {
 
 fn readings(readiness: pb::Readiness) -> Result<Readings, Failure> {
     let fenceable = readiness.fenceable_at_ms == Some(readiness.at_ms);
-    let device = |reading: pb::DeviceReading| Ok((reading.address, from_proto(required_field(reading.power)?)?));
-    let devices = readiness.devices.into_iter().map(device).collect::<Result<_, Failure>>()?;
-    Ok(Readings { fenceable, devices })
+    let mut readings = Readings { fenceable, ..Readings::default() };
+    readiness.devices.into_iter().try_for_each(|device| readings.add(device))?;
+    Ok(readings)
+}
+
+impl Readings {
+    fn add(&mut self, reading: pb::DeviceReading) -> Result<(), Failure> {
+        let name = device::name(&reading.address, &reading.target);
+        self.errors.extend(reading.error.map(|error| (name.clone(), error)));
+        self.devices.push((name, from_proto(required_field(reading.power)?)?));
+        self.restore_policy = self.restore_policy.take().or(reading.restore_policy);
+        Ok(())
+    }
 }
 
 /// Returns whether a host's devices need a fresh test: there is no reading yet, or a bad one that may be stale.
@@ -163,15 +173,19 @@ fn is_doubtful(host: &Host, observations: &BTreeMap<ControllerId, Result<Control
 async fn test(mut client: Client, host: &HostId) -> Result<(HostId, Readings), Failure> {
     let request = pb::HostRequest { host: host.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
-    let (mut fenceable, mut devices) = (false, Vec::new());
+    let mut readings = Readings::default();
     for level in reply.levels {
-        let reading =
-            level.devices.into_iter().map(|device| Ok((device.address, from_proto(required_field(device.power)?)?)));
-        let reading: Vec<(String, Outcome<Power>)> = reading.collect::<Result<_, Failure>>()?;
-        fenceable |= !reading.is_empty() && reading.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
-        devices.extend(reading);
+        let first = readings.devices.len();
+        for pb::DeviceTest { address, target, power, error, restore_policy, objection, .. } in level.devices {
+            let is_untrusted = objection == Some(pb::Refusal::Untrusted.into());
+            let power = if is_untrusted { Some(Outcome::<Power>::Refused(Refusal::Untrusted).into()) } else { power };
+            readings.add(pb::DeviceReading { address, target, power, error, restore_policy })?;
+        }
+        let level = &readings.devices[first..];
+        readings.fenceable |=
+            !level.is_empty() && level.iter().all(|(_, reading)| matches!(reading, Outcome::Observed(_)));
     }
-    Ok((host.clone(), Readings { fenceable, devices }))
+    Ok((host.clone(), readings))
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorumfence_machine::{Driver, Host, HostState, Outcome, Power};
+use quorumfence_machine::{Driver, Host, HostState, Outcome, Power, Refusal};
 
 use super::{Check, ClusterView, Finding, Readings};
 
@@ -24,7 +24,7 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
 }
 
 /// Returns a host's fresh readings, or else the best that any controller has.
-fn readings<'a>(cluster: &'a ClusterView, host: &Host) -> Option<&'a Readings> {
+pub(super) fn readings<'a>(cluster: &'a ClusterView, host: &Host) -> Option<&'a Readings> {
     let seen = cluster.seen().filter_map(|(_, observation)| observation.hosts.get(&host.id)?.readings.as_ref());
     cluster.tests.get(&host.id).or_else(|| seen.max_by_key(|seen| seen.fenceable))
 }
@@ -45,7 +45,7 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
         ];
     }
     let test = format!("'quorumfence fence test {id}' tests it now.");
-    let Some(Readings { fenceable, devices: reading }) = readings(cluster, host) else {
+    let Some(seen @ Readings { fenceable, devices: reading, .. }) = readings(cluster, host) else {
         let meaning = "Whether it could be fenced is not known.";
         let what = format!("the fencing devices of host {id} were not tested yet");
         return vec![
@@ -55,9 +55,9 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     if !fenceable {
         return vec![
             Finding::stop(
-                format!("host {id} cannot be fenced: {}", descriptions(reading)),
+                format!("host {id} cannot be fenced: {}", descriptions(seen)),
                 "If it dies it cannot be proven off, and its guests stay down until an operator confirms that it is dead.",
-                format!("Repair the device, or correct its login with {enrol}. {test}"),
+                format!("Repair the device, or correct it with 'quorumfence host device set {id} DEVICE'. {test}"),
             )
             .grouped_as(format!("hosts cannot be fenced ({})", causes(reading)), id),
         ];
@@ -67,7 +67,7 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
     if is_off && host.up_boot().is_some() {
         findings.push(
             Finding::stop(
-                format!("host {id} is up, and its fencing device says that it is off: {}", descriptions(reading)),
+                format!("host {id} is up, and its fencing device says that it is off: {}", descriptions(seen)),
                 format!(
                     "The device is another machine's: a fence would cut the power of that one, and {id} would run on."
                 ),
@@ -76,18 +76,28 @@ fn findings(cluster: &ClusterView, host: &Host) -> Vec<Finding> {
             .grouped_as("hosts are up while their fencing device reads off", id),
         );
     }
+    let is_broken = |(_, reading): &(String, Outcome<Power>)| {
+        !matches!(reading, Outcome::Observed(_) | Outcome::Refused(Refusal::Untrusted))
+    };
+    findings.extend(reading.iter().any(is_broken).then(|| {
+        let what = format!("a fencing level of host {id} does not work: {}", descriptions(seen));
+        Finding::warning(what, "Another level works, so a fence has less to fall back on, or takes longer.", &test)
+            .grouped_as("hosts have a fencing level that does not work", id)
+    }));
     findings.extend(cluster.seen().filter_map(|(by, observation)| {
         let seen = observation.hosts.get(id)?.readings.as_ref().filter(|seen| !seen.fenceable)?;
         Some(
             Finding::warning(
-                format!("{by} cannot fence host {id}: {}", descriptions(&seen.devices)),
+                format!("{by} cannot fence host {id}: {}", descriptions(seen)),
                 "Others can, but attempts rotate among the controllers, so a fence takes longer.",
                 format!("Let {by} reach the device."),
             )
             .grouped_as(format!("hosts cannot be fenced by {by}"), id),
         )
     }));
-    let is_anonymous = devices.iter().all(|device| device.identity.is_none() && device.driver != Driver::Laboratory);
+    let is_anonymous = devices.iter().all(|device| {
+        device.identity.is_none() && device.details.status.drill.is_none() && device.driver != Driver::Laboratory
+    });
     findings.extend(is_anonymous.then(|| anonymous(host)));
     findings
 }
@@ -112,20 +122,21 @@ fn causes(devices: &[(String, Outcome<Power>)]) -> String {
 }
 
 /// Describes each device's reading, without duplicates.
-fn descriptions(devices: &[(String, Outcome<Power>)]) -> String {
+fn descriptions(seen: &Readings) -> String {
+    let error = |name: &String| seen.errors.get(name).map(|error| format!(" ({error})")).unwrap_or_default();
     let devices: BTreeMap<&String, &Outcome<Power>> =
-        devices.iter().map(|(address, reading)| (address, reading)).collect();
+        seen.devices.iter().map(|(address, reading)| (address, reading)).collect();
     let devices = devices.into_iter().map(|(address, reading)| match reading {
         Outcome::Observed(power) => format!("{address} says {power}"),
-        Outcome::Refused(refusal) => format!("{address} refuses, {refusal}"),
-        Outcome::Unknown(doubt) => format!("{address} is unclear, {doubt}"),
+        Outcome::Refused(refusal) => format!("{address} refuses, {refusal}{}", error(address)),
+        Outcome::Unknown(doubt) => format!("{address} is unclear, {doubt}{}", error(address)),
     });
     devices.collect::<Vec<_>>().join("; ")
 }
 
 #[cfg(test)]
 mod tests {
-    use quorumfence_machine::{Doubt, Refusal};
+    use quorumfence_machine::Doubt;
 
     use super::super::Severity;
     use super::super::sample::{cluster, observed_host};
@@ -139,7 +150,7 @@ mod tests {
 
     fn reading(outcome: Outcome<Power>) -> Readings {
         let fenceable = matches!(outcome, Outcome::Observed(_));
-        Readings { fenceable, devices: vec![("bmc-a:623".into(), outcome)] }
+        Readings { fenceable, devices: vec![("bmc-a:623".into(), outcome)], ..Readings::default() }
     }
 
     #[test]

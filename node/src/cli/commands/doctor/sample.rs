@@ -45,7 +45,7 @@ fn observation(id: ControllerId, ids: &[ControllerId]) -> ControllerObservation 
             host(name),
             HostObservation {
                 heartbeat_age: Some(Millis(200)),
-                readings: Some(Readings { fenceable: true, devices }),
+                readings: Some(Readings { fenceable: true, devices, ..Readings::default() }),
                 probes: Vec::new(),
                 autostarts: 0,
             },

@@ -18,7 +18,7 @@ use crate::cli::request_id::RequestIdArgs;
                         Example:\n  quorumfence fence cancel host2 --reason \"only its switch is down\""
 )]
 pub struct Args {
-    /// The host; it must be lost or being fenced.
+    /// The host; it must be lost, being fenced or in a drill.
     host: HostId,
     /// The reason, recorded with your name in the audit trail.
     #[arg(long, default_value = "no reason given", hide_default_value = true)]

@@ -16,11 +16,14 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
+    let mut client = globals.client()?.patient();
     let request = pb::HostRequest { host: args.host.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
     let tests = Tested::list(reply)?;
     output::print(globals.output, &tests, |tests| listing(globals.output, tests))?;
+    for cause in tests.iter().filter_map(Tested::cause) {
+        output::remark(globals.output, &format!("{cause}\n"))?;
+    }
     let is_whole = |level: usize| tests.iter().filter(|test| test.level == level).all(|test| test.fenceable);
     if tests.iter().any(|test| is_whole(test.level)) {
         return Ok(());

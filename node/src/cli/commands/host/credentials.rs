@@ -48,7 +48,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         user: args.user.clone(),
         password: password(&args.password_file)?,
     };
-    let mut client = globals.client()?;
+    let mut client = globals.client()?.patient();
     if args.dry_run.is_wanted {
         return dry_run_report(&mut client, Wish::HostCredentials(request)).await?.print(globals.output);
     }

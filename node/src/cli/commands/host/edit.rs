@@ -1,8 +1,9 @@
 //! Enrolment edits, shared by `host enrol` and `host set`: the segment and probe options, and sending the change.
 
-use quorumfence_machine::{Enrolment, HostId, SegmentId};
+use quorumfence_machine::{Enrolment, HostId, SegmentId, Trust};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
+use quorumfence_node_client::view::device::cautions;
 use quorumfence_node_server::service::enrolment::differences;
 use quorumfence_proto::pb;
 use serde::{Serialize, Serializer};
@@ -45,7 +46,7 @@ pub(super) struct EditArgs {
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     no_health: bool,
-    /// Remove the BMCs that the host has. Asks for confirmation if none is left.
+    /// Remove all fencing devices that the host has. Asks for confirmation if none is left.
     #[arg(long)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     no_bmc: bool,
@@ -88,6 +89,8 @@ pub(super) struct Edited {
     pub(super) levels: usize,
     /// What changed, if the host was enrolled before.
     pub(super) differences: Vec<String>,
+    /// What is to be known about devices that are distrusted.
+    pub(super) cautions: Vec<String>,
 }
 
 /// Sends a change of a host's enrolment.
@@ -114,9 +117,16 @@ pub(super) async fn send(
     if let Some(before) = before
         && let Some(after) = shown(client, host).await.ok().and_then(|shown| record(&shown).ok()?.enrolment)
     {
-        return Ok(Edited { at: reply.at, levels: after.levels.len(), differences: differences(&before, &after) });
+        let distrusted = after.devices().filter(|device| device.trust() == Trust::Distrusted);
+        let cautions = distrusted.flat_map(|device| cautions(host, device)).collect();
+        return Ok(Edited {
+            at: reply.at,
+            levels: after.levels.len(),
+            differences: differences(&before, &after),
+            cautions,
+        });
     }
-    Ok(Edited { at: reply.at, levels, differences: Vec::new() })
+    Ok(Edited { at: reply.at, levels, differences: Vec::new(), cautions: Vec::new() })
 }
 
 /// Returns whether a controller of release 0.1.0, which replaces the whole enrolment, would come to the same result.
@@ -127,7 +137,11 @@ fn needs_no_merge(request: &pb::HostEnrolRequest, known: Option<&Enrolment>) -> 
             && request.health.iter().count() >= known.health_checks().count()
             && request.levels.len() >= known.levels.len()
     };
+    let is_plain = |device: &pb::ClearDevice| {
+        device.options.is_empty() && device.secrets.is_empty() && device.budget.is_none() && !device.bind_identity
+    };
     !request.segment.is_empty()
+        && request.levels.iter().flat_map(|level| &level.devices).all(is_plain)
         && request.pings.is_none()
         && request.health_checks.is_none()
         && known.is_none_or(replaces_all)

@@ -12,6 +12,7 @@ use quorumfence_proto::pb;
 use quorumfence_proto::pb::foresee_request::Wish;
 
 use super::super::super::Globals;
+use super::device::options::CommonArgs;
 use super::edit::{self, EditArgs};
 use super::wait_until;
 use crate::cli::dry_run::{DryRun, dry_run_report};
@@ -27,7 +28,8 @@ const PASSWORD_FILE_BYTES_MAX: u64 = 1024;
 #[derive(Debug, clap::Args, serde::Serialize)]
 #[command(after_help = "A controller logs in to each BMC and tries each new probe before anything is stored.\n\n\
                         A host that is enrolled again keeps what you leave out. If you give --ping, --health or --bmc at least as often as \
-                        the host has them, they replace the host's; if less often, they are added or updated.\n\n\
+                        the host has them, they replace the host's; if less often, they are added or updated. \
+                        Redfish and fence agents are added with 'quorumfence host device add', and stay as they are here.\n\n\
                         Example:\n  quorumfence host enrol host1 --segment rack1 --ping 192.0.2.11 \
                         --bmc 192.0.2.111 --user fence --password-file host1.password")]
 pub struct Args {
@@ -36,7 +38,7 @@ pub struct Args {
     #[command(flatten)]
     #[serde(flatten)]
     edit: EditArgs,
-    /// The host's BMC. Repeat it to add a fencing level, which is tried when the one before fails.
+    /// The host's BMC, over IPMI. Repeat it to add a fencing level, which is tried when the one before fails.
     #[arg(long, value_name = "ADDRESS[:623]", requires_all = ["user", "password_file"])]
     bmc: Vec<String>,
     /// The BMC's user name; one for all, or one for each --bmc.
@@ -46,6 +48,9 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "bmc")]
     #[serde(skip)]
     password_file: Vec<PathBuf>,
+    #[command(flatten)]
+    #[serde(flatten)]
+    device: CommonArgs,
     /// Wait until the host is admitted, at most for --timeout.
     #[arg(long)]
     #[serde(skip)]
@@ -60,7 +65,7 @@ pub struct Args {
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let mut request = pb::HostEnrolRequest { levels: levels(&args)?, ..args.edit.request(&args.host) };
-    let mut client = globals.client()?;
+    let mut client = globals.client()?.patient();
     if args.dry_run.is_wanted {
         return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);
     }
@@ -78,7 +83,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         count if args.bmc.is_empty() => format!("host {} enrolled; it keeps its {count} fencing level(s)", args.host),
         count => format!("host {} enrolled with {count} fencing level(s); its BMC answered", args.host),
     };
-    print_change(globals.output, edited.at, [vec![message], edited.differences].concat().join("; "))
+    print_change(globals.output, edited.at, [vec![message], edited.differences, edited.cautions].concat().join("; "))
 }
 
 fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {
@@ -86,6 +91,13 @@ fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {
     let files = one_each("--password-file", &args.password_file, args.bmc.len())?;
     // Standard input can be read only once.
     let shared = if let [file] = args.password_file.as_slice() { Some(password(file)?) } else { None };
+    let common = args.device.device()?;
+    if args.bmc.is_empty() && common != pb::ClearDevice::default() {
+        return Err(Failure::new(
+            Exit::Usage,
+            "options of a BMC need --bmc; to change a device, use 'quorumfence host device set'",
+        ));
+    }
     let mut levels = Vec::with_capacity(args.bmc.len());
     for (bmc, (user, file)) in args.bmc.iter().zip(users.into_iter().zip(files)) {
         let device = pb::ClearDevice {
@@ -93,6 +105,7 @@ fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {
             address: address(bmc)?,
             user: user.clone(),
             password: shared.clone().map_or_else(|| password(file), Ok)?,
+            ..common.clone()
         };
         levels.push(pb::ClearLevel { devices: vec![device] });
     }

@@ -95,7 +95,7 @@ pub(super) async fn wait(
 }
 
 /// Returns the kept events from a log entry on.
-async fn events_from(client: &mut Client, at: u64) -> Result<Vec<Event>, Failure> {
+pub(in super::super) async fn events_from(client: &mut Client, at: u64) -> Result<Vec<Event>, Failure> {
     let request = pb::EventListRequest { from: 0, follow: false, known_version: Version::NEWEST.0 };
     let mut rows = client.read(request, |mut client, request| async move { client.event_list(request).await }).await?;
     let mut events = Vec::new();

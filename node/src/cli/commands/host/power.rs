@@ -4,7 +4,7 @@ use quorumfence_machine::{HostId, HostStep, Outcome, Power};
 use quorumfence_node_client::client::from_proto;
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::columns::{Column, Listed, listing};
-use quorumfence_node_client::view::{dash, print_change, required_field};
+use quorumfence_node_client::view::{dash, device, print_change, required_field};
 use quorumfence_node_client::{Exit, Failure, output};
 use quorumfence_proto::pb;
 use serde::Serialize;
@@ -93,6 +93,7 @@ struct Reading {
     host: HostId,
     level: usize,
     address: String,
+    target: String,
     /// `on`, `off` or `unknown`.
     power: String,
     /// Why it is unknown.
@@ -107,7 +108,7 @@ impl Listed for Reading {
     const COLUMNS: &'static [Column<Self>] = &[
         Column::new("HOST", |reading| reading.host.to_string()),
         Column::new("LEVEL", |reading| reading.level.to_string()),
-        Column::new("ADDRESS", |reading| reading.address.clone()),
+        Column::new("ADDRESS", |reading| device::name(&reading.address, &reading.target)),
         Column::new("POWER", |reading| reading.power.clone()),
         Column::new("CAUSE", |reading| dash(reading.cause.as_ref())),
     ];
@@ -115,7 +116,7 @@ impl Listed for Reading {
 }
 
 async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
-    let mut client = globals.client()?;
+    let mut client = globals.client()?.patient();
     let request = pb::HostRequest { host: host.to_string(), local: false };
     let reply = client.read(request, |mut client, request| async move { client.fence_test(request).await }).await?;
     let mut readings = Vec::new();
@@ -126,7 +127,14 @@ async fn status(host: HostId, globals: &Globals) -> Result<(), Failure> {
                 Outcome::Refused(why) => ("unknown".into(), Some(why.to_string())),
                 Outcome::Unknown(why) => ("unknown".into(), Some(why.to_string())),
             };
-            readings.push(Reading { host: host.clone(), level, address: device.address, power, cause });
+            readings.push(Reading {
+                host: host.clone(),
+                level,
+                address: device.address,
+                target: device.target,
+                power,
+                cause,
+            });
         }
     }
     output::print(globals.output, &readings, |readings| listing(globals.output, readings))?;

@@ -20,7 +20,7 @@ const CHANGES: [&str; 9] =
 #[command(group = clap::ArgGroup::new("change").required(true).multiple(true).args(CHANGES))]
 #[command(override_usage = "quorumfence host set <HOST> <OPTIONS>")]
 #[command(
-    after_help = "--ping and --health add to the host's probes. To add or replace a BMC, use 'quorumfence host enrol'.\n\n\
+    after_help = "--ping and --health add to the host's probes. To change fencing devices, use 'quorumfence host device'.\n\n\
                         Examples:\n  quorumfence host set host1 --ping 198.51.100.11\n  \
                         quorumfence host set host1 --remove-ping 192.0.2.11 --ping 192.0.2.21"
 )]

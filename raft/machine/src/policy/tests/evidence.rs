@@ -86,6 +86,17 @@ fn off_read_before_a_controller_watched_says_nothing_of_a_host_that_it_never_saw
 }
 
 #[test]
+fn off_is_no_evidence_while_the_host_answers_a_probe() {
+    for (age, verdict) in [(500, AGENT_SILENT), (3001, Verdict::PoweredOff)] {
+        let mut view = view([0, 9000, 0]);
+        let sight = view.hosts.get_mut(&host(2)).unwrap();
+        sight.power = Some(PowerReading { at: NOW - Millis(1000), power: Power::Off });
+        sight.health = Some(NOW - Millis(age));
+        assert_eq!(verdicts(&probed(false, true), &view), [alive(1), verdict, alive(3)], "{age}");
+    }
+}
+
+#[test]
 fn off_read_at_the_moment_of_the_last_heartbeat_says_nothing() {
     let mut view = view([0, 2600, 0]);
     view.hosts.get_mut(&host(2)).unwrap().power = Some(PowerReading { at: NOW - Millis(2600), power: Power::Off });

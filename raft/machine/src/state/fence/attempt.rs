@@ -9,7 +9,7 @@ use std::ops::Bound;
 
 use super::{Fence, Stage, saturating_u8};
 use crate::state::Cluster;
-use crate::{ControllerId, Outcome, Refusal};
+use crate::{ControllerId, Doubt, Outcome, Refusal, Version};
 
 /// An attempt that did not prove its host off.
 pub(super) struct FailedAttempt<'a> {
@@ -22,7 +22,7 @@ pub(super) struct FailedAttempt<'a> {
 }
 
 impl FailedAttempt<'_> {
-    /// Returns whether a device refused, so that it must not be asked again.
+    /// Returns whether a device refused, so that the next level is tried at once.
     pub(super) fn is_refusal(&self) -> bool {
         matches!(self.why, Outcome::Refused(refusal) if *refusal != Refusal::PermitEnded)
     }
@@ -43,15 +43,20 @@ impl Fence {
 
     /// Moves on after a failed attempt. Returns whether a person has become needed.
     pub(super) fn attempt_failed(&mut self, failed: FailedAttempt<'_>, levels: usize, cluster: &Cluster) -> bool {
-        let Cluster { clock, settings, voters, .. } = cluster;
+        let Cluster { clock, settings, voters, version, .. } = cluster;
         // An attempt that was taken over from an absent voter counts as that voter's.
         let next = voter_after(voters, self.executor.unwrap_or(failed.executor));
         let is_working = self.stage == Stage::Working;
         self.attempt += 1;
         self.failed += 1;
+        // A read-only fence began because some level reads Off, so it does not dwell on one that is silent.
+        let passes_on = *failed.why == Outcome::Unknown(Doubt::NoEffect)
+            || (self.control.read_only && self.next_level(levels).is_some());
         if failed.is_refusal() {
-            self.refused.insert(self.level);
-        } else if self.failed < settings.attempts_per_level && is_working {
+            if *version < Version::GENERAL_DEVICES || *failed.why == Outcome::Refused(Refusal::Credentials) {
+                self.refused.insert(self.level);
+            }
+        } else if self.failed < settings.attempts_per_level && is_working && !passes_on {
             let doublings = (self.failed - 1).min(10);
             self.not_before = clock.after(settings.retry_pause.times(1 << doublings));
             if failed.in_doubt {

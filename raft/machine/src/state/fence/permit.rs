@@ -2,11 +2,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Fence, open_fence};
+use super::{Fence, level_devices, open_fence};
 use crate::policy::access::{self, Access};
 use crate::state::State;
 use crate::state::apply::Effect;
-use crate::{Added, ClusterTime, ControllerId, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};
+use crate::{Added, ClusterTime, ControllerId, Device, Event, LogIndex, Millis, Rejected, Reply, Settings, Token};
 
 /// Permits remembered per fence; the oldest go first.
 const PERMITS_MAX: usize = 64;
@@ -50,13 +50,21 @@ impl Request {
         Ok(())
     }
 
-    pub(in crate::state) fn permit(&self, at: LogIndex, clock: ClusterTime, settings: &Settings) -> Permit {
+    pub(in crate::state) fn permit(
+        &self,
+        at: LogIndex,
+        clock: ClusterTime,
+        settings: &Settings,
+        devices: &[Device],
+    ) -> Permit {
+        // An operator who allows a device a long time says that its orders take effect that late.
+        let slowest = devices.iter().filter_map(|device| device.details.budget.off).max();
         Permit {
             at,
             executor: self.executor,
             level: self.level,
             ends: clock.after(self.life),
-            late_delivery: settings.late_delivery,
+            late_delivery: settings.late_delivery.max(slowest.unwrap_or_default()),
             ended: false,
             read_only: Added(false),
         }
@@ -106,11 +114,12 @@ pub(in crate::state) fn grant(state: &mut State, at: LogIndex, token: Token, req
     let fence = state.fences.get(&token).ok_or(Rejected::NoParent(token.0))?;
     let outlived = state.hosts.get(&fence.host).is_some_and(|host| fence.is_outlived(host, &settings));
     let access = access::of_fence(state, fence);
+    let permit = request.permit(at, clock, &settings, level_devices(state, &fence.host, request.level));
     let fence = open_fence(state, token)?;
     if fence.level != request.level || outlived {
         return Err(Rejected::NoParent(token.0));
     }
     let read_only = access.map_err(Rejected::Held)? == Access::Read;
-    let event = fence.add_permit(Permit { read_only: Added(read_only), ..request.permit(at, clock, &settings) });
+    let event = fence.add_permit(Permit { read_only: Added(read_only), ..permit });
     Ok((if read_only { Reply::ReadPermit(at) } else { Reply::Permit(at) }, vec![event]))
 }

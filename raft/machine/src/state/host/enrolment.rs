@@ -3,7 +3,7 @@
 use super::{Host, HostState};
 use crate::state::apply::Effect;
 use crate::state::{State, lifecycle, segment};
-use crate::{Enrolment, Event, HostId, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
+use crate::{Device, Enrolment, Event, HostId, LogIndex, PROBES_MAX, Rejected, Reply, SystemUuid, Token};
 
 /// Fencing levels of one host, and devices of one level.
 const LEVELS_MAX: usize = 8;
@@ -25,10 +25,11 @@ pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, en
     let known = state.hosts.get(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     let is_gone = is_gone(state, known);
     let machine = state.machine(known);
-    for device in enrolment.levels.iter().flat_map(|level| &level.devices) {
-        let taken = state.hosts.values().find(|other| other.id != *name && other.has_device(&device.address));
-        if let Some(other) = taken {
-            return Err(Rejected::DeviceTaken { address: device.address.clone(), host: other.id.clone() });
+    for device in enrolment.devices() {
+        device.check_budget(&state.settings())?;
+        let has_it = |other: &&Host| other.id != *name && other.devices().any(|known| known.is_same(device));
+        if let Some(other) = state.hosts.values().find(has_it) {
+            return Err(Rejected::DeviceTaken { address: device.name(), host: other.id.clone() });
         }
         if device.identity.is_some() && machine.is_some() && device.identity != machine {
             return Err(Rejected::WrongMachine { address: device.address.clone(), host: name.clone() });
@@ -36,7 +37,16 @@ pub(in crate::state) fn enrol(state: &mut State, at: LogIndex, name: &HostId, en
     }
     segment::change_platform(state, name, &enrolment.segment)?;
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    host.enrolment = Some(enrolment.clone());
+    let before = host.enrolment.replace(enrolment.clone());
+    // The enrolment may have been put together before the last finding about a device was committed.
+    for device in host.enrolment.iter_mut().flat_map(|new| &mut new.levels).flat_map(|level| &mut level.devices) {
+        let known = before.iter().flat_map(Enrolment::devices).find(|known| known.is_same(device));
+        if let Some(newer) =
+            known.map(|known| known.details.status).filter(|known| known.as_of > device.details.status.as_of)
+        {
+            device.details.status = newer;
+        }
+    }
     if let Some(agent) = host.agent.as_mut().filter(|_| is_gone) {
         agent.system_uuid = enrolment.levels.iter().flat_map(|level| &level.devices).find_map(|device| device.identity);
     }
@@ -80,7 +90,7 @@ pub(in crate::state) fn change_login(
     login: &Login<'_>,
 ) -> Effect {
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
-    if !host.has_device(address) {
+    if !host.devices().any(|device| device.address == address) {
         return Err(Rejected::Invalid(format!(
             "host {name} has no fencing device at {address}; 'quorumfence host show {name}' lists those that it has"
         )));
@@ -111,11 +121,8 @@ impl State {
 }
 
 impl Host {
-    fn has_device(&self, address: &str) -> bool {
-        self.enrolment
-            .iter()
-            .flat_map(|enrolment| &enrolment.levels)
-            .flat_map(|level| &level.devices)
-            .any(|device| device.address == address)
+    /// Returns its fencing devices, level by level.
+    pub fn devices(&self) -> impl Iterator<Item = &Device> {
+        self.enrolment.iter().flat_map(Enrolment::devices)
     }
 }

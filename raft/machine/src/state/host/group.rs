@@ -7,10 +7,12 @@ use crate::{HostId, Reserve, Verdict};
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::state) enum Group {
-    /// Not up, a vote does not say that it lives, or it has a planned stop, a power job or a quarantine.
+    /// Not up, a vote does not say that it lives, or it has a planned stop, a power job, a drill or a quarantine.
     InQuestion,
     /// Lost, and not proven unable to run yet.
     LostOrFencing,
+    /// In a fence drill.
+    InDrill,
     /// Proven unable to run.
     Fenced,
     /// Its compute service has a pending update.
@@ -24,7 +26,9 @@ impl Grouped<Group> for Host {
         let is_heard = self.votes.values().all(|vote| matches!(vote.verdict, Verdict::Alive { .. }));
         let is_busy =
             self.announced_stop().is_some() || self.life.power.is_some() || self.life.quarantined_until.is_some();
-        let in_question = (self.up_boot().is_none() || !is_heard || is_busy).then_some(Group::InQuestion);
+        let in_drill = self.life.drill.map(|_| Group::InDrill);
+        let in_question =
+            (self.up_boot().is_none() || !is_heard || is_busy || in_drill.is_some()).then_some(Group::InQuestion);
         let down = match self.state {
             HostState::New | HostState::Up { .. } => None,
             HostState::Lost { .. } | HostState::Fencing { .. } => Some(Group::LostOrFencing),
@@ -34,7 +38,7 @@ impl Grouped<Group> for Host {
             Reserve::No | Reserve::Reserved => None,
             Reserve::StandsIn(dead) => Some(Group::StandsInFor(dead.clone())),
         };
-        [in_question, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithServiceUpdate)]
+        [in_question, in_drill, down, stands_in, self.service.errand.as_ref().map(|_| Group::WithServiceUpdate)]
             .into_iter()
             .flatten()
     }
@@ -49,6 +53,12 @@ impl State {
     /// Returns the hosts that are lost or being fenced, by name.
     pub(crate) fn lost_or_fencing_hosts(&self) -> impl Iterator<Item = &Host> {
         self.hosts.group(&Group::LostOrFencing)
+    }
+
+    /// Returns the hosts that are lost or being fenced, then those that a drill is about to switch off.
+    pub(crate) fn hosts_going_off(&self) -> impl Iterator<Item = &Host> {
+        let drilled = self.hosts.group(&Group::InDrill).filter(|host| host.ordered_off_at().is_some());
+        self.lost_or_fencing_hosts().chain(drilled)
     }
 
     /// Returns the hosts whose compute service has a pending update, by name.

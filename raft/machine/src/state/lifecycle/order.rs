@@ -1,9 +1,11 @@
 //! Operators' orders to fence and to cancel, and the withdrawal of fences.
 
-use super::{power, store};
+use super::{drill, power, store};
 use crate::policy::access::{self, VoteCount};
 use crate::state::{Host, HostState, State, vote};
-use crate::{BootId, ClusterTime, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected};
+use crate::{
+    BootId, ClusterTime, DrillFailure, Event, FenceOrder, HostEvent, LogIndex, ORDER_LIFE, Power, PowerJob, Rejected,
+};
 
 /// Makes a host lost by an operator's order. The leader then decides its fence like any other.
 pub(super) fn fence(
@@ -58,6 +60,11 @@ pub(super) fn fence(
 
 pub(super) fn cancel(state: &mut State, at: LogIndex, mut host: Host, reason: &str) -> Result<Vec<Event>, Rejected> {
     let (name, cancelled) = (host.id.clone(), HostEvent::FenceCancelled { reason: reason.into() });
+    if let Some(running) = host.life.drill {
+        return Ok(
+            [vec![host.event(cancelled)], drill::abort(state, at, host, running, DrillFailure::Cancelled)].concat()
+        );
+    }
     if host.life.power.take_if(|job| job.power == Power::Off).is_some() {
         host.life.cancelled = state.fenced_but_alive(&host).is_some();
         return Ok(store(state, host, cancelled));

@@ -3,17 +3,14 @@
 //! A power-off acts under the token of the host's fence and adds its permits to that fence, so admission and power-on
 //! wait for late orders as they do after any fence.
 
-use super::store;
+use super::{drill, store};
 use crate::state::apply::Effect;
 use crate::state::openstack::evacuation;
 use crate::state::{CastVote, Fence, Host, HostState, Proof, Stage, State, fence, recovery, vote};
 use crate::{
-    ClusterTime, ControllerId, Event, HostEvent, HostId, LogIndex, Millis, Outcome, Power, PowerJob, PowerWork, Reason,
-    Refusal, Rejected, Reply, StopKind, Verdict, Work,
+    ClusterTime, ControllerId, Doubt, Event, HostEvent, HostId, IN_TRANSIT_MAX, LogIndex, Millis, Outcome, Power,
+    PowerJob, PowerWork, Reason, Refusal, Rejected, Reply, StopKind, Verdict, Work,
 };
-
-/// A heartbeat that arrives this long after a proof was not merely on its way.
-const IN_TRANSIT_MAX: Millis = Millis(2000);
 
 impl State {
     /// Returns the proven fence that a host is in.
@@ -30,6 +27,9 @@ impl State {
 
     /// Returns the next attempt at a host's power job, unless something holds it back.
     pub fn power_work(&self, host: &Host) -> Option<PowerWork> {
+        if let Some(drill) = &host.life.drill {
+            return drill::work(self, host, drill);
+        }
         let job = host.life.power?;
         let is_automatic = self.is_armed_for(&host.id) && host.maintenance.is_none();
         let (may_act, not_before) = match job.power {
@@ -50,6 +50,7 @@ impl State {
             not_before,
             identity: host.agent.as_ref().and_then(|agent| agent.system_uuid),
             devices: level.devices.clone(),
+            is_drill: false,
         })
     }
 }
@@ -166,6 +167,9 @@ pub(super) fn grant(
     life: Millis,
 ) -> Effect {
     let work = state.power_work(&host).filter(|work| work.job == job).ok_or(Rejected::NoParent(job))?;
+    if let Some(running) = host.life.drill {
+        return drill::grant(state, at, host, running, (executor, life));
+    }
     let (clock, settings, token) = (state.clock(), state.settings(), host.fence());
     if clock < work.not_before {
         return Err(Rejected::Held(Reason::WaitsForPermits));
@@ -178,7 +182,7 @@ pub(super) fn grant(
     if open.power == Power::Off {
         let fence = token.and_then(|token| state.fences.get_mut(&token)).ok_or(Rejected::NoParent(job))?;
         fence.attempt += 1;
-        events.push(fence.add_permit(request.permit(at, clock, &settings)));
+        events.push(fence.add_permit(request.permit(at, clock, &settings, &work.devices)));
     }
     state.hosts.insert(host.id.clone(), host);
     Ok((Reply::Permit(at), events))
@@ -186,29 +190,33 @@ pub(super) fn grant(
 
 pub(super) fn result(
     state: &mut State,
+    at: LogIndex,
     mut host: Host,
     permit: LogIndex,
     outcome: &Outcome<()>,
 ) -> Result<Vec<Event>, Rejected> {
+    if let Some(running) = host.life.drill.filter(|drill| drill.permit == Some(permit)) {
+        return Ok(drill::result(state, at, host, running, outcome));
+    }
     let mut job = host.life.power.take().filter(|job| job.permit == Some(permit)).ok_or(Rejected::NoParent(permit))?;
     let (clock, settings) = (state.clock(), state.settings());
     if let Some(fence) = host.fence().and_then(|token| state.fences.get_mut(&token)) {
         fence.end_permit(permit, clock);
     }
-    let refused = match (outcome, job.power) {
+    let ends_level = match (outcome, job.power) {
         (Outcome::Observed(()), Power::Off) => return Ok(proven_again(state, host)),
         (Outcome::Observed(()), Power::On) => return Ok(store(state, host, HostEvent::PowerChanged(Power::On))),
         (Outcome::Refused(refusal), _) => *refusal != Refusal::PermitEnded,
-        (Outcome::Unknown(_), _) => false,
+        (Outcome::Unknown(doubt), _) => *doubt == Doubt::NoEffect,
     };
     job = PowerJob {
         failed: job.failed + 1,
-        refused: job.refused || refused,
+        refused: job.refused || *outcome == Outcome::Refused(Refusal::Credentials),
         not_before: clock.after(settings.retry_pause),
         permit: None,
         ..job
     };
-    if refused || job.failed >= settings.attempts_per_level {
+    if ends_level || job.failed >= settings.attempts_per_level {
         (job.level, job.failed) = (job.level.saturating_add(1), 0);
     }
     if usize::from(job.level) < levels(&host).unwrap_or(0) {

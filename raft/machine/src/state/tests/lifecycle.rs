@@ -39,7 +39,7 @@ fn decision(rig: &Rig, number: u8) -> Change {
 }
 
 /// Applies what a leader would propose at this time.
-fn lead(rig: &mut Rig, clock: u64) {
+pub(super) fn lead(rig: &mut Rig, clock: u64) {
     rig.clock = clock;
     let view = View { leading: Some((Millis::ZERO, ClusterTime(clock))), ..View::default() };
     let operator = std::mem::replace(&mut rig.by, Actor::Controller(ControllerId(1)));

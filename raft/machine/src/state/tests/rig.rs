@@ -101,6 +101,7 @@ impl Rig {
                 sealed_password: vec![1],
                 suite: Some(3),
                 identity: None,
+                details: Default::default(),
             }],
         };
         let enrolment = Enrolment {

@@ -1,10 +1,10 @@
-use quorumfence_machine::{Actor, Change, Doubt};
+use quorumfence_machine::{Actor, Change, Doubt, Trust};
 
 use super::*;
 use crate::sample::{Log, ME, enrolment, host};
 
 fn result(request: ProbeRequest, outcome: Outcome<Power>) -> ProbeResult {
-    ProbeResult { request, levels: vec![vec![outcome]] }
+    ProbeResult { request, levels: vec![vec![DeviceReading { power: outcome, notes: DeviceNotes::default() }]] }
 }
 
 /// Returns the probe times of a host that stays suspect, with a tick of 10 ms and `outcome` as the instant result.
@@ -19,7 +19,7 @@ fn asked_at(rank: u64, until: u64, outcome: &Outcome<Power>) -> Vec<u64> {
             asked.push(now.0);
             let result = result(request, outcome.clone());
             off = result.reading();
-            scheduler.ended(&result, row.enrolment.as_ref(), now);
+            scheduler.ended(&result, now);
         }
     }
     asked
@@ -51,7 +51,7 @@ fn refused_credentials_are_not_tried_again_until_the_enrolment_changes() {
     let mut scheduler = Scheduler::default();
     let before = log.state.host(&host("a")).unwrap().clone();
     let request = scheduler.suspects(&[(&before, None)], 0, Millis(0)).pop().unwrap();
-    scheduler.ended(&result(request, refused), before.enrolment.as_ref(), Millis(0));
+    scheduler.ended(&result(request, refused), Millis(0));
     let change = Change::HostEnrol { host: host("a"), enrolment: enrolment("a", "another secret") };
     log.apply(Actor::Controller(ME), change).unwrap();
     let after = log.state.host(&host("a")).unwrap();
@@ -60,12 +60,13 @@ fn refused_credentials_are_not_tried_again_until_the_enrolment_changes() {
 
 #[test]
 fn enrolment_that_changed_during_the_probe_is_not_blamed() {
-    let log = Log::of(&["a"]);
-    let row = log.state.host(&host("a")).unwrap();
+    let mut log = Log::of(&["a"]);
     let mut scheduler = Scheduler::default();
-    let request = scheduler.suspects(&[(row, None)], 0, Millis(0)).pop().unwrap();
-    let newer = enrolment("a", "another secret");
-    scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), Some(&newer), Millis(0));
+    let request = scheduler.suspects(&[(log.state.host(&host("a")).unwrap(), None)], 0, Millis(0)).pop().unwrap();
+    let change = Change::HostEnrol { host: host("a"), enrolment: enrolment("a", "another secret") };
+    log.apply(Actor::Controller(ME), change).unwrap();
+    let row = log.state.host(&host("a")).unwrap();
+    scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), Millis(0));
     assert_eq!(
         scheduler.suspects(&[(row, None)], 0, Millis(1000)).len(),
         1,
@@ -75,9 +76,7 @@ fn enrolment_that_changed_during_the_probe_is_not_blamed() {
 
 #[test]
 fn concurrent_probes_are_limited_and_one_per_host() {
-    let names: Vec<String> = (0..20).map(|number| format!("h{number:02}")).collect();
-    let names: Vec<&str> = names.iter().map(String::as_str).collect();
-    let log = Log::of(&names);
+    let log = Log::of_many(300);
     let suspects: Vec<(&Host, Option<PowerReading>)> = log.state.hosts().map(|row| (row, None)).collect();
     let mut scheduler = Scheduler::default();
     let asked = scheduler.suspects(&suspects, 0, Millis(0));
@@ -94,7 +93,7 @@ fn sweep_asks_every_host_once_a_minute() {
     for now in (0..130_000).step_by(1000).map(Millis) {
         for request in scheduler.sweep(&log.state, 1, now) {
             asked.push((now.0, request.host.to_string()));
-            scheduler.ended(&result(request, Outcome::Observed(Power::On)), None, now);
+            scheduler.ended(&result(request, Outcome::Observed(Power::On)), now);
         }
     }
     let at = |time: u64| [(time, "a".to_owned()), (time, "b".to_owned())];
@@ -108,7 +107,7 @@ fn sweep_comes_to_the_last_host_where_a_round_takes_longer_than_a_minute() {
     for now in (0..76_000).step_by(250).map(Millis) {
         for request in scheduler.sweep(&log.state, 0, now) {
             asked.insert(request.host.clone());
-            scheduler.ended(&result(request, Outcome::Observed(Power::On)), None, now);
+            scheduler.ended(&result(request, Outcome::Observed(Power::On)), now);
         }
     }
     assert_eq!(asked.len(), 1200);
@@ -120,7 +119,7 @@ fn devices_that_a_person_corrected_are_looked_at_soon() {
     let mut scheduler = Scheduler::default();
     let probe = |scheduler: &mut Scheduler, log: &Log, now| {
         let request = scheduler.sweep(&log.state, 1, Millis(now)).pop()?;
-        scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), None, Millis(now));
+        scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), Millis(now));
         Some(now)
     };
     assert_eq!([0, 5000, 20_000].map(|now| probe(&mut scheduler, &log, now)), [None, Some(5000), None]);
@@ -151,11 +150,46 @@ fn a_device_that_went_silent_with_its_host_counts_as_unfenceable() {
 
 #[test]
 fn silent_devices_do_not_keep_a_later_suspect_from_being_probed() {
-    let log = Log::of(&["a", "b", "c", "d", "e", "f", "g", "h", "z"]);
+    let log = Log::of_many(257);
     let suspects: Vec<_> = log.state.hosts().map(|row| (row, None)).collect();
     let mut scheduler = Scheduler::default();
     for request in scheduler.suspects(&suspects, 0, Millis(0)) {
-        scheduler.ended(&result(request, Outcome::Unknown(Doubt::Timeout)), None, Millis(2000));
+        scheduler.ended(&result(request, Outcome::Unknown(Doubt::Timeout)), Millis(2000));
     }
-    assert_eq!(scheduler.suspects(&suspects, 0, Millis(3000))[0].host, host("z"));
+    assert_eq!(scheduler.suspects(&suspects, 0, Millis(3000))[0].host, host("h0256"));
+}
+
+#[test]
+fn a_rack_of_dead_devices_does_not_delay_the_sweep_of_the_next_host() {
+    let log = Log::of_many(41);
+    let mut scheduler = Scheduler::default();
+    let asked = (0..=10).flat_map(|tick| scheduler.sweep(&log.state, 0, Millis(tick * 250)));
+    assert_eq!(asked.last().map(|request| request.host), Some(host("h0040")), "none of the others has answered");
+}
+
+#[test]
+fn a_refused_password_does_not_stop_the_probes_of_another_level() {
+    let mut log = Log::of(&["a"]);
+    let mut two_levels = enrolment("a", "secret");
+    two_levels.levels.extend(enrolment("outlet", "secret").levels);
+    log.apply(Actor::Controller(ME), Change::HostEnrol { host: host("a"), enrolment: two_levels.clone() }).unwrap();
+    let suspects = [(log.state.host(&host("a")).unwrap(), None)];
+    let mut scheduler = Scheduler::default();
+    let request = scheduler.suspects(&suspects, 0, Millis(0)).remove(0);
+    scheduler.ended(&result(request, Outcome::Refused(Refusal::Credentials)), Millis(0));
+    let next = scheduler.suspects(&suspects, 0, Millis(1000)).remove(0);
+    assert_eq!(next.refused, [account(&two_levels.levels[0].devices[0])].into());
+}
+
+#[test]
+fn only_a_trusted_device_gives_evidence_of_off() {
+    let log = Log::of(&["a"]);
+    let request = Scheduler::default().suspects(&[(log.state.host(&host("a")).unwrap(), None)], 0, Millis(0)).remove(0);
+    let evidence = |trust| {
+        let mut request = request.clone();
+        request.levels[0].devices[0].details.status.trust = trust;
+        [Power::On, Power::Off].map(|power| result(request.clone(), Outcome::Observed(power)).reading().is_some())
+    };
+    let all = [Trust::Trusted, Trust::Unverified, Trust::Distrusted];
+    assert_eq!(all.map(evidence), [[true, true], [true, false], [false, false]]);
 }

@@ -5,6 +5,7 @@
 use proptest::prelude::*;
 
 use super::{Attempt, BmcChallenge};
+use crate::fencing::ipmi::Privilege;
 use crate::fencing::ipmi::error::{Error, Stage};
 use crate::fencing::ipmi::packet::SessionKeys;
 use crate::fencing::ipmi::suite::Suite;
@@ -60,7 +61,7 @@ const SUITE_17_WITH_KG: Vectors = Vectors {
 };
 
 fn attempt(suite: Suite) -> Attempt {
-    Attempt { suite, tag: 0x5a, ours: 0x1122_3344, challenge: counted_from(0x10) }
+    Attempt { suite, privilege: Privilege::Operator, tag: 0x5a, ours: 0x1122_3344, challenge: counted_from(0x10) }
 }
 
 fn bmc_challenge() -> BmcChallenge {
@@ -69,7 +70,7 @@ fn bmc_challenge() -> BmcChallenge {
 
 fn access(kg: Option<&str>) -> DeviceAccess {
     DeviceAccess {
-        address: ([127, 0, 0, 1], 623).into(),
+        address: "127.0.0.1:623".into(),
         user: "fence".into(),
         password: Secret::new("0perator"),
         kg: kg.map(Secret::new),

@@ -9,7 +9,7 @@ use quorumfence_machine::{
     Joiner, LOSSES_MAX, LogIndex, Maintenance, Millis, NovaInstance, NovaState, Outcome, Parking, Platform, Power,
     Record, Recovery, RecoveryMethod, Reserve, Role, Segment, Token, WallMillis, capacity,
 };
-use quorumfence_node_core::controller::{LocalState, Readiness};
+use quorumfence_node_core::controller::{DeviceCheck, LocalState, Readiness};
 use quorumfence_node_core::sample;
 use quorumfence_node_core::sample::{Log, ME, boot, host};
 use quorumfence_raft::{Clock, Follower, Peer, SystemClock, Term};
@@ -50,9 +50,10 @@ fn board() -> LocalState {
     let mut board = LocalState::default();
     for name in names() {
         board.view.heard(&name, boot(1), Millis(1000), Millis(1000));
-        let outcomes = vec![("192.0.2.1:623".into(), Outcome::Observed(Power::On))];
+        let (address, power) = ("192.0.2.1:623".into(), Outcome::Observed(Power::On));
+        let devices = vec![DeviceCheck { address, target: String::new(), power, notes: Default::default() }];
         let at = WallMillis(1_700_000_000_000);
-        board.readiness.insert(name, Readiness { at, outcomes, fenceable_at: Some(at), unfenceable_since: None });
+        board.readiness.insert(name, Readiness { at, devices, fenceable_at: Some(at), unfenceable_since: None });
     }
     board
 }

@@ -12,7 +12,7 @@ use hyper::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -31,13 +31,14 @@ const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/
 
 /// Reaches servers over HTTP and HTTPS.
 #[derive(Clone)]
-pub(super) struct HttpClient {
+pub(crate) struct HttpClient {
     tls: TlsConnector,
+    body_bytes_max: usize,
 }
 
 /// Why a request failed.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
+pub(crate) enum Error {
     #[error("it has no host, or is not http or https")]
     Address,
     #[error("no connection")]
@@ -52,17 +53,18 @@ pub(super) enum Error {
 
 impl HttpClient {
     /// Trusts the authorities in a file, or those of the system. Where there are none, no server is trusted.
-    pub(super) fn new(authorities: Option<&Path>) -> io::Result<Self> {
-        let file = authorities.or_else(|| BUNDLES.map(Path::new).into_iter().find(|bundle| bundle.exists()));
-        let roots = file.map(read_roots).transpose()?.unwrap_or_else(RootCertStore::empty);
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let config = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
-        let config = config.map_err(io::Error::other)?.with_root_certificates(roots).with_no_client_auth();
-        Ok(Self { tls: TlsConnector::from(Arc::new(config)) })
+    pub(crate) fn new(authorities: Option<&Path>) -> io::Result<Self> {
+        let roots = authorities.map_or_else(system_roots, read_roots)?;
+        Ok(Self::with_tls(tls_builder().with_root_certificates(roots).with_no_client_auth(), BODY_BYTES_MAX))
+    }
+
+    /// Uses the caller's TLS configuration, and refuses longer answers than it expects.
+    pub(crate) fn with_tls(config: ClientConfig, body_bytes_max: usize) -> Self {
+        Self { tls: TlsConnector::from(Arc::new(config)), body_bytes_max }
     }
 
     /// Sends a request with an absolute URI. One that carries a [`SendDeadline`] is sent only before it expires.
-    pub(super) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
+    pub(crate) async fn send(&self, mut request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error> {
         let uri = request.uri().clone();
         let (Some(authority), Some(host)) = (uri.authority(), uri.host()) else { return Err(Error::Address) };
         let is_tls = uri.scheme() == Some(&Scheme::HTTPS);
@@ -75,31 +77,49 @@ impl HttpClient {
         request.headers_mut().insert("host", header);
         *request.uri_mut() = uri.path_and_query().map_or_else(Uri::default, |path| Uri::from(path.clone()));
         let stream = TcpStream::connect((host, port)).await.map_err(Error::Connect)?;
+        // A handshake and a request are several small writes, each of which would wait for a delayed acknowledgement.
+        stream.set_nodelay(true).map_err(Error::Connect)?;
         if !is_tls {
-            return exchange(stream, request).await;
+            return exchange(stream, request, self.body_bytes_max).await;
         }
         let name = ServerName::try_from(host.to_string()).map_err(|_| Error::Address)?;
-        exchange(self.tls.connect(name, stream).await.map_err(Error::Connect)?, request).await
+        exchange(self.tls.connect(name, stream).await.map_err(Error::Connect)?, request, self.body_bytes_max).await
     }
 }
 
+/// Begins a TLS configuration with the safe protocol versions.
+pub(crate) fn tls_builder() -> ConfigBuilder<ClientConfig, WantsVerifier> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    builder.with_safe_default_protocol_versions().expect("ring supports the default versions")
+}
+
+/// Returns the system's authorities; none if it has no bundle.
+pub(crate) fn system_roots() -> io::Result<RootCertStore> {
+    let bundle = BUNDLES.map(Path::new).into_iter().find(|bundle| bundle.exists());
+    bundle.map_or_else(|| Ok(RootCertStore::empty()), read_roots)
+}
+
 fn read_roots(file: &Path) -> io::Result<RootCertStore> {
-    let bytes = input::file_bytes(file, CA_FILE_BYTES_MAX)?;
+    parse_roots(&input::file_bytes(file, CA_FILE_BYTES_MAX)?)
+}
+
+/// Reads authorities from PEM text.
+pub(crate) fn parse_roots(bytes: &[u8]) -> io::Result<RootCertStore> {
     // Comments between certificates may be in any encoding, and each concatenated file may bring a byte order mark.
-    let text = String::from_utf8_lossy(&bytes).replace('\u{feff}', "");
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
     let pem = Vec::from_iter(text.split(['\r', '\n']).map(str::trim_end)).join("\n");
     let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let mut roots = RootCertStore::empty();
     let (added, _) = roots.add_parsable_certificates(certificates.map_err(io::Error::other)?);
     if added == 0 {
-        let encoding = input::text(bytes.as_slice(), CA_FILE_BYTES_MAX).err();
+        let encoding = input::text(bytes, CA_FILE_BYTES_MAX).err();
         let cause = encoding.map(|error| format!(": {error}")).unwrap_or_default();
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("it holds no PEM certificate{cause}")));
     }
     Ok(roots)
 }
 
-async fn exchange<S>(stream: S, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, Error>
+async fn exchange<S>(stream: S, request: Request<Full<Bytes>>, body_bytes_max: usize) -> Result<Response<Bytes>, Error>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
@@ -109,13 +129,13 @@ where
             return Err(Error::Late);
         }
         let (head, body) = sender.send_request(request).await.map_err(Error::Broken)?.into_parts();
-        let body = Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(Error::Body)?;
+        let body = Limited::new(body, body_bytes_max).collect().await.map_err(Error::Body)?;
         Ok(Response::from_parts(head, body.to_bytes()))
     };
     // The connection ends when the response future drops the sender.
     let (answer, ended) = tokio::join!(answer, connection);
     if let Err(error) = ended {
-        tracing::debug!(%error, "a connection to OpenStack did not close cleanly");
+        tracing::debug!(%error, "an HTTP connection did not close cleanly");
     }
     answer
 }

@@ -1,0 +1,160 @@
+//! The `agent` driver: a ClusterLabs fence agent, run once for each request.
+//!
+//! The log names the agent, and each controller's allow-list says which program that is. Options go by standard input,
+//! with an explicit action: without one an agent reboots its machine.
+
+mod metadata;
+mod options;
+mod process;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorumfence_machine::{Budget, Doubt, Millis, Outcome, Power, Refusal, SystemUuid};
+
+use self::metadata::Metadata;
+use self::options::Options;
+use self::process::Ended;
+use super::{ConfigError, DeviceConfig, DeviceError, Discovery, Driver, LocalSettings, Notes, with_port};
+use crate::order::{DeviceNotes, FenceDevice, FenceSession, SendDeadline};
+
+/// The option that names the agent.
+pub const AGENT_OPTION: &str = "agent";
+
+/// Where distributions install fence agents.
+const DIRECTORY: &str = "/usr/sbin";
+
+/// The exit code of `status` for a machine that is off.
+const STATUS_OFF: i32 = 2;
+
+/// A fence agent with the options of one device. It has no sessions, so it is its own.
+#[derive(Debug, Clone)]
+pub struct Agent {
+    name: String,
+    program: PathBuf,
+    options: Options,
+    notes: Notes,
+}
+
+/// Returns the name and the program of an entry in the allow-list: a name in `/usr/sbin`, or an absolute path.
+pub fn allowed_program(entry: &str) -> Result<(&str, PathBuf), ConfigError> {
+    let name = entry.rsplit('/').next().unwrap_or(entry);
+    if is_name(name) && (name == entry || entry.starts_with('/')) {
+        return Ok((name, Path::new(DIRECTORY).join(entry)));
+    }
+    Err(ConfigError(format!(
+        "{entry:?} is neither the name of a fence agent, such as fence_apc_snmp, nor its absolute path"
+    )))
+}
+
+fn is_name(name: &str) -> bool {
+    name.strip_prefix("fence_").is_some_and(|rest| rest.chars().all(|c| c.is_ascii_alphanumeric() || "_-".contains(c)))
+}
+
+impl Driver for Agent {
+    const NAME: &'static str = "agent";
+
+    /// Each call starts an interpreter and logs in, which takes seconds over SSH or telnet.
+    const BUDGET: Budget = Budget { login: Some(Millis(1000)), answer: Some(Millis(8000)), off: None };
+
+    fn address(given: &str) -> Result<String, ConfigError> {
+        if given.is_empty() { Ok(String::new()) } else { with_port(given, None) }
+    }
+
+    fn build(config: &DeviceConfig, local: &LocalSettings) -> Result<Self, ConfigError> {
+        let name = config.options.get(AGENT_OPTION).filter(|name| is_name(name)).ok_or_else(|| {
+            ConfigError(
+                "the agent driver needs the name of an agent, not a path: --agent fence_apc_snmp, for example".into(),
+            )
+        })?;
+        let mut allowed = local.fence_agents.iter().filter_map(|entry| allowed_program(entry).ok());
+        let (_, program) = allowed.find(|(allowed, _)| allowed == name).ok_or_else(|| {
+            ConfigError(format!(
+                "{name} is not allowed on this controller; add it to fence_agents in every controller's configuration, and \
+                 restart them"
+            ))
+        })?;
+        Ok(Self { name: name.clone(), program, options: Options::of(config)?, notes: Notes::default() })
+    }
+
+    async fn discover(&self, _: Duration, answer: Duration) -> Result<Discovery, DeviceError> {
+        let ended = self.run(b"action=metadata\n", None, answer).await?;
+        let metadata = Metadata::parse(&ended.output).ok_or_else(|| {
+            DeviceError::unknown(
+                Doubt::Garbled,
+                format!("{} printed no valid metadata: {}", self.name, self.last_words(&ended)),
+            )
+        })?;
+        let refused = |why| DeviceError::refused(Refusal::Unsupported, format!("{} {why}", self.name));
+        metadata.check_actions().and_then(|()| self.options.check_against(&metadata, &self.name)).map_err(refused)?;
+        let power = self.status(answer).await?;
+        Ok(Discovery { target: self.options.target(), options: [].into(), identity: None, power })
+    }
+}
+
+impl Agent {
+    async fn run(&self, input: &[u8], permit: Option<&SendDeadline>, deadline: Duration) -> Result<Ended, DeviceError> {
+        let named = |error: DeviceError| DeviceError { message: format!("{} {}", self.name, error.message), ..error };
+        process::run(&self.program, input, permit, deadline).await.map_err(named)
+    }
+
+    async fn status(&self, deadline: Duration) -> Result<Power, DeviceError> {
+        let ended = self.run(&self.options.input("status"), None, deadline).await?;
+        match ended.code {
+            Some(0) => Ok(Power::On),
+            Some(STATUS_OFF) => Ok(Power::Off),
+            Some(_) | None => Err(self.failure("status", &ended)),
+        }
+    }
+
+    async fn switch(&self, action: &str, permit: &SendDeadline, deadline: Duration) -> Result<(), DeviceError> {
+        let ended = self.run(&self.options.input(action), Some(permit), deadline).await?;
+        if ended.code == Some(0) { Ok(()) } else { Err(self.failure(action, &ended)) }
+    }
+
+    /// Agents exit with 1 for every error, a wrong password included, so the sequence does not try again at once.
+    fn failure(&self, action: &str, ended: &Ended) -> DeviceError {
+        let how = ended.code.map_or_else(|| "was killed".into(), |code| format!("failed with exit code {code}"));
+        DeviceError::unknown(Doubt::Unreachable, format!("{} {action} {how}: {}", self.name, self.last_words(ended)))
+    }
+
+    fn last_words(&self, ended: &Ended) -> String {
+        let text =
+            String::from_utf8_lossy(if ended.errors.trim_ascii().is_empty() { &ended.output } else { &ended.errors });
+        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+        let words = self.options.quoted(&lines[lines.len().saturating_sub(2)..].join(" "));
+        if words.is_empty() { "it printed nothing".into() } else { words }
+    }
+}
+
+impl FenceDevice for Agent {
+    type Session = Self;
+
+    async fn open(&self, _: Duration) -> Outcome<Self> {
+        Outcome::Observed(self.clone())
+    }
+
+    fn notes(&self) -> DeviceNotes {
+        self.notes.lock().clone()
+    }
+}
+
+impl FenceSession for Agent {
+    async fn identity(&mut self, _: Duration) -> Outcome<Option<SystemUuid>> {
+        Outcome::Observed(None)
+    }
+
+    async fn power(&mut self, deadline: Duration) -> Outcome<Power> {
+        self.notes.outcome(self.status(deadline).await)
+    }
+
+    async fn power_off(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
+        self.notes.outcome(self.switch("off", permit, deadline).await)
+    }
+
+    async fn power_on(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
+        self.notes.outcome(self.switch("on", permit, deadline).await)
+    }
+
+    async fn close(self) {}
+}

@@ -1,0 +1,182 @@
+//! Redfish session: login, requests to the System, and a logout that also happens when the caller gives up.
+//!
+//! BMCs have as few as eight session slots, and keep a leaked one for half an hour. So the login and the logout after a
+//! drop run as tasks of their own, each with a deadline.
+
+use std::time::Duration;
+
+use hyper::header::HeaderName;
+use hyper::{Method, Uri};
+use quorumfence_machine::{Doubt, Outcome, Power, SystemUuid};
+use serde_json::{Value, json};
+use tokio::runtime::Handle;
+use tokio::time::{sleep, timeout};
+
+use super::Redfish;
+use super::client::{Authorization, Call, Client, link};
+use super::system::{System, listed_reset_types, reset_type_for_on};
+use crate::fencing::{DeviceError, Notes};
+use crate::order::{FenceSession, SendDeadline};
+
+const TOKEN: HeaderName = HeaderName::from_static("x-auth-token");
+
+/// How long a logout, or a login that the caller has given up on, is awaited.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Pauses before a logout is sent again to a BMC that was busy or away.
+const LOGOUT_PAUSES: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(2), Duration::from_secs(8)];
+
+/// How long `close` waits for the logout, which then goes on by itself.
+const CLOSE_WAIT: Duration = Duration::from_secs(2);
+
+/// A session with a Redfish service, or Basic authentication in its place.
+#[derive(Debug)]
+pub struct Session {
+    client: Client,
+    authorization: Authorization,
+    /// The session's own resource, until it is deleted.
+    resource: Option<String>,
+    system_path: String,
+    /// The System as it was read last.
+    system: Option<System>,
+    /// Whether the last call read the System for its identity, so that the power comes from the same answer.
+    is_just_read: bool,
+    notes: Notes,
+}
+
+impl Session {
+    pub(super) fn basic(service: &Redfish) -> Self {
+        Self {
+            client: service.client.clone(),
+            authorization: service.client.basic(),
+            resource: None,
+            system_path: service.system.clone().unwrap_or_default(),
+            system: None,
+            is_just_read: false,
+            notes: service.notes.clone(),
+        }
+    }
+
+    pub(super) async fn log_in(service: &Redfish, sessions: &str, deadline: Duration) -> Result<Self, DeviceError> {
+        let (mut session, sessions) = (Self::basic(service), sessions.to_owned());
+        // If the handle is dropped, so is the session that the task returns, and that logs out.
+        let login = tokio::spawn(async move {
+            let body = Some(session.client.login_body());
+            let call = Call { method: Method::POST, path: &sessions, authorization: None, body, permit: None };
+            let answer = session.client.send(call, deadline + CLEANUP_TIMEOUT).await?;
+            let mut token = answer.headers().get(TOKEN).cloned().ok_or_else(|| {
+                DeviceError::unknown(Doubt::Garbled, "its login returned no X-Auth-Token; try --option auth=basic")
+            })?;
+            token.set_sensitive(true);
+            session.authorization = (TOKEN, token);
+            // Some BMCs put their own host name into the location, so only its path is used.
+            let location =
+                answer.headers().get("location").and_then(|location| Uri::try_from(location.as_bytes()).ok());
+            let in_body = || link(&serde_json::from_slice(answer.body()).ok()?);
+            session.resource = location.map(|location| location.path().into()).or_else(in_body);
+            Ok(session)
+        });
+        match timeout(deadline, login).await {
+            Ok(Ok(session)) => session,
+            Ok(Err(error)) => Err(DeviceError::unknown(Doubt::Internal, error.to_string())),
+            Err(_) => Err(DeviceError::unknown(Doubt::Timeout, "no answer to the login in time")),
+        }
+    }
+
+    pub(super) async fn get(&self, path: &str, deadline: Duration) -> Result<Value, DeviceError> {
+        self.client.get(path, Some(&self.authorization), deadline).await
+    }
+
+    async fn read_system(&mut self, deadline: Duration) -> Result<&System, DeviceError> {
+        let system = System(self.get(&self.system_path, deadline).await?);
+        self.notes.lock().restore_policy = system.restore_policy();
+        Ok(self.system.insert(system))
+    }
+
+    async fn reset(&mut self, power: Power, permit: &SendDeadline, deadline: Duration) -> Result<(), DeviceError> {
+        self.is_just_read = false;
+        let started = tokio::time::Instant::now();
+        let system = match &self.system {
+            Some(system) => system,
+            None => self.read_system(deadline).await?,
+        };
+        let target = system.reset_target()?;
+        let reset_type = match (power, system.inline_reset_types(), system.action_info()) {
+            (Power::Off, _, _) => "ForceOff",
+            (Power::On, None, Some(info)) => {
+                // Nearly every System takes `On`, so a list that cannot be read does not stop the order.
+                let info = self.get(&info, deadline.saturating_sub(started.elapsed()) / 2).await.unwrap_or_default();
+                reset_type_for_on(&listed_reset_types(&info).unwrap_or_default())
+            }
+            (Power::On, inline, _) => reset_type_for_on(&inline.unwrap_or_default()),
+        };
+        let body = Some(json!({ "ResetType": reset_type }));
+        let authorization = Some(&self.authorization);
+        let call = Call { method: Method::POST, path: &target, authorization, body, permit: Some(permit) };
+        self.client.send(call, deadline.saturating_sub(started.elapsed())).await.map(drop)
+    }
+
+    /// Starts the logout, unless there is nothing to delete.
+    fn log_out(&mut self) -> Option<tokio::task::JoinHandle<()>> {
+        let (path, client, authorization) = (self.resource.take()?, self.client.clone(), self.authorization.clone());
+        Some(Handle::try_current().ok()?.spawn(async move {
+            let call = || Call {
+                method: Method::DELETE,
+                path: &path,
+                authorization: Some(&authorization),
+                body: None,
+                permit: None,
+            };
+            let mut answer = client.send(call(), CLEANUP_TIMEOUT).await;
+            for pause in LOGOUT_PAUSES {
+                let Err(DeviceError { outcome: Outcome::Unknown(Doubt::Busy | Doubt::Unreachable), .. }) = answer
+                else {
+                    break;
+                };
+                sleep(pause).await;
+                answer = client.send(call(), CLEANUP_TIMEOUT).await;
+            }
+            if let Err(error) = answer {
+                tracing::warn!(?client, %error, "redfish: a session was not closed, and takes a slot until it expires");
+            }
+        }))
+    }
+}
+
+impl FenceSession for Session {
+    async fn identity(&mut self, deadline: Duration) -> Outcome<Option<SystemUuid>> {
+        let identity = self.read_system(deadline).await.map(System::identity);
+        self.is_just_read = identity.is_ok();
+        self.notes.outcome(identity)
+    }
+
+    async fn power(&mut self, deadline: Duration) -> Outcome<Power> {
+        let power = match (std::mem::take(&mut self.is_just_read), &self.system) {
+            (true, Some(system)) => system.power(),
+            _ => self.read_system(deadline).await.and_then(System::power),
+        };
+        self.notes.outcome(power)
+    }
+
+    async fn power_off(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
+        let answer = self.reset(Power::Off, permit, deadline).await;
+        self.notes.outcome(answer)
+    }
+
+    async fn power_on(&mut self, permit: &SendDeadline, deadline: Duration) -> Outcome<()> {
+        let answer = self.reset(Power::On, permit, deadline).await;
+        self.notes.outcome(answer)
+    }
+
+    async fn close(mut self) {
+        if let Some(logout) = self.log_out() {
+            drop(timeout(CLOSE_WAIT, logout).await);
+        }
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        self.log_out();
+    }
+}

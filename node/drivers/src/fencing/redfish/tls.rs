@@ -1,0 +1,122 @@
+//! Certificate checks for Redfish: a pinned fingerprint or a CA. BMCs ship with self-signed certificates, often expired.
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, SignatureScheme};
+use sha2::{Digest, Sha256};
+
+use crate::fencing::ConfigError;
+use crate::http;
+
+/// SHA-256 of a certificate.
+type Fingerprint = [u8; 32];
+
+/// Which certificate is accepted.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Trust {
+    /// The first one that is seen. For enrolment only.
+    FirstSeen,
+    Pinned(Fingerprint),
+    /// One for the address, from these authorities (PEM) or from the system's (`system`).
+    Authorities(String),
+}
+
+impl Trust {
+    pub(super) fn of(fingerprint: Option<&String>, ca: Option<&String>) -> Result<Self, ConfigError> {
+        match (fingerprint, ca) {
+            (None, None) => Ok(Self::FirstSeen),
+            (None, Some(ca)) => Ok(Self::Authorities(ca.clone())),
+            (Some(text), None) => {
+                let digits = text.to_ascii_lowercase().trim_start_matches("sha256").replace(':', "");
+                let bytes = hex::decode(digits).ok().and_then(|bytes| bytes.try_into().ok());
+                bytes
+                    .map(Self::Pinned)
+                    .ok_or_else(|| ConfigError("option fingerprint is not a SHA-256 in hexadecimal".into()))
+            }
+            (Some(_), Some(_)) => {
+                Err(ConfigError("the options fingerprint and ca exclude each other; remove one with --unset".into()))
+            }
+        }
+    }
+
+    /// Returns the TLS configuration, and the verifier if it pins.
+    pub(super) fn config(&self) -> Result<(ClientConfig, Option<Arc<Pin>>), ConfigError> {
+        let trusted = match self {
+            Self::FirstSeen => None,
+            Self::Pinned(fingerprint) => Some(*fingerprint),
+            Self::Authorities(pem) => {
+                let roots = if pem == "system" { http::system_roots() } else { http::parse_roots(pem.as_bytes()) };
+                let roots = roots.map_err(|error| {
+                    ConfigError(format!(
+                        "option ca cannot be used: {error}. Give --option-file ca=FILE, or --option ca=system"
+                    ))
+                })?;
+                return Ok((http::tls_builder().with_root_certificates(roots).with_no_client_auth(), None));
+            }
+        };
+        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let pin = Arc::new(Pin { fingerprints: Mutex::new((trusted, None)), algorithms });
+        let builder = http::tls_builder().dangerous().with_custom_certificate_verifier(pin.clone());
+        Ok((builder.with_no_client_auth(), Some(pin)))
+    }
+}
+
+/// Accepts one certificate, whatever its names and dates. The server must still prove that it has the key.
+#[derive(Debug)]
+pub(super) struct Pin {
+    /// The trusted one, and the one that was seen last.
+    fingerprints: Mutex<(Option<Fingerprint>, Option<Fingerprint>)>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Pin {
+    /// Returns the fingerprint of the certificate that was seen last.
+    pub(super) fn seen(&self) -> Option<String> {
+        self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner).1.map(hex::encode)
+    }
+}
+
+impl ServerCertVerifier for Pin {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        let fingerprint: Fingerprint = Sha256::digest(certificate).into();
+        let (trusted, seen) = &mut *self.fingerprints.lock().unwrap_or_else(PoisonError::into_inner);
+        *seen = Some(fingerprint);
+        if *trusted.get_or_insert(fingerprint) == fingerprint {
+            Ok(ServerCertVerified::assertion())
+        } else {
+            Err(CertificateError::ApplicationVerificationFailure.into())
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls12_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}

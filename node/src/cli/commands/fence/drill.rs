@@ -1,0 +1,116 @@
+//! `quorumfence fence drill`
+
+use std::time::Duration;
+
+use quorumfence_machine::{Event, HostEvent, HostId, HostStep};
+use quorumfence_node_client::client::Client;
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::print_change;
+use quorumfence_node_client::{Exit, Failure, output};
+use tokio::time::sleep;
+
+use super::super::host::order::{Order, events_from};
+use super::super::host::{record, shown};
+use crate::cli::Globals;
+use crate::cli::confirm::{ReasonArgs, confirm_by_name};
+use crate::cli::dry_run::DryRun;
+use crate::cli::request_id::RequestIdArgs;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Arguments of `fence drill`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "The host must be up, empty and in maintenance, and the cluster armed. For each level the leader cuts the power, \
+        checks that this host fell silent, restores the power, and waits until the host is admitted again. That takes about a \
+        minute and a boot for each level, whatever --timeout says. The drill goes on if this command is interrupted; \
+        'quorumfence fence cancel' stops it and restores the power.\n\n\
+        Example:\n  quorumfence host drain host2 --reason drill\n  quorumfence fence drill host2"
+)]
+pub struct Args {
+    /// The host.
+    host: HostId,
+    /// Drill only this level, from 1.
+    #[arg(long, value_name = "LEVEL", value_parser = clap::value_parser!(u8).range(1..))]
+    level: Option<u8>,
+    /// For a host of OpenStack: you have checked in Nova that it has no instances.
+    #[arg(long)]
+    assume_empty: bool,
+    /// Return once the drill has begun.
+    #[arg(long)]
+    no_wait: bool,
+    #[command(flatten)]
+    why: ReasonArgs,
+    #[command(flatten)]
+    request_id: RequestIdArgs,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let Args { host, level, assume_empty, no_wait, why, request_id, dry_run } = args;
+    let mut client = globals.client()?.patient();
+    let order = Order { host: &host, step: HostStep::Drill { level: level.map(|level| level - 1), assume_empty } };
+    if dry_run.is_wanted {
+        return order.print_dry_run(&mut client, globals).await;
+    }
+    let meaning = format!(
+        "The power of host {host} will be cut without a shutdown. A device that belongs to another machine cuts that one's instead."
+    );
+    confirm_by_name(globals, host.as_str(), &meaning)?;
+    let at = order.send(&mut client, &request_id, why.as_str()).await?.at;
+    if no_wait {
+        return print_change(
+            globals.output,
+            at,
+            format!("drill of host {host} begun; 'quorumfence event list --follow' shows it"),
+        );
+    }
+    follow(&mut client, globals, &host, at).await?;
+    let end = format!("'quorumfence host maintenance off {host} --reason TEXT' ends its maintenance");
+    print_change(globals.output, at, format!("host {host} passed the drill; {end}"))
+}
+
+/// Prints the drill's events until it ends, which the leader bounds.
+async fn follow(client: &mut Client, globals: &Globals, name: &HostId, at: u64) -> Result<(), Failure> {
+    // The client's own message would say that nothing was done.
+    let unknown = |failure: Failure| Failure {
+        message: format!(
+            "the drill goes on (log #{at}), but its progress cannot be read; see 'quorumfence event list'"
+        ),
+        ..failure
+    };
+    let (mut printed, mut last) = (0, None);
+    loop {
+        let progress = waiting("waiting for the drill's next step");
+        let drill = loop {
+            let drill = record(&shown(client, name).await.map_err(unknown)?)?.life.drill;
+            if drill != last || drill.is_none() {
+                break drill;
+            }
+            sleep(POLL_INTERVAL).await;
+        };
+        drop(progress);
+        let mut events = events_from(client, at).await.map_err(unknown)?;
+        events.retain(|event| matches!(event, Event::HostChanged { host, .. } if host == name));
+        for event in events.iter().skip(printed) {
+            if matches!(event, Event::HostChanged { what: HostEvent::DrillFailed { .. }, .. }) {
+                let look = format!("'quorumfence host power status {name}' reads its devices");
+                return Err(Failure::new(Exit::Failed, format!("{event}; {look}")));
+            }
+            output::remark(globals.output, &format!("{event}\n"))?;
+        }
+        if drill.is_none() {
+            let has_passed =
+                |event: &Event| matches!(event, Event::HostChanged { what: HostEvent::DrillPassed { .. }, .. });
+            let lost = || {
+                Failure::new(
+                    Exit::Failed,
+                    format!("the drill has ended; 'quorumfence host device list {name}' shows how"),
+                )
+            };
+            return events.iter().any(has_passed).then_some(()).ok_or_else(lost);
+        }
+        (printed, last) = (events.len(), drill);
+    }
+}

@@ -1,0 +1,59 @@
+//! `quorumfence host device remove`
+
+use quorumfence_machine::HostId;
+use quorumfence_node_client::Failure;
+use quorumfence_node_server::service::enrolment::devices::select;
+use quorumfence_proto::pb::host_device_request::Change;
+
+use super::{ChangeArgs, enrolment};
+use crate::cli::Globals;
+use crate::cli::confirm::confirm_by_name;
+
+/// Arguments of `host device remove`.
+#[derive(Debug, clap::Args, serde::Serialize)]
+#[command(
+    after_help = "Asks for confirmation if the device is the host's last, or leaves others behind in its level. Later \
+    devices and levels move up, so their numbers change.\n\n\
+    Example:\n  quorumfence host device remove host1 2.1"
+)]
+pub struct Args {
+    /// The host.
+    host: HostId,
+    /// The device: LEVEL.NUMBER as 'host device list' shows it, or its address.
+    device: String,
+    #[command(flatten)]
+    #[serde(skip)]
+    change: ChangeArgs,
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    if !args.change.dry_run.is_wanted {
+        confirm_leaving(globals, &args.host, &args.device, None).await?;
+    }
+    args.change.send(globals, &args.host, Change::Remove(args.device.clone()), &args).await
+}
+
+/// Asks before a device leaves its level, for level `to` or for good, if that weakens the host's fencing.
+pub(super) async fn confirm_leaving(
+    globals: &Globals,
+    host: &HostId,
+    wanted: &str,
+    to: Option<u32>,
+) -> Result<(), Failure> {
+    // The controller reports a host or a device that does not exist.
+    let Some(enrolment) = enrolment(&mut globals.client()?, host).await? else { return Ok(()) };
+    let Ok(device) = select(host, &enrolment, wanted) else { return Ok(()) };
+    let mut left =
+        (1..).zip(&enrolment.levels).filter(|(number, level)| Some(*number) != to && level.devices.contains(device));
+    let meaning = if let Some((number, _)) = left.find(|(_, level)| level.devices.len() > 1) {
+        format!(
+            "Level {number} will count as off without {}. If that still feeds {host}, its guests can run twice.",
+            device.name()
+        )
+    } else if to.is_none() && enrolment.devices().all(|other| other.is_same(device)) {
+        format!("Without a fencing device host {host} cannot be fenced: when it dies, its instances wait for a person.")
+    } else {
+        return Ok(());
+    };
+    confirm_by_name(globals, host.as_str(), &meaning)
+}

@@ -1,0 +1,90 @@
+//! Fence drills: an empty host in maintenance is switched off and on through each level.
+//!
+//! ```text
+//! Ready ─ a quorum remains ─▶ Off ─ result ─▶ On ─ no order can arrive, result ─▶ Booting ─ admitted ─▶ next level
+//! ```
+//!
+//! The leader drives it, so the host is powered on again also if the operator's command is interrupted.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+use crate::{BootId, ClusterTime, LogIndex, Millis};
+
+/// A drill that is under way.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Drill {
+    /// The level in use, from 0.
+    pub level: u8,
+    /// The level after which it ends.
+    pub last_level: u8,
+    /// How far this level is.
+    pub phase: DrillPhase,
+    /// The entry that began the phase; for `Off`, the one that began `Ready`. It names the phase's power job.
+    pub at: LogIndex,
+    /// When the phase began.
+    pub since: ClusterTime,
+    /// The boot that is switched off.
+    pub boot: BootId,
+    /// The permit of the attempt in flight.
+    pub permit: Option<LogIndex>,
+    /// From when on no power-off can arrive; `None` while none was permitted.
+    pub quiet_from: Option<ClusterTime>,
+    /// The next power-on waits for this.
+    pub not_before: ClusterTime,
+    /// Failed attempts in this phase.
+    pub failed: u32,
+    /// How long the power-off took.
+    pub off_took: Millis,
+    /// The first thing that went wrong. The drill still restores the power before it ends.
+    pub failure: Option<DrillFailure>,
+}
+
+/// How far the drill of one level is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DrillPhase {
+    /// The leader checks that a quorum remains without the host.
+    Ready,
+    /// The level is switched off.
+    Off,
+    /// The level is switched on, once no power-off can arrive.
+    On,
+    /// The host is awaited in a new boot.
+    Booting,
+}
+
+/// Why a drill failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum DrillFailure {
+    /// An operator cancelled it.
+    Cancelled,
+    /// The power-off was held back for too long.
+    Held,
+    /// The level did not prove the host off.
+    PowerOff,
+    /// The level read Off, and the host went on sending heartbeats.
+    StillRuns,
+    /// The level did not power on.
+    PowerOn,
+    /// The host was not admitted in a new boot within its stop grace.
+    NoReturn,
+}
+
+impl fmt::Display for DrillFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Cancelled => "an operator cancelled it",
+            Self::Held => {
+                "the power-off was held back; the cluster must be armed, the host up and empty, and a quorum left without it"
+            }
+            Self::PowerOff => "the level did not prove the host off",
+            Self::StillRuns => {
+                "the level read off, but the host kept running. Its devices switch another machine or miss a power feed, \
+                 and no fence uses them now"
+            }
+            Self::PowerOn => "the level did not power on again, so the host may be off",
+            Self::NoReturn => "the host did not come back in a new boot, so it may be off",
+        })
+    }
+}

@@ -1,0 +1,148 @@
+use super::rig::{OFF, Rig, host};
+use crate::{
+    Change, Device, Doubt, Event, HostState, HostStep, Level, LogIndex, Millis, OffSeen, Outcome, Power, Refusal,
+    Rejected, Token, Trust, Work,
+};
+
+const FOUND_OFF: Outcome<OffSeen> = Outcome::Observed(OffSeen { reads: 2, sessions: 2, ordered: false });
+
+fn enrolment(rig: &Rig, number: u8, edit: impl FnOnce(&mut Vec<Level>)) -> Change {
+    let Change::HostEnrol { host, mut enrolment } = rig.enrolment(number, 2) else { unreachable!() };
+    edit(&mut enrolment.levels);
+    Change::HostEnrol { host, enrolment }
+}
+
+fn rig(edit: impl FnOnce(&mut Vec<Level>)) -> Rig {
+    let mut rig = Rig::green().upgraded();
+    rig.ok(enrolment(&rig, 1, edit));
+    rig
+}
+
+fn with_trust(trust: Trust) -> Rig {
+    rig(|levels| levels[0].devices[0].details.status.trust = trust)
+}
+
+fn outlet(plug: u8) -> impl FnOnce(&mut Vec<Level>) {
+    move |levels| {
+        let device = &mut levels[1].devices[0];
+        (device.address, device.details.target) = ("pdu.example".into(), format!("plug={plug}"));
+    }
+}
+
+fn bmc(rig: &Rig) -> Device {
+    rig.state.host(&host(1)).unwrap().devices().next().unwrap().clone()
+}
+
+fn read(device: &Device, power: Power) -> Change {
+    let step = HostStep::DeviceRead { device: device.name(), power, as_of: device.details.status.as_of };
+    Change::Host { host: host(1), step }
+}
+
+/// Makes one attempt, and returns why it failed; `None` for a proof.
+fn attempt(rig: &mut Rig, token: Token, outcomes: Vec<Outcome<OffSeen>>) -> Option<Outcome<()>> {
+    rig.clock += 60_000;
+    let permit = rig.permit(token);
+    let applied = rig.apply(Change::FenceResult { token, permit, outcomes });
+    let why = applied.events.into_iter().find_map(|event| match event {
+        Event::FenceAttemptFailed { why, .. } => Some(why),
+        _ => None,
+    });
+    assert_eq!(why.is_none(), rig.state.host(&host(1)).unwrap().state == HostState::Fenced { token });
+    why
+}
+
+fn next_level(rig: &Rig) -> Option<u8> {
+    rig.state.work().into_iter().find_map(|work| if let Work::Fence(work) = work { Some(work.level) } else { None })
+}
+
+#[test]
+fn off_is_a_proof_as_far_as_the_device_is_trusted() {
+    let untrusted = Some(Outcome::Refused(Refusal::Untrusted));
+    for (trust, seen, why) in [
+        (Trust::Trusted, FOUND_OFF, None),
+        (Trust::Unverified, OFF, None),
+        (Trust::Unverified, FOUND_OFF, untrusted.clone()),
+        (Trust::Distrusted, OFF, untrusted.clone()),
+        (Trust::Distrusted, FOUND_OFF, untrusted),
+    ] {
+        let mut rig = with_trust(trust);
+        let token = rig.decide(1);
+        assert_eq!(attempt(&mut rig, token, vec![seen]), why, "{trust}");
+    }
+}
+
+#[test]
+fn every_device_of_a_level_must_be_off() {
+    let timeout = Outcome::Unknown(Doubt::Timeout);
+    let mut rig = rig(|levels| {
+        let second = levels.remove(1);
+        levels[0].devices.extend(second.devices);
+    });
+    let token = rig.decide(1);
+    assert_eq!(attempt(&mut rig, token, vec![OFF, timeout.clone()]), Some(Outcome::Unknown(Doubt::Timeout)));
+    assert_eq!(attempt(&mut rig, token, vec![timeout, OFF]), Some(Outcome::Unknown(Doubt::Timeout)));
+    assert!(attempt(&mut rig, token, vec![OFF]).is_some());
+    assert_eq!(attempt(&mut rig, token, vec![OFF, FOUND_OFF]), None);
+}
+
+#[test]
+fn on_gains_trust_and_off_ends_it_for_good() {
+    let mut rig = with_trust(Trust::Unverified);
+    for (power, trust) in [(Power::On, Trust::Trusted), (Power::Off, Trust::Distrusted), (Power::On, Trust::Distrusted)]
+    {
+        rig.ok(read(&bmc(&rig), power));
+        assert_eq!(bmc(&rig).trust(), trust);
+    }
+}
+
+#[test]
+fn a_reading_from_before_an_operators_check_is_ignored() {
+    let mut rig = with_trust(Trust::Trusted);
+    let (old, now) = (bmc(&rig), LogIndex(rig.index));
+    rig.ok(enrolment(&rig, 1, |levels| levels[0].devices[0].details.status.as_of = now));
+    assert_eq!(rig.apply(read(&old, Power::Off)).events, []);
+    assert_eq!(bmc(&rig).trust(), Trust::Trusted);
+}
+
+#[test]
+fn an_enrolment_from_before_a_finding_does_not_undo_it() {
+    let mut rig = with_trust(Trust::Trusted);
+    rig.ok(read(&bmc(&rig), Power::Off));
+    rig.ok(enrolment(&rig, 1, |_| {}));
+    assert_eq!(bmc(&rig).trust(), Trust::Distrusted);
+}
+
+#[test]
+fn only_a_wrong_password_takes_a_level_out_of_later_rounds() {
+    for (refusal, second_round) in [(Refusal::Privilege, 0), (Refusal::Certificate, 0), (Refusal::Credentials, 1)] {
+        let mut rig = rig(|_| {});
+        let token = rig.decide(1);
+        attempt(&mut rig, token, vec![Outcome::Refused(refusal)]);
+        assert_eq!(next_level(&rig), Some(1));
+        attempt(&mut rig, token, vec![Outcome::Unknown(Doubt::NoEffect)]);
+        assert_eq!(next_level(&rig), Some(second_round), "{refusal:?}");
+    }
+}
+
+#[test]
+fn hosts_share_an_address_and_never_an_outlet() {
+    let mut rig = rig(outlet(1));
+    rig.ok(enrolment(&rig, 2, outlet(2)));
+    let taken = Rejected::DeviceTaken { address: "pdu.example plug=1".into(), host: host(1) };
+    assert_eq!(rig.refused(enrolment(&rig, 3, outlet(1))), taken);
+}
+
+#[test]
+fn timeouts_that_leave_no_time_for_the_order_are_refused_with_the_remedy() {
+    let mut rig = Rig::green().upgraded();
+    let slow = enrolment(&rig, 1, |levels| levels[0].devices[0].details.budget.login = Some(Millis(30_000)));
+    let refusal = rig.refused(slow).to_string();
+    assert!(refusal.contains("settings set --permit-life 39s"), "{refusal}");
+}
+
+#[test]
+fn a_device_with_details_needs_the_newer_cluster_version() {
+    let mut rig = Rig::green();
+    let refusal = rig.refused(enrolment(&rig, 1, outlet(1))).to_string();
+    assert!(refusal.contains("version"), "{refusal}");
+}

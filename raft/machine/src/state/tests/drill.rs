@@ -1,0 +1,181 @@
+use super::lifecycle::lead;
+use super::rig::{Rig, boot, host};
+use crate::{
+    Change, ControllerId, Doubt, DrillFailure, DrillPhase, DrillRecord, Event, Host, HostEvent, HostStep, Millis,
+    Outcome, Power, PowerWork, Rejected, Reply, Trust, Verdict, WallMillis,
+};
+
+const DONE: Outcome<()> = Outcome::Observed(());
+
+fn step(step: HostStep) -> Change {
+    Change::Host { host: host(1), step }
+}
+
+fn drill(level: Option<u8>) -> Change {
+    step(HostStep::Drill { level, assume_empty: false })
+}
+
+fn first(rig: &Rig) -> &Host {
+    rig.state.host(&host(1)).unwrap()
+}
+
+fn phase(rig: &Rig) -> Option<(u8, DrillPhase)> {
+    first(rig).life.drill.map(|drill| (drill.level, drill.phase))
+}
+
+fn work(rig: &Rig) -> Option<PowerWork> {
+    rig.state.power_work(first(rig))
+}
+
+/// Host 1 has two levels, is empty, and is in maintenance.
+fn prepared() -> Rig {
+    let mut rig = Rig::green().upgraded();
+    rig.ok(rig.enrolment(1, 2));
+    rig.report(1, 1, &[]);
+    rig.ok(Change::HostMaintenance { host: host(1), reason: Some("a drill".into()) });
+    rig
+}
+
+/// Lets the leader begin the power-off of a host in this boot.
+fn begin(rig: &mut Rig, boot_number: u8) {
+    rig.vote_all(1, Verdict::Alive { boot: boot(boot_number) });
+    lead(rig, rig.clock);
+}
+
+fn started(level: Option<u8>) -> Rig {
+    let mut rig = prepared();
+    rig.ok(drill(level));
+    begin(&mut rig, 1);
+    rig
+}
+
+fn permit(work: &PowerWork) -> Change {
+    step(HostStep::PowerPermit { job: work.job, executor: ControllerId(1), life: Millis(20_000) })
+}
+
+/// Carries out the drill's next order as soon as it is allowed.
+fn switch(rig: &mut Rig, power: Power, outcome: Outcome<()>) {
+    let work = work(rig).unwrap();
+    assert_eq!(work.power, power);
+    rig.clock = rig.clock.max(work.not_before.0);
+    let Reply::Permit(permit) = rig.ok(permit(&work)) else { panic!("no permit") };
+    rig.clock += 1000;
+    rig.ok(step(HostStep::PowerResult { permit, outcome }));
+}
+
+fn come_back(rig: &mut Rig, boot_number: u8) {
+    rig.clock += 5000;
+    rig.report(1, boot_number, &[]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(boot_number) });
+    for _ in 0..5 {
+        rig.report(1, boot_number, &[]);
+        lead(rig, rig.clock);
+    }
+}
+
+fn failed(level: u8, why: DrillFailure) -> Event {
+    Event::HostChanged { host: host(1), what: HostEvent::DrillFailed { level, why } }
+}
+
+#[test]
+fn each_level_is_switched_off_and_on_and_its_times_are_recorded() {
+    let mut rig = started(None);
+    let mut expected = Vec::new();
+    for (level, next_boot) in [(0, 11), (1, 12)] {
+        assert_eq!(phase(&rig), Some((level, DrillPhase::Off)));
+        assert_eq!(work(&rig).unwrap().devices[0].address, format!("127.0.0.1:{level}"));
+        switch(&mut rig, Power::Off, DONE);
+        rig.vote_all(1, Verdict::PoweredOff);
+        switch(&mut rig, Power::On, DONE);
+        come_back(&mut rig, next_boot);
+        expected.push(Some(DrillRecord { at: WallMillis(rig.clock), off_took: Millis(1000), boot_took: Millis(5000) }));
+        begin(&mut rig, next_boot);
+    }
+    assert_eq!(phase(&rig), None);
+    assert_eq!(first(&rig).devices().map(|device| device.details.status.drill).collect::<Vec<_>>(), expected);
+}
+
+#[test]
+fn only_an_empty_host_in_maintenance_of_an_armed_cluster_is_drilled() {
+    type Spoil = fn(&mut Rig);
+    let spoilers: [(Spoil, &str); 4] = [
+        (|rig| _ = rig.ok(Change::HostMaintenance { host: host(1), reason: None }), "not in maintenance"),
+        (|rig| rig.report(1, 1, &[1]), "may run guests"),
+        (|rig| rig.vote_all(1, Verdict::Unreachable), "must be up"),
+        (|rig| _ = rig.ok(Change::Disarm { reason: "work".into() }), "disarmed"),
+    ];
+    for (spoil, why) in spoilers {
+        let mut rig = prepared();
+        spoil(&mut rig);
+        let refusal = rig.refused(drill(None)).to_string();
+        assert!(refusal.contains(why), "{refusal}");
+    }
+    assert_eq!(prepared().refused(drill(Some(2))), Rejected::Invalid("host host1 has 2 fencing level(s)".into()));
+}
+
+#[test]
+fn a_guest_that_starts_before_the_order_holds_it_back() {
+    let mut rig = started(None);
+    let order = work(&rig).unwrap();
+    rig.report(1, 1, &[1]);
+    assert_eq!(rig.refused(permit(&order)), Rejected::NoParent(order.job));
+    lead(&mut rig, 120_000);
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(0, DrillFailure::Held)));
+}
+
+#[test]
+fn a_level_that_switches_another_machine_is_distrusted_and_that_machine_is_powered_on_again() {
+    let mut rig = started(None);
+    switch(&mut rig, Power::Off, DONE);
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(0, DrillFailure::StillRuns)));
+    let trust: Vec<Trust> = first(&rig).devices().map(|device| device.trust()).collect();
+    assert_eq!(trust, [Trust::Distrusted, Trust::Trusted]);
+}
+
+#[test]
+fn the_power_returns_only_when_no_power_off_can_arrive() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, Outcome::Unknown(Doubt::Timeout));
+    rig.clock = 49_999;
+    assert!(matches!(rig.refused(permit(&work(&rig).unwrap())), Rejected::Held(_)));
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(1, DrillFailure::PowerOff)));
+}
+
+#[test]
+fn a_cancelled_drill_restores_the_power_if_an_order_may_have_left() {
+    let cancel = || step(HostStep::Cancel { reason: "the wrong host".into() });
+    let mut rig = started(None);
+    rig.ok(cancel());
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(0, DrillFailure::Cancelled)));
+
+    let mut rig = started(None);
+    rig.ok(permit(&work(&rig).unwrap()));
+    rig.ok(cancel());
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(0, DrillFailure::Cancelled)));
+}
+
+#[test]
+fn a_host_that_stays_off_after_its_outlets_is_powered_on_through_its_bmc_and_at_last_given_up() {
+    let mut rig = started(Some(1));
+    switch(&mut rig, Power::Off, DONE);
+    rig.vote_all(1, Verdict::PoweredOff);
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!(work(&rig).unwrap().devices[0].address, "127.0.0.1:0");
+    switch(&mut rig, Power::On, DONE);
+    assert_eq!(work(&rig), None);
+    lead(&mut rig, 1_000_000);
+    assert_eq!((phase(&rig), rig.last_event()), (None, failed(1, DrillFailure::NoReturn)));
+}
+
+#[test]
+fn a_host_cannot_be_taken_from_under_its_drill() {
+    let mut rig = started(None);
+    let end = Change::HostMaintenance { host: host(1), reason: None };
+    for change in [end, rig.enrolment(1, 1), drill(None), step(HostStep::Remove), step(HostStep::PowerOn)] {
+        let refusal = rig.refused(change).to_string();
+        assert!(refusal.contains("is in a fence drill"), "{refusal}");
+    }
+}
