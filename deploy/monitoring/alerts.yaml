@@ -125,7 +125,7 @@ groups:
           severity: warning
         annotations:
           summary: "A fencing device of host {{ $labels.host }} read off while the host was running, so its level is not used."
-          action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set' with --trust."
+          action: "'quorumfence host device list {{ $labels.host }}' names it. Correct it, then run 'quorumfence host device set {{ $labels.host }} DEVICE --trust'."
 
       - alert: QuorumfenceProbesNotSent
         expr: count by (job, instance) (quorumfence_host_needs_person{problem="probes_not_sent"})

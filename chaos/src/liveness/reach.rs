@@ -25,6 +25,9 @@ use crate::observation::{Observation, Seen};
 /// Answers of a device that one attempt may wait for.
 const ANSWERS_MAX: u64 = 4;
 
+/// How long an attempt waits for a device that does not answer its login.
+const LOGIN: Millis = Millis(10_000);
+
 /// How long the leader waits for a voter whose turn it is, with as much again for every entry of an attempt.
 const TURN: Millis = Millis(4000);
 
@@ -333,7 +336,7 @@ impl Able {
 /// Returns how long a fence may take when some voter reaches its BMC; `fresh` when it did so when it was decided.
 fn bound(settings: &Settings, voters: u64, levels: u64, fresh: bool) -> Millis {
     let attempts = u64::from(settings.attempts_per_level);
-    let turn = settings.device_deadline.times(ANSWERS_MAX) + TURN;
+    let turn = settings.device_deadline.times(ANSWERS_MAX).max(LOGIN) + TURN;
     let pauses = settings.retry_pause.times(1 << attempts.saturating_sub(1).min(10));
     let quick = (turn.times(attempts) + pauses).times(levels);
     let round = settings.human_retry_pause + turn.times(levels);

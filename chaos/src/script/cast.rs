@@ -37,6 +37,7 @@ impl Cast {
         let controller = |id: &ControllerId| (id.0 == 0 || id.0 > last).then(|| id.to_string());
         let place = |place: &Place| match place {
             Place::Controller(id) => controller(id),
+            Place::Bmc(name) if ["pdu-a", "pdu-b"].contains(&name.as_str()) => None,
             Place::Host(name) | Place::Bmc(name) => host(name),
         };
         match fault {

@@ -70,6 +70,7 @@ mod tests {
             masakari_client_ca: Some("/a".into()),
             masakari_keystone: true,
             certificate_life_seconds: Some(60),
+            fence_agents: vec!["fence_dummy".into()],
             laboratory_socket: Some("/s".into()),
             openstack: Some(OpenStack { clouds: "/c".into(), cloud: "north".into(), shared_disks: true }),
             ..Controller::new("/d".into(), "l:1".into(), "a:1".into())
@@ -90,7 +91,7 @@ mod tests {
             refusal::<Controller>("data_dir = \"/d\"\nlisen = \"127.0.0.1:1\"\n"),
             "c.toml:2: unknown key 'lisen' (did you mean 'listen'?); the known keys are data_dir, listen, advertise, \
              metrics_listen, otlp_endpoint, masakari_listen, masakari_tokens, masakari_certificate, masakari_key, \
-             masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, laboratory, laboratory_socket, openstack"
+             masakari_client_ca, masakari_keystone, raft_profile, snapshot_after, log_kept, snapshots_kept, certificate_life_seconds, fence_agents, laboratory, laboratory_socket, openstack"
         );
         assert_eq!(
             refusal::<Agent>("fence_timeout = 3\n"),

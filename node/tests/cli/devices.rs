@@ -36,7 +36,7 @@ fn levels_and_groups_are_built_changed_and_taken_apart() {
     lab.must(&words(&format!("{a} --dry-run")));
     assert_eq!(column(&lab, "device"), json!(["1.1"]));
     each_once(&lab, &[&a, &b, "host device set host1 2.2 --off-timeout 90s"]);
-    refused(&lab, &a, 7, "already; 'quorumfence host device set' changes it");
+    refused(&lab, &a, 7, "already; 'quorumfence host device set host1 DEVICE' changes it");
     assert_eq!(column(&lab, "device"), json!(["1.1", "2.1", "2.2"]));
     assert_eq!(column(&lab, "driver"), json!(["ipmi", "agent", "agent"]));
     assert_eq!(column(&lab, "offTimeoutMs"), json!([60_000, 60_000, 90_000]));
@@ -90,7 +90,7 @@ fn a_bmc_that_begins_to_read_off_fails_the_test_and_is_distrusted_until_an_opera
     let (lab, _bmc) = enrolled();
     write(&lab.path("bmc/off"), "");
     let tested = lab.run(&words("fence test host1"));
-    assert!(tested.code != 0 && tested.out.contains("heartbeats"), "{tested:?}");
+    assert!(tested.code != 0 && tested.out.contains("the host is still running"), "{tested:?}");
     // A change of the host's devices has them checked at once.
     change(&lab, &format!("host device add host1 {}", outlet(&lab, "feed-a")));
     lab.eventually(&words("host device list host1"), |ran| ran.out.contains("distrusted"));
@@ -149,7 +149,10 @@ fn a_redfish_bmc_is_pinned_at_enrolment_and_refused_with_another_certificate() {
     let renewed = std::process::Command::new(fixtures.join("certificate.sh")).arg(&directory).output();
     assert!(renewed.expect("it starts").status.success());
     let tested = lab.run(&words("fence test host1"));
-    assert!(tested.out.contains("certificate") && tested.out.contains("--unset fingerprint"), "{tested:?}");
+    assert!(
+        tested.out.contains("refused: the device's certificate") && tested.out.contains("--option fingerprint="),
+        "{tested:?}"
+    );
     assert!(change(&lab, "host device set host1 2.1 --unset fingerprint").contains("is pinned"));
     assert_eq!(lab.must(&words("fence test host1")).matches("power is on").count(), 2);
 }

@@ -88,7 +88,7 @@ fn a_bmc_of_another_machine_is_refused() {
     let bmc = Bmc::start(&lab.path("bmc"), MACHINE);
     let expected = format!(
         "error: the device {} says that it belongs to another machine than the agent of host host1 runs on; check the BMC \
-         address\n",
+         address. If it is right, and the BMC has a UUID of its own, add --bind-identity\n",
         bmc.address
     );
     let refused = lab.eventually(&enrol(&bmc.address, "admin", "password"), |ran| !ran.err.contains("did not answer"));
@@ -136,7 +136,7 @@ fn a_wrong_password_is_refused_and_nothing_is_written() {
     lab.eventually(&enrol(&bmc.address, "admin", "password"), |ran| ran.code == 0);
     write(&lab.path("wrong"), "guess");
     let expected = format!(
-        "error: the BMC at {} refused user admin, so nothing was changed; correct the name or the password file. It was \
+        "error: the BMC at {} refused user admin, so nothing was changed: the password does not match the BMC's. It was \
          tried once only, because BMCs lock accounts\n",
         bmc.address
     );
@@ -154,7 +154,7 @@ fn a_bmcs_account_is_replaced_once_the_bmc_let_the_new_one_in() {
     let change = |user: &str| lab.run(&["host", "credentials", "host1", "--user", user, "--password-file", "spare"]);
     let account = || lab.items(&["host", "show", "host1"])[0]["levels"][0]["devices"][0]["user"].clone();
     let expected = format!(
-        "error: the BMC at {} refused user admin, so nothing was changed; correct the name or the password file. It was \
+        "error: the BMC at {} refused user admin, so nothing was changed: the password does not match the BMC's. It was \
          tried once only, because BMCs lock accounts\n",
         bmc.address
     );
@@ -179,8 +179,8 @@ fn a_bmc_that_does_not_answer_is_refused_with_advice() {
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").expect("a port");
     let address = silent.local_addr().expect("an address").to_string();
     let expected = format!(
-        "error: the BMC at {address} did not answer, so nothing was changed; check its address, that IPMI over LAN is on, \
-         and that every controller can reach UDP port 623\n"
+        "error: the BMC at {address} did not answer, so nothing was changed: no answer in time; check the address, that \
+         IPMI over LAN is on, and that UDP reaches the BMC\n"
     );
     assert_eq!(lab.run(&enrol(&address, "admin", "password")), failed(4, &expected));
     assert_eq!(lab.items(&["host", "list"])[0]["segment"], json!(null));

@@ -10,6 +10,9 @@ use crate::{Added, Enrolment, LogIndex, Millis, Power, Rejected, Settings, Syste
 /// Default time for a login. Loaded BMCs take seconds to check an account.
 const LOGIN_TIMEOUT: Millis = Millis(10_000);
 
+/// Default time for an answer, as far as the permit has room for it.
+const ANSWER_TIMEOUT: Millis = Millis(3000);
+
 /// Default time for Off to show after the order. OpenStack Ironic allows the same.
 const OFF_TIMEOUT: Millis = Millis(60_000);
 
@@ -158,11 +161,16 @@ impl Device {
     /// Returns the timeouts in force.
     pub fn timeouts(&self, settings: &Settings, version: Version) -> Timeouts {
         let Budget { login, answer, off } = self.details.budget;
-        let answer = answer.unwrap_or(settings.device_deadline);
         // The login, the identity and the power come before the order, which must leave within the permit.
-        let room = settings.permit_life - settings.device_deadline - answer.times(2);
+        let before_order = settings.permit_life - settings.device_deadline;
         // Earlier versions repeat the attempt at a level whose host stays on, so each attempt waits less.
-        let usual_off = if version >= Version::GENERAL_DEVICES { OFF_TIMEOUT } else { Millis::ZERO };
+        let (usual_answer, usual_off) = if version >= Version::GENERAL_DEVICES {
+            (ANSWER_TIMEOUT.min(Millis(before_order.0 / 3)), OFF_TIMEOUT)
+        } else {
+            (Millis::ZERO, Millis::ZERO)
+        };
+        let answer = answer.unwrap_or(usual_answer.max(settings.device_deadline));
+        let room = before_order - answer.times(2);
         Timeouts {
             login: login.unwrap_or(LOGIN_TIMEOUT.max(answer.times(3)).min(room).max(answer)),
             answer,

@@ -11,7 +11,7 @@ use crate::observation::{Cause, Stop};
 const WHY: &str = "could reach a quorum and its BMC for more than";
 
 /// Every quick attempt of three voters, at the default settings.
-const QUICK: u64 = 10_000 + 3 * 12_000 + 4000;
+const QUICK: u64 = 10_000 + 3 * 14_000 + 4000;
 
 fn fault(story: Story, what: &str) -> Story {
     story.seen(Seen::Fault { what: what.into() })
@@ -116,7 +116,7 @@ fn devices_that_answer_are_not_behind_a_broken_line() {
 }
 
 /// From then on: what is under way, every quick attempt, and a slow round of each voter.
-const LATER: u64 = QUICK + 20_000 + 3 * (30_000 + 12_000);
+const LATER: u64 = QUICK + 20_000 + 3 * (30_000 + 14_000);
 
 #[test]
 fn the_time_begins_anew_when_something_changes() {
@@ -144,7 +144,7 @@ fn five_voters_that_try_three_times_need_two_slow_rounds() {
     let voters = Event::VotersChanged { voters: (1..=5).map(ControllerId).collect() };
     let story = (4..=5).fold(before(), running).entry(3, vec![voters]);
     let story = story.at(10_000).entry(4, vec![lost("a"), decided("a", 4)]);
-    is_late(&story, 10_000 + QUICK + 2 * (30_000 + 12_000));
+    is_late(&story, 10_000 + QUICK + 2 * (30_000 + 14_000));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_new_enrolment_begins_anew_and_the_slowest_settings_count() {
     let levels = vec![vec![Driver::Laboratory], vec![Driver::Laboratory]];
     let enrolled = Event::HostEnrolled { host: host("a"), levels };
     let story = decided_after(&[]).at(30_000).entry(5, vec![enrolled]);
-    is_late(&story, 30_000 + 10_000 + 2 * (3 * 12_000 + 4000));
+    is_late(&story, 30_000 + 10_000 + 2 * (3 * 14_000 + 4000));
     let taken_away = Event::HostEnrolled { host: host("a"), levels: Vec::new() };
     is_excused(&decided_after(&[]).entry(5, vec![taken_away]), EVER);
 

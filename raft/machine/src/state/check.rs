@@ -155,15 +155,14 @@ fn check_instances(state: &State, violations: &mut Vec<InvariantViolation>) {
 }
 
 fn check_devices(state: &State, violations: &mut Vec<InvariantViolation>) {
-    let mut seen: BTreeMap<&str, &HostId> = BTreeMap::new();
+    let mut seen: BTreeMap<(&str, &str), &HostId> = BTreeMap::new();
     for host in state.hosts.values() {
-        let levels = host.enrolment.iter().flat_map(|enrolment| &enrolment.levels);
-        for device in levels.flat_map(|level| &level.devices) {
-            if let Some(other) = seen.insert(&device.address, &host.id)
+        for device in host.devices() {
+            if let Some(other) = seen.insert((&device.address, &device.details.target), &host.id)
                 && *other != host.id
             {
                 violations.push(InvariantViolation::DeviceShared {
-                    address: device.address.clone(),
+                    address: device.name(),
                     hosts: (other.clone(), host.id.clone()),
                 });
             }

@@ -49,8 +49,8 @@ pub struct Fence {
     pub attempt: u32,
     /// Failed attempts at this level in this round.
     pub failed: u32,
-    /// Levels whose devices refused the password (before cluster version 4: anything); they are not asked again until the host is enrolled anew (rule 11 in
-    /// deploy/docs/safety.md).
+    /// Levels whose devices refused the password (before cluster version 4: anything); they are not asked again until
+    /// the host is enrolled anew (rule 11 in deploy/docs/safety.md).
     pub refused: BTreeSet<u8>,
     /// The next attempt waits for this.
     pub not_before: ClusterTime,

@@ -26,7 +26,7 @@ pub struct Settings {
     pub suspect_after: Millis,
     /// How long an executor may act on one permit.
     pub permit_life: Millis,
-    /// Deadline of one answer of a fencing device that has none of its own.
+    /// Least time for one answer of a fencing device that has no timeout of its own.
     pub device_deadline: Millis,
     /// Attempts at one level before the next is tried.
     pub attempts_per_level: u32,
@@ -56,7 +56,7 @@ impl Default for Settings {
             heartbeat_interval: Millis(1000),
             suspect_after: Millis(2500),
             permit_life: Millis(20_000),
-            device_deadline: Millis(3000),
+            device_deadline: Millis(2000),
             attempts_per_level: 3,
             retry_pause: Millis(1000),
             human_retry_pause: Millis(30_000),

@@ -3,14 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use quorumfence_drivers::order::{FenceDevice, FenceSession, SendDeadline};
 use quorumfence_machine::{ControllerId, Device, Doubt, HostId, Outcome, Power, SystemUuid};
+use quorumfence_raft::Runtime;
 
 use super::wired::Wired;
 use super::{Arrives, Errand, Ether, NetworkEvent, Place};
+use crate::world::sim::runtime::SimRuntime;
 
 /// How long a BMC has for one request. The caller's deadline is not known to it.
 const PATIENCE: Duration = Duration::from_secs(60);
+
+/// A login that has no answer yet is sent again this often, as the real drivers do. The first answer counts.
+const RESEND_AFTER: Duration = Duration::from_secs(2);
 
 /// The BMC of one host as one controller reaches it.
 ///
@@ -75,8 +81,19 @@ impl FenceDevice for SimBmc {
     async fn open(&self, deadline: Duration) -> Outcome<Self> {
         let is_swapped = self.ether.lock().swapped.contains(&self.place);
         let open = |bmc: Wired| if is_swapped { Wired::Stranger } else { bmc }.open(PATIENCE);
-        let opened = self.ask("open", deadline, open).await;
-        opened.map(|device| Self { device, ..self.clone() })
+        let mut logins = FuturesUnordered::new();
+        let mut left = deadline;
+        loop {
+            logins.push(self.ask("open", left, open));
+            match SimRuntime::timeout(RESEND_AFTER, logins.next()).await {
+                Ok(opened) => {
+                    let opened = opened.unwrap_or(Outcome::Unknown(Doubt::Timeout));
+                    return opened.map(|device| Self { device, ..self.clone() });
+                }
+                Err(_) if left <= RESEND_AFTER => return Outcome::Unknown(Doubt::Timeout),
+                Err(_) => left -= RESEND_AFTER,
+            }
+        }
     }
 }
 

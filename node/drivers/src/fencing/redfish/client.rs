@@ -197,7 +197,7 @@ impl Client {
             ) => {
                 let message = format!(
                     "its certificate is not the pinned one, so no password was sent. If it was replaced on purpose, run \
-                     'quorumfence host device set' with --option fingerprint={seen}"
+                     'quorumfence host device set HOST DEVICE --option fingerprint={seen}'"
                 );
                 DeviceError::refused(Refusal::Certificate, message)
             }

@@ -132,7 +132,7 @@ impl Edit {
             all().find(|device| !is_old(device) && self.new.as_ref().is_some_and(|new| new.is_same(device)))
         {
             return Err(Error::AlreadyExists(format!(
-                "host {} has device {} already; 'quorumfence host device set' changes it",
+                "host {0} has device {1} already; 'quorumfence host device set {0} DEVICE' changes it",
                 self.host,
                 twin.name()
             )));

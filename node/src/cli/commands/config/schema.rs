@@ -66,6 +66,7 @@ fn value(key: &str) -> Schema {
         "raft_profile" => Schema::Word { r#enum: &["default", "fast"] },
         "openstack" => table(&["clouds", "cloud", "shared_disks"]),
         "controllers" => Schema::Array { items: Box::new(table(&["id", "address"])) },
+        "fence_agents" => Schema::Array { items: Box::new(Schema::String) },
         _ => Schema::String,
     }
 }

@@ -95,7 +95,7 @@ fn levels(args: &Args) -> Result<Vec<pb::ClearLevel>, Failure> {
     if args.bmc.is_empty() && common != pb::ClearDevice::default() {
         return Err(Failure::new(
             Exit::Usage,
-            "options of a BMC need --bmc; to change a device, use 'quorumfence host device set'",
+            "options of a BMC need --bmc; to change a device, use 'quorumfence host device set HOST DEVICE'",
         ));
     }
     let mut levels = Vec::with_capacity(args.bmc.len());

@@ -137,7 +137,7 @@ fn timeouts_that_leave_no_time_for_the_order_are_refused_with_the_remedy() {
     let mut rig = Rig::green().upgraded();
     let slow = enrolment(&rig, 1, |levels| levels[0].devices[0].details.budget.login = Some(Millis(30_000)));
     let refusal = rig.refused(slow).to_string();
-    assert!(refusal.contains("settings set --permit-life 39s"), "{refusal}");
+    assert!(refusal.contains("settings set --permit-life 38s"), "{refusal}");
 }
 
 #[test]
