@@ -1,5 +1,6 @@
 //! A laboratory with two hosts, and a BMC over UDP in front of the first.
 
+use std::sync::Mutex;
 use std::time::Duration;
 
 use quorumfence_chaos::world::processes::bmc::{Account, BmcServer, Level, Wire};
@@ -22,6 +23,7 @@ pub(crate) struct BmcBench {
     pub(crate) server: BmcServer,
     suite: u8,
     kg: Option<&'static str>,
+    orders: Mutex<Vec<Order>>,
 }
 
 impl BmcBench {
@@ -37,7 +39,7 @@ impl BmcBench {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("loopback has a free port");
         let account = Account { user: USER.into(), password: Secret::new(PASSWORD), kg: kg.map(Secret::new), level };
         let server = BmcServer::serve(laboratory.clone(), host(), socket, account).expect("a bound socket");
-        Self { laboratory, server, suite, kg }
+        Self { laboratory, server, suite, kg, orders: Mutex::default() }
     }
 
     /// Returns an access that works.
@@ -137,9 +139,13 @@ impl Bench for BmcBench {
     fn orders(&self) -> Vec<Order> {
         let is_order = |happening: &FactKind| matches!(happening, FactKind::OffOrdered { .. });
         let off = self.happened(&host()).iter().filter(|happening| is_order(happening)).count();
-        let mut orders = vec![Order::Off; off];
-        orders.extend(vec![Order::Other; self.server.other_orders()]);
-        orders
+        // The BMC only counts them, so those since the last call are appended.
+        let mut orders = self.orders.lock().expect("no test panics with it");
+        for (kind, count) in [(Order::Off, off), (Order::Other, self.server.other_orders())] {
+            let known = orders.iter().filter(|order| **order == kind).count();
+            orders.extend(vec![kind; count - known]);
+        }
+        orders.clone()
     }
 }
 

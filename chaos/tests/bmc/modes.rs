@@ -40,6 +40,7 @@ async fn fence(mode: BmcMode, suite: u8) -> Fence {
 async fn each_mode_is_what_the_wire_shows() {
     let proven = Outcome::Observed(());
     let timeout = Outcome::Unknown(Doubt::Timeout);
+    let no_effect = Outcome::Unknown(Doubt::NoEffect);
     let refused = Outcome::Refused(Refusal::Credentials);
     let (on, off) = (Power::On, Power::Off);
     let ms = Duration::from_millis;
@@ -47,11 +48,11 @@ async fn each_mode_is_what_the_wire_shows() {
     for (mode, outcome, truth, orders) in [
         (BmcMode::Works, proven.clone(), off, 1),
         (BmcMode::Silent, timeout.clone(), on, 0),
-        (BmcMode::Ignores, timeout.clone(), on, 1),
+        (BmcMode::Ignores, no_effect.clone(), on, 1),
         (BmcMode::RefusesLogin, refused, on, 0),
         (BmcMode::Late(ms(300)), proven.clone(), off, 1),
-        (BmcMode::Late(ms(20_000)), timeout.clone(), on, 1),
-        (BmcMode::Stale, timeout.clone(), off, 1),
+        (BmcMode::Late(ms(20_000)), no_effect.clone(), on, 1),
+        (BmcMode::Stale, no_effect, off, 1),
         (BmcMode::Busy, Outcome::Unknown(Doubt::Busy), on, 0),
         (BmcMode::PowersBackOn(ms(20_000)), proven, off, 1),
         // Sent again after 400 and 1200 ms; it takes effect although nobody hears of it.
@@ -70,7 +71,7 @@ async fn each_mode_is_what_the_wire_shows() {
 #[tokio::test]
 async fn a_machine_that_comes_back_at_once_is_not_proven_off() {
     let seen = fence(BmcMode::PowersBackOn(Duration::from_millis(2)), 17).await;
-    assert_eq!(seen, Fence { outcome: Outcome::Unknown(Doubt::Timeout), truth: Power::On, orders: 1 });
+    assert_eq!(seen, Fence { outcome: Outcome::Unknown(Doubt::NoEffect), truth: Power::On, orders: 1 });
 }
 
 #[tokio::test]

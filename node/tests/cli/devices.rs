@@ -44,6 +44,8 @@ fn levels_and_groups_are_built_changed_and_taken_apart() {
     let tested = lab.must(&words("fence test host1"));
     assert_eq!(tested.matches("power is on").count(), 3, "{tested}");
 
+    assert!(lab.must(&words("host device remove host1 2.1 --dry-run")).contains("its guests can run twice"));
+    change(&lab, "host credentials host1 --password-file password");
     refused(&lab, "host device remove host1 2.1", 2, "needs a person to confirm");
     change(&lab, "host device set host1 1.1 --level 3");
     assert_eq!(column(&lab, "device"), json!(["1.1", "1.2", "2.1"]));
@@ -67,6 +69,7 @@ fn a_device_that_is_described_wrongly_is_refused_with_the_cause() {
         (format!("{dummy} --option action=reboot"), 2, "the driver chooses the action"),
         (format!("{dummy} --option type=file\naction=off"), 2, "type"),
         (format!("{dummy} --option colour=red"), 4, "colour"),
+        (format!("{dummy} --secret-file community=pub1ic"), 2, "--secret-file community names no file;"),
         (format!("{dummy} --level 3"), 2, "there is no level 3"),
     ] {
         refused(&lab, &format!("host device add host1 {device}"), code, why);
@@ -100,7 +103,7 @@ fn a_bmc_that_begins_to_read_off_fails_the_test_and_is_distrusted_until_an_opera
     refused(&lab, "host device set host1 1.1 --trust", 4, "reads off while host host1 sends heartbeats");
     std::fs::remove_file(lab.path("bmc/off")).expect("it is there");
     assert!(change(&lab, "host device set host1 1.1 --off-timeout 90s").contains("is still distrusted"));
-    change(&lab, "host device set host1 1.1 --trust");
+    assert!(change(&lab, "host device set host1 1.1 --trust").contains("is trusted again"));
     assert_eq!(column(&lab, "trust"), json!(["trusted", "trusted"]));
 }
 

@@ -167,7 +167,7 @@ fn a_bmcs_account_is_replaced_once_the_bmc_let_the_new_one_in() {
 
     let elsewhere = ["host", "credentials", "host1", "--bmc", "127.0.0.9", "--password-file", "spare"];
     let expected = format!(
-        "error: it is not clear which device of host host1 is meant, so nothing was changed; it has {}\n",
+        "error: it is not clear which device of host host1 is meant, so nothing was changed; it has {}. Name one with --bmc\n",
         bmc.address
     );
     assert_eq!(lab.run(&elsewhere), failed(4, &expected));

@@ -15,6 +15,7 @@ bmc host1 powers-back-on 1s
 bmc host1 refuses-login
 bmc host1 restarts 1s
 bmc host1 silent
+bmc host1 slow 1s
 bmc host1 stale
 bmc host1 swapped
 bmc host1 works

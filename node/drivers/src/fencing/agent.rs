@@ -27,6 +27,9 @@ const DIRECTORY: &str = "/usr/sbin";
 /// The exit code of `status` for a machine that is off.
 const STATUS_OFF: i32 = 2;
 
+/// Agents end most errors with this advice, which does not apply here.
+const USAGE_HINT: &str = "'-h' for usage";
+
 /// A fence agent with the options of one device. It has no sessions, so it is its own.
 #[derive(Debug, Clone)]
 pub struct Agent {
@@ -87,7 +90,14 @@ impl Driver for Agent {
         })?;
         let refused = |why| DeviceError::refused(Refusal::Unsupported, format!("{} {why}", self.name));
         metadata.check_actions().and_then(|()| self.options.check_against(&metadata, &self.name)).map_err(refused)?;
-        let power = self.status(answer).await?;
+        let advised = |error: DeviceError| DeviceError {
+            message: format!(
+                "{}. Check the address, the credentials and the plug",
+                error.message.trim_end_matches('.')
+            ),
+            ..error
+        };
+        let power = self.status(answer).await.map_err(advised)?;
         Ok(Discovery { target: self.options.target(), options: [].into(), identity: None, power })
     }
 }
@@ -121,7 +131,8 @@ impl Agent {
     fn last_words(&self, ended: &Ended) -> String {
         let text =
             String::from_utf8_lossy(if ended.errors.trim_ascii().is_empty() { &ended.output } else { &ended.errors });
-        let lines: Vec<&str> = text.lines().filter(|line| !line.trim().is_empty()).collect();
+        let lines: Vec<&str> =
+            text.lines().filter(|line| !line.trim().is_empty() && !line.contains(USAGE_HINT)).collect();
         let words = self.options.quoted(&lines[lines.len().saturating_sub(2)..].join(" "));
         if words.is_empty() { "it printed nothing".into() } else { words }
     }

@@ -177,9 +177,12 @@ async fn stored_address(devices: &[Device], given: &str) -> Result<String, Error
     if devices.iter().any(|device| device.address == address) { Ok(address) } else { resolve(&address).await }
 }
 
-/// Returns the device at an address; without one, the only device.
+/// Returns the device at an address; without one, the only device that has an account.
 fn select_device<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>) -> Result<&'a Device, Error> {
-    let mut found = devices.iter().filter(|device| wanted.is_none_or(|wanted| wanted == device.address));
+    let is_meant = |device: &&Device| {
+        wanted.map_or(!device.user.is_empty() || devices.len() == 1, |wanted| wanted == device.address)
+    };
+    let mut found = devices.iter().filter(is_meant);
     // One device may be in several levels.
     if let Some(device) = found.next().filter(|device| found.all(|other| other.address == device.address)) {
         return Ok(device);
@@ -190,7 +193,7 @@ fn select_device<'a>(host: &HostId, devices: &'a [Device], wanted: Option<&str>)
     } else {
         let known: Vec<&str> = known.into_iter().collect();
         format!(
-            "it is not clear which device of host {host} is meant, so nothing was changed; it has {}",
+            "it is not clear which device of host {host} is meant, so nothing was changed; it has {}. Name one with --bmc",
             known.join(", ")
         )
     };

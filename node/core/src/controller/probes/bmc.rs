@@ -10,8 +10,8 @@ use futures_util::future::join_all;
 use quorumfence_drivers::fencing::sequence::{OffOrder, read_off_twice};
 use quorumfence_drivers::order::{DeviceNotes, FenceDevice};
 use quorumfence_machine::{
-    BootId, Device, Host, HostId, HostState, Level, Millis, Outcome, Power, PowerReading, Refusal, Settings, State,
-    SystemUuid, Version, WallMillis,
+    BootId, Device, Host, HostId, HostState, Level, LogIndex, Millis, Outcome, Power, PowerReading, Refusal, Settings,
+    State, SystemUuid, Verdict, Version, WallMillis,
 };
 
 use super::round_robin;
@@ -223,6 +223,8 @@ struct HostSchedule {
     pause: Millis,
     not_before: Millis,
     next_sweep: Millis,
+    /// The latest vote of Off that has cut the backoff short.
+    voted_off: Option<LogIndex>,
     /// The devices that were asked last, with their accounts.
     asked: Option<Vec<Level>>,
     /// The accounts that were refused; they are not tried again (rule 11 in deploy/docs/safety.md).
@@ -255,6 +257,12 @@ impl Scheduler {
             let since = *schedule.suspect_since.get_or_insert(now);
             let known_off =
                 off.is_some_and(|off| off.power == Power::Off && off.at >= since && now - off.at < OFF_MAX_AGE);
+            // A voter that has just read Off needs a second one, which should not wait out its backoff.
+            let voted_off =
+                host.votes.values().filter(|vote| vote.verdict == Verdict::PoweredOff).map(|vote| vote.at).max();
+            if voted_off > schedule.voted_off {
+                (schedule.voted_off, schedule.not_before) = (voted_off, schedule.not_before.min(now + PAUSE_MIN));
+            }
             let due = now >= since + STAGGER.times(rank) && now >= schedule.not_before;
             if due && !known_off && requests.len() < room {
                 let pause = (schedule.pause + schedule.pause).max(PAUSE_MIN).min(PAUSE_MAX);

@@ -120,7 +120,9 @@ impl Options {
         let names: Vec<&String> = self.plain.keys().filter(|name| TARGET.contains(&name.as_str())).collect();
         let names =
             if names.is_empty() && !self.plain.contains_key("ip") { self.plain.keys().collect() } else { names };
-        let pairs: Vec<String> = names.into_iter().map(|name| format!("{name}={}", self.plain[name])).collect();
+        // Outlet 03 is outlet 3.
+        let plain = |value: &String| value.parse::<u64>().map_or_else(|_| value.clone(), |number| number.to_string());
+        let pairs: Vec<String> = names.into_iter().map(|name| format!("{name}={}", plain(&self.plain[name]))).collect();
         pairs.join(" ")
     }
 

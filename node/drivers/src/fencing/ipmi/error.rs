@@ -44,7 +44,9 @@ pub(super) enum Error {
     Downgraded { suite: super::Suite },
     #[error("the password does not match the BMC's")]
     Password,
-    #[error("the password is right, but the BMC has another key (Kg); give it with --kg-file")]
+    #[error(
+        "the password is right, but the BMC has another key (Kg); give the right one with --kg-file, or none if it has none"
+    )]
     BmcKey,
     #[error("the account lacks the privilege that was asked for (it was granted level {granted})")]
     Privilege { granted: u8 },

@@ -202,7 +202,17 @@ impl Client {
                 DeviceError::refused(Refusal::Certificate, message)
             }
             (Some(rustls::Error::InvalidCertificate(why)), _) => {
-                DeviceError::refused(Refusal::Certificate, format!("its certificate is not accepted: {why}"))
+                let why = if matches!(why, rustls::CertificateError::Other(_)) {
+                    "it is no server's certificate from a CA".into()
+                } else {
+                    why.to_string()
+                };
+                let message =
+                    format!("its certificate is not accepted: {why}. Without the option ca it is pinned instead");
+                DeviceError::refused(Refusal::Certificate, message)
+            }
+            (Some(rustls::Error::InvalidMessage(_)), _) => {
+                DeviceError::unknown(Doubt::Garbled, "TLS failed: this port does not speak TLS; give the HTTPS port")
             }
             (Some(why), _) => {
                 let message =

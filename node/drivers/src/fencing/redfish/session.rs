@@ -65,7 +65,7 @@ impl Session {
             let call = Call { method: Method::POST, path: &sessions, authorization: None, body, permit: None };
             let answer = session.client.send(call, deadline + CLEANUP_TIMEOUT).await?;
             let mut token = answer.headers().get(TOKEN).cloned().ok_or_else(|| {
-                DeviceError::unknown(Doubt::Garbled, "its login returned no X-Auth-Token; try --option auth=basic")
+                DeviceError::unknown(Doubt::Garbled, "its login returned no X-Auth-Token. Something else may answer at this address; if not, try --option auth=basic")
             })?;
             token.set_sensitive(true);
             session.authorization = (TOKEN, token);

@@ -20,7 +20,12 @@ pub(super) fn check(cluster: &ClusterView) -> Check {
     }
     let devices = || cluster.hosts.iter().flat_map(Host::devices);
     let drilled = devices().filter(|device| device.details.status.drill.is_some()).count();
-    let seen = format!("{drilled} of {} devices passed a drill{}", devices().count(), restore_policies(cluster));
+    let distrusted = match devices().filter(|device| device.trust() == Trust::Distrusted).count() {
+        0 => String::new(),
+        count => format!("{count} distrusted; "),
+    };
+    let seen =
+        format!("{distrusted}{drilled} of {} devices passed a drill{}", devices().count(), restore_policies(cluster));
     Check { name: "devices", seen, findings }
 }
 

@@ -5,6 +5,7 @@ use quorumfence_node_client::Failure;
 use quorumfence_node_client::view::print_change;
 
 use super::super::host::order::Order;
+use super::super::host::{record, shown};
 use crate::cli::Globals;
 use crate::cli::dry_run::DryRun;
 use crate::cli::request_id::RequestIdArgs;
@@ -36,8 +37,14 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if dry_run.is_wanted {
         return order.print_dry_run(&mut client, globals).await;
     }
+    let is_drill = record(&shown(&mut client, &host).await?)?.life.drill.is_some();
     let at = order.send(&mut client, &request_id, "").await?.at;
-    let message =
-        format!("fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off");
+    let message = if is_drill {
+        format!(
+            "drill of host {host} cancelled; if a power-off was sent, the power returns once none can arrive any more"
+        )
+    } else {
+        format!("fence of host {host} cancelled: no new attempt starts, but one that has begun may still power it off")
+    };
     print_change(globals.output, at, message)
 }

@@ -6,7 +6,7 @@ pub(super) mod options;
 mod remove;
 mod set;
 
-use quorumfence_machine::{Device, Enrolment, HostId};
+use quorumfence_machine::{Device, Enrolment, HostId, Trust};
 use quorumfence_node_client::Failure;
 use quorumfence_node_client::client::Client;
 use quorumfence_node_client::view::device::cautions;
@@ -107,6 +107,17 @@ fn summary(host: &HostId, before: &Enrolment, after: &Enrolment) -> String {
         let pinned = device.details.options.get("fingerprint");
         let is_new = |pin: &&String| before.devices().all(|old| old.details.options.get("fingerprint") != Some(pin));
         sentences.extend(pinned.filter(is_new).map(|pin| format!("The certificate with SHA-256 {pin} is pinned")));
+        let was = before.devices().find(|old| old.is_same(device));
+        if was.is_some_and(|was| was.trust() == Trust::Distrusted) && device.trust() == Trust::Trusted {
+            sentences.push(format!("{} is trusted again", device.name()));
+        }
+        let alone = after.levels.iter().position(|level| level.devices == std::slice::from_ref(device));
+        if let Some(index) = alone.filter(|_| device.details.options.contains_key("plug")) {
+            let level = index + 1;
+            sentences.push(format!(
+                "Level {level} counts as off when this one outlet is; if {host} has another power feed, add it with --level {level}"
+            ));
+        }
         sentences.extend(cautions(host, device));
     }
     sentences.join(". ")

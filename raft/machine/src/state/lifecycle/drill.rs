@@ -59,7 +59,10 @@ pub(super) fn start(
         return refuse("it must be up and sending heartbeats, or nothing shows that it was switched off".into());
     };
     if !is_empty(&host) {
-        return refuse("it may run guests; move or stop them first".into());
+        return refuse(
+            "it may run guests, which 'quorumfence instance list' shows; move or stop them, also unprotected ones"
+                .into(),
+        );
     }
     if state.platform(name).is_nova() && !assume_empty {
         return refuse(

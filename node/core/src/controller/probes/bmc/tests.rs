@@ -1,4 +1,4 @@
-use quorumfence_machine::{Actor, Change, Doubt, Trust};
+use quorumfence_machine::{Actor, Change, Doubt, Trust, Vote};
 
 use super::*;
 use crate::sample::{Log, ME, enrolment, host};
@@ -29,6 +29,21 @@ fn asked_at(rank: u64, until: u64, outcome: &Outcome<Power>) -> Vec<u64> {
 fn suspect_is_asked_at_once_then_less_and_less_often() {
     let on = Outcome::Observed(Power::On);
     assert_eq!(asked_at(0, 20_000, &on), [0, 1000, 3000, 7000, 15_000]);
+}
+
+#[test]
+fn a_vote_of_off_cuts_the_backoff_short() {
+    let (mut log, mut scheduler, mut asked) = (Log::of(&["a"]), Scheduler::default(), Vec::new());
+    for now in (0..12_000).step_by(10).map(Millis) {
+        if now == Millis(8000) {
+            log.vote(vec![Vote { host: host("a"), verdict: Verdict::PoweredOff, evidence: Default::default() }]);
+        }
+        for request in scheduler.suspects(&[(log.state.host(&host("a")).unwrap(), None)], 0, now) {
+            asked.push(now.0);
+            scheduler.ended(&result(request, Outcome::Observed(Power::On)), now);
+        }
+    }
+    assert_eq!(asked, [0, 1000, 3000, 7000, 9000]);
 }
 
 #[test]

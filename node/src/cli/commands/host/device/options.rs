@@ -112,6 +112,13 @@ impl DeviceArgs {
             device.options.push(option(name, text.trim().into()));
         }
         for (name, file) in &self.secret_file {
+            // What stands in place of a file that does not exist may be the secret itself.
+            if file != "-" && !Path::new(file).exists() {
+                return Err(Failure::new(
+                    Exit::Usage,
+                    format!("--secret-file {name} names no file; write the secret into one"),
+                ));
+            }
             device.secrets.push(option(name, password(Path::new(file))?));
         }
         let names: Vec<&String> = device.options.iter().chain(&device.secrets).map(|option| &option.name).collect();

@@ -1,7 +1,7 @@
 //! `quorumfence host device remove`
 
 use quorumfence_machine::HostId;
-use quorumfence_node_client::Failure;
+use quorumfence_node_client::{Failure, output};
 use quorumfence_node_server::service::enrolment::devices::select;
 use quorumfence_proto::pb::host_device_request::Change;
 
@@ -27,15 +27,14 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    if !args.change.dry_run.is_wanted {
-        confirm_leaving(globals, &args.host, &args.device, None).await?;
-    }
+    confirm_leaving(globals, &args.change, &args.host, &args.device, None).await?;
     args.change.send(globals, &args.host, Change::Remove(args.device.clone()), &args).await
 }
 
 /// Asks before a device leaves its level, for level `to` or for good, if that weakens the host's fencing.
 pub(super) async fn confirm_leaving(
     globals: &Globals,
+    change: &ChangeArgs,
     host: &HostId,
     wanted: &str,
     to: Option<u32>,
@@ -55,5 +54,8 @@ pub(super) async fn confirm_leaving(
     } else {
         return Ok(());
     };
+    if change.dry_run.is_wanted {
+        return output::remark(globals.output, &format!("{meaning}\n"));
+    }
     confirm_by_name(globals, host.as_str(), &meaning)
 }

@@ -47,8 +47,8 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         level: *level,
         trust: *trust,
     };
-    if level.is_some() && !change.dry_run.is_wanted {
-        confirm_leaving(globals, host, device, *level).await?;
+    if level.is_some() {
+        confirm_leaving(globals, change, host, device, *level).await?;
     }
     change.send(globals, host, Change::Set(set), &args).await
 }
