@@ -10,12 +10,13 @@ use quorumfence_node_server::config::Profile;
 
 use crate::site::{PROGRAM, Site, disk, guest, has, printed, until};
 
-/// Runs the release, without the two steps of the demo's set-up that it does not have.
+/// Runs the release, without the three steps of the demo's set-up that it does not have.
 const RELEASE: &str = r#"#!/bin/bash
 [[ "$*" != *"agent guard install"* ]] || exit 0
 kept=()
 while (($#)); do
     if [[ $1 == --shared-storage ]]; then shift; else kept+=("$1"); fi
+    [[ $1 != */controller.toml ]] || rm -f "${1%.toml}.d/pdus.toml"
     shift
 done
 exec 'PROGRAM' "${kept[@]}"

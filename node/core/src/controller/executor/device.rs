@@ -1,7 +1,9 @@
 //! One device within an attempt: its driver and time budget, and the checks between its Off and a proof.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use futures_util::future::{join, join_all};
 use quorumfence_drivers::fencing::sequence::OffOrder;
 use quorumfence_machine::{
     ANSWER_FRESH, Device, Doubt, HostId, HostObservation, IN_TRANSIT_MAX, Millis, Outcome, Refusal, Settings,
@@ -10,10 +12,13 @@ use quorumfence_machine::{
 use quorumfence_raft::{Clock, Runtime};
 
 use crate::controller::Shared;
-use crate::environment::Environment;
+use crate::environment::{Environment, Probes};
 
 /// How often a host that reads Off is checked for signs of life.
 const LIFE_POLL: Millis = Millis(100);
+
+/// Time for a probe after an operator's order. A host that is off uses all of it.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Returns whether a level may be used. Half a level proves nothing, and a distrusted device may be another machine's.
 pub(super) fn is_usable(level: &[Device]) -> bool {
@@ -34,8 +39,25 @@ pub(super) fn order<E: Environment>(
 
 /// Returns whether a host is still running although a level has just read Off (rule 12 in deploy/docs/safety.md).
 ///
-/// A host that was silent before costs no time. One that was not is watched until it falls silent.
+/// A host that was silent before costs no time. One that was not is watched until it falls silent. An operator's order
+/// needs no votes, so the host's probes may not have been tried for a while; they are sent then.
 pub(super) async fn still_runs<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId) -> bool {
+    shows_life(shared, host).await || answers_after_an_order(shared, host).await
+}
+
+async fn answers_after_an_order<E: Environment>(shared: &Shared<E>, host: &HostId) -> bool {
+    let enrolment = shared.replica.read(|state| {
+        let host = state.host(host).filter(|host| host.life.order.is_some() || host.life.power.is_some())?;
+        host.enrolment.clone()
+    });
+    let Some(enrolment) = enrolment else { return false };
+    let pings = join_all(enrolment.pings().map(|address| shared.probes.ping(address, PROBE_TIMEOUT)));
+    let checks = join_all(enrolment.health_checks().map(|endpoint| shared.probes.health(endpoint, PROBE_TIMEOUT)));
+    let (pings, checks) = join(pings, checks).await;
+    pings.into_iter().chain(checks).any(|answer| answer == Outcome::Observed(true))
+}
+
+async fn shows_life<E: Environment>(shared: &Arc<Shared<E>>, host: &HostId) -> bool {
     let (settings, off_at) = (shared.replica.read(|state| state.settings()), shared.clock.now());
     let observed = || shared.local().view.hosts.get(host).cloned().unwrap_or_default();
     let boot = observed().heartbeat.map(|beat| beat.boot);

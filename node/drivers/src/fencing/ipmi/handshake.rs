@@ -60,16 +60,23 @@ impl<'a> Login<'a> {
         self.with_successors(1, &watch::Sender::new(None)).await
     }
 
+    /// Waits until `time` has passed since the last RAKP 2 of this login.
+    async fn yield_to_challenged(self, challenged: &Challenged, time: Duration) {
+        let last_challenge = *challenged.borrow();
+        if let Some(at) = last_challenge {
+            sleep_until(self.until.min(at + time)).await;
+        }
+    }
+
     fn with_successors(self, number: u32, challenged: &'a Challenged) -> BoxFuture<'a, Result<Link, Error>> {
         async move {
+            // A handshake that has just got its challenge is making progress, and resends RAKP 3 by itself.
+            self.yield_to_challenged(challenged, STALLED).await;
             let half_open = HalfOpen::begin(self, challenged).await?;
             let stalled = STALLED.max(half_open.round_trip * 4);
             // A BMC that does one thing at a time answers this Open Session right after the slow RAKP 1 before it.
             // Another RAKP 1 would then hold up the handshake that is about to finish.
-            let last_challenge = *challenged.borrow();
-            if let Some(at) = last_challenge {
-                sleep_until(self.until.min(at + stalled)).await;
-            }
+            self.yield_to_challenged(challenged, stalled).await;
             let mut finish = pin!(half_open.finish((number > 1).then_some(stalled * 2 / 3)));
             if number == HANDSHAKES_MAX {
                 return finish.await;
