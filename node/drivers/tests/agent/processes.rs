@@ -70,10 +70,12 @@ async fn secrets_that_an_agent_prints_are_in_no_error() {
         let setup = fake.setup().account(USER, "planted").secret("token", "planted  twice");
         let device = setup.device();
         assert_eq!(fence(&device, order_within(TIMEOUT)).await, Outcome::Unknown(Doubt::Unreachable));
-        let expected = "fence_fake status failed with exit code 1: username=fence password=*** token=*** action=status. \
-                        Check the address, the credentials and the plug";
+        let expected = "fence_fake status failed with exit code 1: username=fence password=*** token=*** action=status";
         assert_eq!(device.notes().error.as_deref(), Some(expected));
-        assert_eq!(setup.discovery_error().await.1, expected);
+        assert_eq!(
+            setup.discovery_error().await.1,
+            format!("{expected}. Check the address, the credentials and the plug")
+        );
     }
 }
 
