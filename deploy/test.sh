@@ -113,6 +113,7 @@ if runs fencing; then
 fi
 if runs openstack; then
     prepare openstack ./node/tests/masakari/install-clients.sh
+    prepare masakari ./node/tests/nova/install-masakari.sh node/tests/nova/masakari-constraints.txt
 fi
 if runs gate openstack; then
     prepare nova ./node/tests/nova/install-nova.sh node/tests/nova/constraints.txt node/tests/nova/start_keystone.py

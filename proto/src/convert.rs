@@ -36,6 +36,7 @@ use quorumfence_machine::ParseError;
 
 pub use self::command::{decode_command, encode_command};
 pub use self::record::{decode_record, encode_record, record_key_bytes};
+pub use self::segment::{label, label_message};
 
 /// Why a message is not one of the machine's values.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -193,7 +194,7 @@ macro_rules! plain_enum {
 
         impl TryFrom<crate::pb::$type> for quorumfence_machine::$type {
             type Error = crate::convert::Error;
-            fn try_from(value: crate::pb::$type) -> Result<Self, Self::Error> {
+            fn try_from(value: crate::pb::$type) -> Result<Self, crate::convert::Error> {
                 match value {
                     crate::pb::$type::Unspecified => {
                         Err(crate::convert::Error { field: String::new(), problem: crate::convert::Problem::UnknownNumber(0) })

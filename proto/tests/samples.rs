@@ -11,6 +11,7 @@ mod evacuations;
 mod events;
 mod guests;
 mod lifecycle;
+mod masakari;
 mod records;
 mod rejections;
 mod restarts;

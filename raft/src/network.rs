@@ -70,6 +70,7 @@ pub enum Lane {
 
 /// A request from one replica to another.
 #[derive(Debug, Clone, PartialEq)]
+#[expect(clippy::large_enum_variant, reason = "a request is moved once, and never stored")]
 pub enum Request {
     /// Append these entries; without any, a heartbeat.
     AppendEntries(pb::AppendEntriesRequest),

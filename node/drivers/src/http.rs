@@ -20,11 +20,8 @@ use tokio_rustls::TlsConnector;
 use crate::input;
 use crate::order::SendDeadline;
 
-/// A page of a thousand servers is a few megabytes.
-const BODY_BYTES_MAX: usize = 64 * 1024 * 1024;
-
 /// A system's whole CA bundle has a few hundred kilobytes.
-const CA_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+pub(crate) const CA_FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 /// Locations of the system's CA bundle.
 const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
@@ -52,12 +49,6 @@ pub(crate) enum Error {
 }
 
 impl HttpClient {
-    /// Trusts the authorities in a file, or those of the system. Where there are none, no server is trusted.
-    pub(crate) fn new(authorities: Option<&Path>) -> io::Result<Self> {
-        let roots = authorities.map_or_else(system_roots, read_roots)?;
-        Ok(Self::with_tls(tls_builder().with_root_certificates(roots).with_no_client_auth(), BODY_BYTES_MAX))
-    }
-
     /// Uses the caller's TLS configuration, and refuses longer answers than it expects.
     pub(crate) fn with_tls(config: ClientConfig, body_bytes_max: usize) -> Self {
         Self { tls: TlsConnector::from(Arc::new(config)), body_bytes_max }
@@ -103,14 +94,21 @@ fn read_roots(file: &Path) -> io::Result<RootCertStore> {
     parse_roots(&input::file_bytes(file, CA_FILE_BYTES_MAX)?)
 }
 
+/// Comments between certificates may be in any encoding, and each concatenated file may bring a byte order mark.
+pub(crate) fn clean_pem(bytes: &[u8]) -> String {
+    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
+    Vec::from_iter(text.split(['\r', '\n']).map(str::trim_end)).join("\n")
+}
+
+/// Reads the certificates in PEM text.
+pub(crate) fn parse_certificates(bytes: &[u8]) -> io::Result<Vec<CertificateDer<'static>>> {
+    CertificateDer::pem_slice_iter(clean_pem(bytes).as_bytes()).collect::<Result<_, _>>().map_err(io::Error::other)
+}
+
 /// Reads authorities from PEM text.
 pub(crate) fn parse_roots(bytes: &[u8]) -> io::Result<RootCertStore> {
-    // Comments between certificates may be in any encoding, and each concatenated file may bring a byte order mark.
-    let text = String::from_utf8_lossy(bytes).replace('\u{feff}', "");
-    let pem = Vec::from_iter(text.split(['\r', '\n']).map(str::trim_end)).join("\n");
-    let certificates: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem.as_bytes()).collect();
     let mut roots = RootCertStore::empty();
-    let (added, _) = roots.add_parsable_certificates(certificates.map_err(io::Error::other)?);
+    let (added, _) = roots.add_parsable_certificates(parse_certificates(bytes)?);
     if added == 0 {
         let encoding = input::text(bytes, CA_FILE_BYTES_MAX).err();
         let cause = encoding.map(|error| format!(": {error}")).unwrap_or_default();
@@ -153,7 +151,8 @@ mod tests {
         let url = format!("http://{}/", listener.local_addr().expect("an address"));
         let request =
             Request::post(url).extension(SendDeadline::new(|| false)).body(Full::default()).expect("a request");
-        let http_client = HttpClient::new(None).expect("its authorities");
+        let http_client =
+            HttpClient::with_tls(tls_builder().with_root_certificates(RootCertStore::empty()).with_no_client_auth(), 0);
         let (sent, accepted) = tokio::join!(http_client.send(request), listener.accept());
         assert!(matches!(sent, Err(Error::Late)), "{sent:?}");
         let mut read = Vec::new();

@@ -12,6 +12,7 @@ pub mod authority;
 pub mod backup;
 mod caller;
 pub mod certificates;
+mod compute_names;
 pub mod diagnostics;
 pub mod dry_run;
 pub mod enrolment;

@@ -96,6 +96,7 @@ const MAY: [(&[&str], &[&str]); 6] = [
             "fencing.v1.Cluster/HostDevice",
             "fencing.v1.Cluster/HostEnrol",
             "fencing.v1.Cluster/HostMaintenance",
+            "fencing.v1.Cluster/HostPlace",
             "fencing.v1.Cluster/HostRelease",
             "fencing.v1.Cluster/HostReserve",
             "fencing.v1.Cluster/HostSet",

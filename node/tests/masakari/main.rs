@@ -9,6 +9,7 @@ mod entering;
 mod lab;
 mod listing;
 mod notifying;
+mod playbooks;
 mod refusing;
 mod securing;
 mod trying;

@@ -29,6 +29,11 @@ pub(crate) struct Cloud {
 impl Cloud {
     /// Starts a cloud, and describes it to controllers in the laboratory as `clouds.yaml`.
     pub(crate) fn start(lab: &Lab, hosts: &[&str]) -> Self {
+        Self::start_with(lab, hosts, &[])
+    }
+
+    /// The same with the variables that start_nova.py reads.
+    pub(crate) fn start_with(lab: &Lab, hosts: &[&str], variables: &[(&str, &str)]) -> Self {
         let place = std::env::var("QUORUMFENCE_TEST_NOVA")
             .map(PathBuf::from)
             .expect("node/tests/nova/install-nova.sh DIR installs a real Nova, and QUORUMFENCE_TEST_NOVA=DIR names it");
@@ -40,7 +45,7 @@ impl Cloud {
             let script = std::env::current_dir().expect("tests run in their package").join("tests/nova").join(script);
             let log = std::fs::File::create(lab.path("cloud.log")).expect("a log");
             let mut command = Command::new(place.join("bin/python"));
-            command.args(["-W", "ignore"]).arg(script).args(arguments);
+            command.args(["-W", "ignore"]).arg(script).args(arguments).envs(variables.iter().copied());
             command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).spawn().expect("Python starts")
         };
         let database = database.to_str().expect("text");

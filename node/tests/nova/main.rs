@@ -3,10 +3,16 @@
 #[path = "../cli/bmc.rs"]
 mod bmc;
 mod cloud;
+#[cfg(test)]
+mod configuring;
 mod dying;
 mod entering;
 mod evacuating;
 mod examining;
+#[cfg(test)]
+mod field;
+#[cfg(test)]
+mod importing;
 #[path = "../cli/lab.rs"]
 #[expect(dead_code, reason = "the command line's own tests need more of it")]
 mod lab;

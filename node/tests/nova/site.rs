@@ -33,9 +33,14 @@ impl Site {
 
     /// The same with these hosts, of which the smaller half has BMCs.
     pub(crate) fn with_hosts(instances: &str, login: &str, hosts: &[&str]) -> Self {
+        Self::in_cloud(instances, login, hosts, &[])
+    }
+
+    /// The same with the variables that start_nova.py reads. Agents have the short names of Nova's hosts.
+    pub(crate) fn in_cloud(instances: &str, login: &str, hosts: &[&str], variables: &[(&str, &str)]) -> Self {
         let mut lab = Lab::empty();
         let known = lab.found();
-        let cloud = Cloud::start(&lab, hosts);
+        let cloud = Cloud::start_with(&lab, hosts, variables);
         std::fs::set_permissions(lab.path("clouds.yaml"), Permissions::from_mode(0o600)).expect("its owner may");
         let config = lab.path("c1/controller.toml");
         let text = std::fs::read_to_string(&config).expect("it was written");
@@ -47,7 +52,7 @@ impl Site {
         write(&lab.path("password"), "s3cret\n");
         let bmcs: Vec<Bmc> = (0..hosts.len() / 2).map(|nth| bmc(&lab, &cloud, nth, hosts[nth])).collect();
         let mut agents = Vec::new();
-        for (nth, &host) in hosts.iter().enumerate() {
+        for (nth, host) in hosts.iter().map(|host| short(host)).enumerate() {
             let token = lab.must(&["token", "create", "--role", "agent"]);
             let join = ["--controller", &known, "--host", host, "--data-dir", host, "--hypervisor", "test:///default"];
             lab.must(&[&["agent", "join", "--token", token.trim()][..], &join].concat());
@@ -162,7 +167,12 @@ impl Site {
 
     /// Waits until an event says so.
     pub(crate) fn wait_for_event(&self, words: &str) {
-        for _ in 0..TIMEOUT.as_millis() / 500 {
+        self.wait_long_for_event(words, 1);
+    }
+
+    /// The same with several times the usual patience.
+    pub(crate) fn wait_long_for_event(&self, words: &str, times: u128) {
+        for _ in 0..times * TIMEOUT.as_millis() / 500 {
             if self.events(words) > 0 {
                 return;
             }
@@ -177,13 +187,17 @@ impl Site {
     }
 }
 
+fn short(host: &str) -> &str {
+    host.split('.').next().unwrap_or(host)
+}
+
 fn new_boot() -> String {
     std::fs::read_to_string("/proc/sys/kernel/random/uuid").expect("a new one")
 }
 
 /// Starts a BMC whose power takes the hypervisor and its guests along.
 fn bmc(lab: &Lab, cloud: &Cloud, nth: usize, host: &str) -> Bmc {
-    let place = lab.path(&format!("bmc-{host}"));
+    let place = lab.path(&format!("bmc-{}", short(host)));
     let bmc = Bmc::start(&place, &format!("33221100-5544-7766-8899-aabbccddee{nth:02}"));
     let door = cloud.nova.replace(':', "/");
     let ask = format!("printf 'GET /_box/cut/{host} HTTP/1.0\\r\\n\\r\\n' >&3; cat <&3");

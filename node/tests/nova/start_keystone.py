@@ -19,7 +19,7 @@ ALLOWED = [
     ('GET', '/v2.1/os-services'), ('PUT', '/v2.1/os-services/*'), ('GET', '/v2.1/servers/detail'), ('GET', '/v2.1/servers/*'),
     ('POST', '/v2.1/servers/*/action'), ('GET', '/v2.1/os-migrations'), ('GET', '/v2.1/os-server-groups'),
     ('GET', '/v2.1/os-aggregates'), ('POST', '/v2.1/os-aggregates/*/action'), ('GET', '/v2.1/servers/*/os-instance-actions'),
-    ('GET', '/v2.1/images/*')]
+    ('GET', '/v2.1/servers/*/os-volume_attachments'), ('GET', '/v2.1/images/*')]
 CONF = f"""
 [database]
 connection = sqlite:///{directory}/keystone.db

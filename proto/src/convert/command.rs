@@ -300,13 +300,13 @@ impl TryFrom<pb::Change> for Change {
             }
             Kind::SegmentSet(change::SegmentSet { segment, evacuation_enabled, label: written }) => {
                 let segment = name(segment, "segment_set.segment")?;
-                Self::SegmentSet { segment, evacuation_enabled, label: label(written) }
+                Self::SegmentSet { segment, evacuation_enabled, label: label(written)? }
             }
             Kind::SegmentDelete(segment) => Self::SegmentDelete { segment: name(segment, "segment_delete")? },
             Kind::HostPlace(change::HostPlace { host, segment, label: written, is_there }) => Self::HostPlace {
                 host: name(host, "host_place.host")?,
                 segment: name(segment, "host_place.segment")?,
-                label: label(written),
+                label: label(written)?,
                 is_there,
             },
             Kind::SegmentRecovery(recovery) => required(Some(recovery), "segment_recovery")?,

@@ -21,13 +21,25 @@ outcome!(
 outcome!(bool, ConsentOutcome, consent_outcome, |seen| seen, |read| read);
 outcome!(Ending, EndingOutcome, ending_outcome, |seen| seen.into(), |read| required(Some(read), "observed")?);
 
+plain_enum!(Restore { Paused, Suspended, Error, ErrorStopped });
+
 impl From<NovaInstance> for pb::NovaInstance {
     fn from(instance: NovaInstance) -> Self {
-        let NovaInstance { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread } =
-            instance;
+        let NovaInstance {
+            id,
+            name,
+            state,
+            has_local_disk,
+            group,
+            last_migration,
+            harmless_to,
+            priority,
+            tags_unread,
+            restore,
+        } = instance;
         let (id, state) = (id.0.into(), pb::NovaState::from(state).into());
-        let priority = priority.into();
-        Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread }
+        let (priority, restore) = (priority.into(), restore.map(|restore| pb::Restore::from(restore).into()));
+        Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread, restore }
     }
 }
 
@@ -44,10 +56,12 @@ impl TryFrom<pb::NovaInstance> for NovaInstance {
             harmless_to,
             priority,
             tags_unread,
+            restore,
         } = message;
         let (id, state) = (InstanceId(uuid(id, "id")?), number::<pb::NovaState, _>(state, "state")?);
         let priority = u16::try_from(priority).unwrap_or(u16::MAX);
-        Ok(Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread })
+        let restore = restore.map(|restore| number::<pb::Restore, _>(restore, "restore")).transpose()?;
+        Ok(Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread, restore })
     }
 }
 

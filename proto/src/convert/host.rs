@@ -69,7 +69,7 @@ impl TryFrom<pb::Host> for Host {
             maintenance: maintenance.map(Into::into),
             state: required(state, "state")?,
             votes: BTreeMap::from_iter(list(votes, "votes")?),
-            label: label(written),
+            label: label(written)?,
             service: optional(service, "service")?.unwrap_or_default(),
             life: Added(optional(life, "life")?.unwrap_or_default()),
         })

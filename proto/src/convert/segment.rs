@@ -1,8 +1,8 @@
 //! Conversions of segments.
 
-use quorumfence_machine::{Added, Change, Label, Millis, Platform, Rules, Segment, WallMillis};
+use quorumfence_machine::{Added, Alias, Change, Label, Millis, Platform, RequestId, Rules, Segment, WallMillis};
 
-use super::{Error, Problem, byte, name, number, optional, plain_enum};
+use super::{Error, Problem, byte, name, number, optional, plain_enum, uuid};
 use crate::pb;
 
 plain_enum!(RecoveryMethod { Auto, ReservedHost, AutoPriority, RhPriority });
@@ -49,7 +49,7 @@ impl TryFrom<pb::Segment> for Segment {
             method: number::<pb::RecoveryMethod, _>(message.method, "method")?,
             placement: Added(optional(message.placement, "placement")?.unwrap_or_default()),
             minimum_healthy_percent: byte(message.minimum_healthy_percent, "minimum_healthy_percent")?,
-            label: label(message.label),
+            label: label(message.label)?,
             policy: Added(optional(message.policy, "policy")?.unwrap_or_default()),
             platform: platform(message.platform)?,
             rules: message.rules.map_or_else(Rules::default, Into::into),
@@ -69,6 +69,8 @@ impl From<Rules> for pb::Rules {
             return_hosts: rules.return_hosts,
             disable_stopped_compute: rules.disable_stopped_compute,
             restart_instances: rules.restart_instances,
+            restore_states: rules.restore_states,
+            rebuild_local_disks: rules.rebuild_local_disks,
             process_all_instances: rules.process_all_instances,
             restart_metadata_key: Some(rules.restart_metadata_key).filter(|key| *key != usual.restart_metadata_key),
             max_restart_attempts: Some(rules.max_restart_attempts).filter(|max| *max != usual.max_restart_attempts),
@@ -88,6 +90,8 @@ impl From<pb::Rules> for Rules {
             return_hosts: rules.return_hosts,
             disable_stopped_compute: rules.disable_stopped_compute,
             restart_instances: rules.restart_instances,
+            restore_states: rules.restore_states,
+            rebuild_local_disks: rules.rebuild_local_disks,
             process_all_instances: rules.process_all_instances,
             restart_metadata_key: rules.restart_metadata_key.unwrap_or(usual.restart_metadata_key),
             max_restart_attempts: rules.max_restart_attempts.unwrap_or(usual.max_restart_attempts),
@@ -128,17 +132,30 @@ pub(super) fn platform(number: i32) -> Result<Platform, Error> {
 }
 
 /// Returns a label, or `None` for an empty one, which is how older records encode it.
-pub(super) fn label_message(label: Label) -> Option<pb::Label> {
-    let Label { kind, text, made, changed } = label.clone();
-    let message = pb::Label { kind, text, made_ms: made.0, changed_ms: changed.map(|at| at.0) };
+pub fn label_message(label: Label) -> Option<pb::Label> {
+    let Label { kind, text, made, changed, alias: Added(Alias { name, imported }) } = label.clone();
+    let message = pb::Label {
+        kind,
+        text,
+        made_ms: made.0,
+        changed_ms: changed.map(|at| at.0),
+        alias: name,
+        imported_uuid: imported.map(|(uuid, _)| uuid.0.into()),
+        imported_number: imported.map_or(0, |(_, number)| number),
+    };
     (label != Label::default()).then_some(message)
 }
 
-pub(super) fn label(message: Option<pb::Label>) -> Label {
-    message.map_or_else(Label::default, |pb::Label { kind, text, made_ms, changed_ms }| Label {
-        kind,
-        text,
-        made: WallMillis(made_ms),
-        changed: changed_ms.map(WallMillis),
+/// Reads a label; a missing one is empty.
+pub fn label(message: Option<pb::Label>) -> Result<Label, Error> {
+    let Some(message) = message else { return Ok(Label::default()) };
+    let imported = message.imported_uuid.map(|bytes| uuid(bytes, "imported_uuid")).transpose()?;
+    let imported = imported.map(|bytes| (RequestId(bytes), message.imported_number));
+    Ok(Label {
+        kind: message.kind,
+        text: message.text,
+        made: WallMillis(message.made_ms),
+        changed: message.changed_ms.map(WallMillis),
+        alias: Added(Alias { name: message.alias, imported }),
     })
 }

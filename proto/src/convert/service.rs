@@ -1,7 +1,8 @@
 //! Conversions of the state of hosts' Nova compute services.
 
 use quorumfence_machine::{
-    Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceChange, ServiceState, ServiceStep,
+    Added, Availability, ClusterTime, Errand, LogIndex, Millis, Outcome, Reserve, ServiceChange, ServiceState,
+    ServiceStep,
 };
 
 use super::outcome::outcome;
@@ -9,6 +10,7 @@ use super::{Error, missing, name, number, optional, plain_enum, required};
 use crate::pb;
 use crate::pb::service_step::{Ended, Intent};
 
+plain_enum!(Downtime { None, Failed, Repaired });
 plain_enum!(ServiceState { Enabled, Disabled, DisabledByOthers, NotRestarted, Silent, ForcedDown });
 
 outcome!(ServiceState, ServiceOutcome, service_outcome, |seen| pb::ServiceState::from(seen).into(), |read| {
@@ -17,7 +19,7 @@ outcome!(ServiceState, ServiceOutcome, service_outcome, |seen| pb::ServiceState:
 
 impl From<Availability> for pb::Availability {
     fn from(service: Availability) -> Self {
-        let Availability { reserve, is_stopped, returns, errand, quiet_from, caller } = service;
+        let Availability { reserve, is_stopped, returns, errand, quiet_from, caller, downtime } = service;
         Self {
             reserve: Some(reserve.into()),
             is_stopped,
@@ -25,6 +27,7 @@ impl From<Availability> for pb::Availability {
             errand: errand.map(Into::into),
             quiet_from_ms: quiet_from.0,
             caller: caller.map(|intent| intent.0),
+            downtime: downtime.into_set().map(|downtime| pb::Downtime::from(downtime).into()),
         }
     }
 }
@@ -32,7 +35,7 @@ impl From<Availability> for pb::Availability {
 impl TryFrom<pb::Availability> for Availability {
     type Error = Error;
     fn try_from(message: pb::Availability) -> Result<Self, Error> {
-        let pb::Availability { reserve, is_stopped, returns, errand, quiet_from_ms, caller } = message;
+        let pb::Availability { reserve, is_stopped, returns, errand, quiet_from_ms, caller, downtime } = message;
         Ok(Self {
             reserve: required(reserve, "reserve")?,
             is_stopped,
@@ -40,6 +43,12 @@ impl TryFrom<pb::Availability> for Availability {
             errand: optional(errand, "errand")?,
             quiet_from: ClusterTime(quiet_from_ms),
             caller: caller.map(LogIndex),
+            downtime: Added(
+                downtime
+                    .map(|downtime| number::<pb::Downtime, _>(downtime, "downtime"))
+                    .transpose()?
+                    .unwrap_or_default(),
+            ),
         })
     }
 }

@@ -121,6 +121,7 @@ pub(crate) fn changes() -> Vec<(String, Change)> {
     changes.extend(super::guests::changes());
     changes.extend(super::lifecycle::changes());
     changes.extend(super::devices::changes());
+    changes.extend(super::masakari::changes());
     named(changes, change_name)
 }
 
@@ -143,7 +144,7 @@ pub(crate) fn label() -> Label {
         kind: "COMPUTE".into(),
         text: "under the roof: \u{e9}t\u{e9}".into(),
         made: WallMillis(1_700_000_000_001),
-        changed: None,
+        ..Label::default()
     }
 }
 

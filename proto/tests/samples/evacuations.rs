@@ -37,6 +37,7 @@ pub(super) fn instances() -> [NovaInstance; 5] {
         harmless_to: if state == NovaState::Running { 40 } else { 0 },
         priority: if state == NovaState::Stopped { 500 } else { 900 },
         tags_unread: false,
+        restore: None,
     })
 }
 

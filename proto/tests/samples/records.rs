@@ -93,6 +93,7 @@ pub(crate) fn records() -> Vec<(String, Record)> {
     records.extend(super::guests::records(&records));
     records.extend(super::lifecycle::records(&records));
     records.extend(super::devices::records(&records));
+    records.extend(super::masakari::records(&records));
     named(records, record_name)
 }
 

@@ -81,6 +81,7 @@ pub(super) fn records(plain: &Host) -> Vec<Record> {
         errand: Some(errand),
         quiet_from: ClusterTime(98_000),
         caller: Some(LogIndex(4742)),
+        downtime: Default::default(),
     };
     let route = Route { to: Some(other_host()), tried: [None, Some(host())].into() };
     let evacuation = Evacuation {

@@ -119,6 +119,40 @@ impl InstanceState {
     }
 }
 
+impl Refusal {
+    /// Describes it as an answer of Nova or Keystone.
+    pub fn of_nova(self) -> &'static str {
+        match self {
+            Self::Credentials => "the login in clouds.yaml does not work",
+            Self::Privilege => "Nova's policy forbids it",
+            Self::Unsupported => "the cloud, the compute service or the API version was not found",
+            Self::Hypervisor => "the request does not fit the present state",
+            Self::PermitEnded => "the time for the request ran out",
+            Self::Insecure | Self::Certificate => "the endpoint is not trusted",
+            Self::WrongMachine
+            | Self::OldToken
+            | Self::WrongBoot
+            | Self::NotAssigned
+            | Self::Quarantined
+            | Self::Untrusted
+            | Self::StillRuns => "it was refused",
+        }
+    }
+}
+
+impl Doubt {
+    /// Describes it as an answer of Nova or Keystone.
+    pub fn of_nova(self) -> &'static str {
+        match self {
+            Self::Timeout | Self::NoEffect => "no answer before the deadline",
+            Self::Unreachable => "Nova, Keystone or the host's cell could not be reached",
+            Self::Busy => "Nova answered with a server error, or is busy",
+            Self::Garbled | Self::Ambiguous => "the answer could not be understood",
+            Self::Internal => "the driver failed",
+        }
+    }
+}
+
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.pad(match self {

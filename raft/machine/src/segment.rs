@@ -5,7 +5,10 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Added, Millis, Placement, Rules, SegmentId, SegmentPolicy, WallMillis};
+use crate::{
+    Added, Change, Inheritable, Millis, Placement, PolicyChange, RequestId, Rules, SegmentId, SegmentPatch,
+    SegmentPolicy, WallMillis,
+};
 
 /// A group of hosts that share one recovery policy.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -122,7 +125,7 @@ impl fmt::Display for RecoveryMethod {
     }
 }
 
-/// What Masakari's clients keep with a segment or a host. People read it, and nothing is decided by it.
+/// What Masakari's clients keep with a segment or a host. Only a host's alias has an effect.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Label {
     /// A segment's service type, or a host's type.
@@ -133,13 +136,60 @@ pub struct Label {
     pub made: WallMillis,
     /// When it was written last, if more than once.
     pub changed: Option<WallMillis>,
+    /// What OpenStack calls it.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub alias: Added<Alias>,
+}
+
+/// What OpenStack calls a segment or a host, where that is not derived from its name here.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub struct Alias {
+    /// A segment's name in the Masakari API, or the name of a host's compute service.
+    pub name: Option<String>,
+    /// The UUID and the number that it had in Masakari.
+    pub imported: Option<(RequestId, u64)>,
+}
+
+impl Segment {
+    /// Returns its name in the Masakari API.
+    pub fn api_name(&self) -> &str {
+        self.label.alias.name.as_deref().unwrap_or(self.id.as_str())
+    }
+
+    /// Returns Masakari's `enabled`: whether its hosts are fenced and their instances moved.
+    pub fn is_enabled(&self) -> bool {
+        self.evacuation_enabled && self.policy.enabled
+    }
+}
+
+impl Change {
+    /// Returns the change that sets [`Segment::is_enabled`].
+    pub fn enable_segment(segment: SegmentId, enabled: bool) -> Self {
+        let own = Inheritable { enabled: Some(enabled), evacuation_enabled: Some(enabled), failure_threshold: None };
+        Self::Policy(PolicyChange::Segment { segment, patch: SegmentPatch { own, ..SegmentPatch::default() } })
+    }
+}
+
+impl SegmentId {
+    /// Derives a free id from a name in the Masakari API, which may be any printable text. A valid id stays as it is.
+    pub fn for_api_name(name: &str, is_taken: impl Fn(&Self) -> bool) -> Self {
+        const STEM_BYTES_MAX: usize = 48;
+        let lower = name.to_ascii_lowercase();
+        let words = lower.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+        let stem: String = Vec::from_iter(words).join("-").chars().take(STEM_BYTES_MAX).collect();
+        let stem = if stem.is_empty() { "segment".into() } else { stem };
+        let numbered = (2..u32::MAX).map(|number| format!("{stem}-{number}"));
+        let mut candidates =
+            [lower.clone(), stem.clone()].into_iter().chain(numbered).filter_map(|text| text.parse().ok());
+        candidates.find(|id| !is_taken(id)).expect("there are fewer segments than numbers")
+    }
 }
 
 /// An empty label is not hashed, so that older releases compute the same digest.
 impl Hash for Label {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::default() {
-            (&self.kind, &self.text, self.made, self.changed).hash(state);
+            (&self.kind, &self.text, self.made, self.changed, &self.alias).hash(state);
         }
     }
 }

@@ -23,6 +23,7 @@
 //! | 4 | libvirt guests: the start guard, checks of targets, requests, adoption, readmission while disarmed |
 //! | 4 | hosts: planned stops, read-only and withdrawn fences, power control, quarantine, several probes, locations |
 //! | 4 | fencing devices: named drivers, options, time budgets, trust, drills; only a wrong password is final |
+//! | 4 | Nova: failures are shown as notifications and maintenance; aliases; restored states; longer intents |
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -30,7 +31,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    Change, Destination, Device, Driver, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role,
+    Change, Destination, Device, Driver, Event, Joiner, Label, Move, Outcome, Parking, RecoveryMethod, Role, Segment,
     Uncertainty, Verdict, Vote,
 };
 
@@ -58,6 +59,8 @@ impl Version {
     pub const PROTECTS_HOSTS: Self = Self(4);
     /// From this one on fencing devices have named drivers, options, time budgets and trust.
     pub const GENERAL_DEVICES: Self = Self(4);
+    /// From this one on failures of Nova hosts show in the Masakari API, and objects may have OpenStack's names.
+    pub const REPLACES_MASAKARI: Self = Self(4);
 }
 
 impl Default for Version {
@@ -133,6 +136,24 @@ impl Change {
             Self::HostEnrol { enrolment, .. } if enrolment.devices().any(is_general) => Version::GENERAL_DEVICES,
             Self::FenceResult { outcomes, .. } if outcomes.iter().any(Outcome::is_of_general_devices) => {
                 Version::GENERAL_DEVICES
+            }
+            Self::SegmentCreate { segment: Segment { label, .. } }
+            | Self::SegmentSet { label, .. }
+            | Self::HostPlace { label, .. }
+                if !label.alias.is_unset() =>
+            {
+                Version::REPLACES_MASAKARI
+            }
+            Self::SegmentCreate { segment: Segment { rules, .. } }
+            | Self::SegmentRecovery { rules: Some(rules), .. }
+                if rules.has_newer_rules() =>
+            {
+                Version::REPLACES_MASAKARI
+            }
+            Self::EvacuationPlan { instances: Outcome::Observed(all), .. }
+                if all.iter().any(|one| one.restore.is_some()) =>
+            {
+                Version::REPLACES_MASAKARI
             }
             Self::Votes { votes, .. } => votes.iter().map(of_vote).max().unwrap_or_default(),
             Self::EvacuationPlan { instances: Outcome::Observed(all), .. } if all.iter().any(|one| one.tags_unread) => {

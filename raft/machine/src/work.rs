@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId, LogIndex, Power, Restart, Rules,
-    SystemUuid, Token, WallMillis,
+    BootId, ClusterTime, ControllerId, DesiredService, Device, HostId, InstanceId, LogIndex, Power, Restart, Restore,
+    Rules, SystemUuid, Token, WallMillis,
 };
 
 /// One thing to do. Carrying it out twice does no harm; its identity is [`Work::id`].
@@ -143,6 +143,10 @@ pub struct EvacuateWork {
     pub takes_disk: bool,
     /// Whether it was stopped. Nova starts what it moves once it has given it up as broken.
     pub was_stopped: bool,
+    /// The state that it gets back on its new host.
+    pub restore: Option<Restore>,
+    /// Whether its segment has given up local disks.
+    pub rebuilds_disks: bool,
     /// Whether it was tried or parked before, or has waited long: its host may have been powered on since.
     pub is_retry: bool,
     /// Not before this.

@@ -250,6 +250,7 @@ impl Nova {
             harmless_to: 0,
             priority: server.domain.priority,
             tags_unread,
+            restore: None,
         };
         Outcome::Observed(there.map(instance).collect())
     }

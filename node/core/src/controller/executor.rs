@@ -4,6 +4,7 @@
 //! the loop that started them: dropping the loop drops every driver call, so nothing acts for a deposed leader.
 
 mod assignment;
+mod cloud;
 mod device;
 pub(crate) mod evacuate;
 pub(crate) mod fence;

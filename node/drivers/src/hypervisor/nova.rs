@@ -3,34 +3,40 @@
 //! Nova carries out every call to evacuate, also two for one instance, and then both fail. Nothing here calls twice:
 //! [`Evacuator::poll`] reads back what became of a call whose answer was lost.
 
+pub mod catalog;
 pub mod clouds;
 pub mod credential;
 mod departures;
+mod details;
 pub mod diagnostics;
+pub mod masakari;
 mod messages;
+pub mod names;
 mod reading;
 mod restart;
+mod restore;
 mod service;
 mod session;
 mod tags;
+mod tls;
 pub mod traffic;
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
 use hyper::Method;
 use quorumfence_machine::{
-    Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Rules, SurveyWork, WallMillis,
+    Doubt, Ending, EvacuateWork, HostId, NovaInstance, NovaState, Outcome, Restore, Rules, SurveyWork, WallMillis,
 };
 use tokio::time::timeout;
 
 use self::departures::EvacuationLists;
+use self::details::RootDisks;
 use self::messages::{
-    ComputeHost, Evacuate, EvacuateWithDisk, Group, Groups, MarkDown, Migration, Migrations, OnSharedStorage,
-    OneServer, Page, Server, Servers, Services, Target, TokenInfo,
+    ComputeHost, Evacuate, EvacuateWithDisk, MarkDown, Migration, Migrations, OnSharedStorage, OneServer, Page, Server,
+    Servers, Services, Target, TokenInfo,
 };
-use self::reading::{instance, judge, plain, state, state_of_broken};
+use self::reading::{instance, judge, lacked_a_host, plain, state, state_of_broken};
 pub use self::session::Source;
 use self::session::{Error, Session};
 use crate::order::{CallOutcome, EvacuationStatus, Evacuator, SendDeadline};
@@ -48,6 +54,7 @@ const PAGES_MAX: usize = 100;
 pub struct Nova {
     session: Session,
     departures: EvacuationLists,
+    root_disks: RootDisks,
 }
 
 /// A Keystone user.
@@ -118,6 +125,14 @@ impl Evacuator for Nova {
         called("evacuate", &work.host, answer)
     }
 
+    async fn restore(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<bool> {
+        to_outcome("restore a state", &work.host, timeout(deadline, self.try_restore(work)).await)
+    }
+
+    fn slack(&self) -> Duration {
+        self.session.meter.slack()
+    }
+
     async fn fault(&self, work: &EvacuateWork, deadline: Duration) -> Outcome<Option<String>> {
         let fault = async {
             let OneServer { server } = self.session.get(&format!("/servers/{}", work.instance)).await?;
@@ -135,7 +150,7 @@ impl Evacuator for Nova {
 impl Nova {
     /// Returns a driver that reloads the cloud's configuration at each login. The first order logs in.
     pub fn new(source: Source) -> Self {
-        Self { session: Session::new(source), departures: EvacuationLists::default() }
+        Self { session: Session::new(source), departures: EvacuationLists::default(), root_disks: RootDisks::default() }
     }
 
     /// Returns statistics of the requests to Nova and Keystone.
@@ -166,6 +181,7 @@ impl Nova {
         target: Target,
         send_deadline: &SendDeadline,
     ) -> Result<(), Error> {
+        self.make_movable(work, send_deadline).await?;
         let path = format!("/servers/{}/action", work.instance);
         let to = (&Method::POST, path.as_str());
         if work.takes_disk {
@@ -202,7 +218,8 @@ impl Nova {
             return Err(Error::Unsteady);
         }
         self.compute_host(&work.host).await?.id.ok_or(Error::CellDown)?;
-        let groups = self.groups().await?;
+        let groups = self.groups_of(&servers).await;
+        self.read_root_disks(&mut servers).await?;
         self.read_inherited_tags(&mut servers, &work.rules).await;
         let mut instances = Vec::new();
         for server in &servers {
@@ -261,8 +278,10 @@ impl Nova {
         };
         let migrations = self.list::<Migrations>(&format!("/os-migrations?instance_uuid={}", server.id)).await?;
         let state = state_of_broken(server, &host, &migrations, rules);
-        let counts = state == NovaState::Moving || (instance.state == NovaState::Broken && server.ran());
-        Ok(if counts { NovaInstance { state, ..instance } } else { instance })
+        let restores = rules.restore_states && state == NovaState::Running && !lacked_a_host(&host, &migrations);
+        let restore = restores.then(|| if server.ran() { Restore::Error } else { Restore::ErrorStopped });
+        let counts = state == NovaState::Moving || (instance.state == NovaState::Broken && (server.ran() || restores));
+        Ok(if counts { NovaInstance { state, restore, ..instance } } else { instance })
     }
 
     /// Returns the compute service of a host. Nova preserves the case of host names, whereas ours are lower case.
@@ -275,22 +294,6 @@ impl Nova {
             Some(_) => Err(Error::NoSuchHost(found.len() + 1)),
             None => Err(Error::NoSuchHost(0)),
         }
-    }
-
-    /// Returns the server group of each instance that is in one.
-    async fn groups(&self) -> Result<BTreeMap<String, String>, Error> {
-        let (mut groups, mut seen) = (BTreeMap::new(), 0);
-        for _ in 0..PAGES_MAX {
-            let path = format!("/os-server-groups?all_projects=True&limit={PAGE}&offset={seen}");
-            let Groups { server_groups } = self.session.get(&path).await?;
-            if server_groups.is_empty() {
-                return Ok(groups);
-            }
-            seen += server_groups.len();
-            let of = |group: Group| group.members.into_iter().map(move |member| (member, group.id.clone()));
-            groups.extend(server_groups.into_iter().flat_map(of));
-        }
-        Err(Error::Endless)
     }
 
     async fn list<T: Page>(&self, path: &str) -> Result<Vec<T::Row>, Error> {
@@ -313,13 +316,16 @@ impl Nova {
         if let Some(observed) = plain(work, &migrations) {
             return Ok(observed);
         }
-        let server = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
+        let mut server = match self.session.get::<OneServer>(&format!("/servers/{}", work.instance)).await {
             Ok(OneServer { server }) => server,
             Err(error) if error.is_not_found() => return Ok(EvacuationStatus::Ended(Ending::Deleted)),
             Err(error) => return Err(error),
         };
         if server.host.is_none() || server.vm_state.is_none() {
             return Err(Error::CellDown);
+        }
+        if !work.takes_disk {
+            self.read_root_disks(std::slice::from_mut(&mut server)).await?;
         }
         Ok(judge(work, &server, &migrations))
     }

@@ -16,6 +16,7 @@ use quorumfence_machine::{
 ///  survey          list the host's instances                           any number of times
 ///  poll            read an instance's host and evacuation status       any number of times
 ///  evacuate        move an instance                                    once for each intent in the log
+///  restore         give a moved instance its earlier state             any number of times
 ///  last_heartbeat  read when the compute service last reported         any number of times
 /// ```
 ///
@@ -46,6 +47,12 @@ pub trait Evacuator: Send + Sync + 'static {
         send_deadline: &SendDeadline,
         deadline: Duration,
     ) -> impl Future<Output = CallOutcome> + Send;
+
+    /// Takes the next step towards the state that a moved instance had before, and returns whether it has that state.
+    fn restore(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<bool>> + Send;
+
+    /// Returns the time to add to the deadline of an operation while the cloud answers slowly.
+    fn slack(&self) -> Duration;
 
     /// Reads the cloud's message about an instance's last fault. It is for display only.
     fn fault(&self, work: &EvacuateWork, deadline: Duration) -> impl Future<Output = Outcome<Option<String>>> + Send;

@@ -31,7 +31,7 @@ use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, Request, State};
 use axum::http::header::{CONTENT_TYPE, HOST, ORIGIN, VARY};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{any, get};
@@ -149,7 +149,7 @@ async fn common_middleware<E: Environment>(
     let version = Microversion::requested(request.headers());
     let certificate = request.extensions().get::<ClientCertificate>();
     let kind = RequestClass::of(request.method(), request.uri().path());
-    let caller = caller(&app, request.uri(), request.headers(), certificate);
+    let caller = caller(&app, (request.method(), request.uri()), request.headers(), certificate);
     let caller = caller.and_then(|caller| app.throttle(caller, kind)).await;
     let mut response = match (version.clone(), caller, check_content_type(request.headers())) {
         (_, Err(fault), _) | (Err(fault), _, _) | (_, _, Err(fault)) => fault.into_response(),
@@ -171,7 +171,7 @@ async fn common_middleware<E: Environment>(
 
 async fn caller<E: Environment>(
     app: &AppState<E>,
-    uri: &Uri,
+    (method, uri): (&Method, &Uri),
     headers: &HeaderMap,
     certificate: Option<&ClientCertificate>,
 ) -> Result<Caller, Fault> {
@@ -190,7 +190,7 @@ async fn caller<E: Environment>(
         // The operation checks this too; refusing here puts the 403 before any complaint about the request.
         if caller.authorize_read().is_err() && !uri.path().starts_with("/notifications") {
             let why = format!("The {what} of '{name}' is a monitor's: it may send and read notifications.");
-            return Err(Fault::new(StatusCode::FORBIDDEN, why));
+            return Err(Fault::new(StatusCode::FORBIDDEN, why).by_policy(method, uri.path()));
         }
         Ok(caller)
     };
@@ -203,7 +203,11 @@ async fn caller<E: Environment>(
     }
     let (Some(keystone), Some(token)) = (keystone, presented) else { return Err(Fault::unauthenticated()) };
     let now = app.node.clock.now();
-    keystone.admin(token, now, app.wall()).await.map(|name| named(&name))
+    keystone
+        .admin(token, now, app.wall())
+        .await
+        .map(|name| named(&name))
+        .map_err(|fault| fault.by_policy(method, uri.path()))
 }
 
 /// A loopback address keeps other machines out, but not pages in a local browser. With DNS rebinding, a page's reads

@@ -1,9 +1,9 @@
 //! OpenStack configuration: selects a cloud from a standard `clouds.yaml`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorumfence_drivers::hypervisor::nova::Nova;
-use quorumfence_drivers::hypervisor::nova::clouds::{self, Cloud};
+use quorumfence_drivers::hypervisor::nova::clouds::{self, Cloud, Files};
 use quorumfence_machine::Platform;
 use quorumfence_node_pki::file;
 use serde::{Deserialize, Serialize};
@@ -12,9 +12,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct OpenStack {
-    /// Path of the `clouds.yaml` with the credentials. Only its owner may have access.
+    /// Path of the `clouds.yaml` or openrc file. Only its owner may have access to a file that holds a password.
     pub clouds: PathBuf,
-    /// Name of the entry to use in that file.
+    /// Name of the entry to use in that file; needed only if it has several.
+    #[serde(default)]
     pub cloud: String,
     /// Declares that instance disks are on shared storage in segments created through the Masakari API.
     #[serde(default)]
@@ -36,8 +37,8 @@ pub enum Error {
         #[source]
         source: clouds::Error,
     },
-    /// The cloud's CA certificates cannot be read.
-    #[error("the authorities of cloud '{cloud}' (cacert) cannot be read")]
+    /// The cloud's CA file or client certificate cannot be used.
+    #[error("the TLS files of cloud '{cloud}' cannot be used")]
     Authorities {
         /// The cloud.
         cloud: String,
@@ -55,13 +56,19 @@ impl OpenStack {
 
     /// Reads how to reach the cloud.
     pub fn read(&self) -> Result<Cloud, Error> {
-        let text = file::read_private(&self.clouds)?;
-        Cloud::parse(&text, &self.cloud).map_err(|source| Error::Cloud { path: self.clouds.clone(), source })
+        let beside = |stem: &str| {
+            let mut paths =
+                ["yaml", "yml", "json"].into_iter().map(|end| self.clouds.with_file_name(format!("{stem}.{end}")));
+            paths.find(|path| path.exists() && *path != self.clouds).map_or(Ok(String::new()), |path| read_file(&path))
+        };
+        let (clouds, secure, public) = (read_file(&self.clouds)?, beside("secure")?, beside("clouds-public")?);
+        let cloud = Cloud::read(Files { clouds: &clouds, secure: &secure, public: &public }, &self.cloud);
+        cloud.map_err(|source| Error::Cloud { path: self.clouds.clone(), source })
     }
 
     /// Reads everything that a login needs.
     pub fn check(&self) -> Result<(), Error> {
-        let authorities = self.read()?.check_authorities();
+        let authorities = self.read()?.check_tls();
         authorities.map_err(|source| Error::Authorities { cloud: self.cloud.clone(), source })
     }
 
@@ -70,4 +77,11 @@ impl OpenStack {
         let openstack = self.clone();
         Nova::new(Box::new(move || Ok(openstack.read()?)))
     }
+}
+
+fn read_file(path: &Path) -> Result<String, file::Error> {
+    file::read_private(path).or_else(|error| {
+        let is_open = matches!(error, file::Error::NotPrivate { .. });
+        is_open.then(|| file::read(path).ok()).flatten().filter(|text| !clouds::holds_secret(text)).ok_or(error)
+    })
 }

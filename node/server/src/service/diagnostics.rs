@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::future::{join, join_all};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::pb;
 use quorumfence_proto::pb::contact::Kind;
@@ -12,6 +12,9 @@ use super::{Caller, Error, Node, hosts};
 
 /// A member that does not answer in this time counts as silent.
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// `doctor` waits for the answer, so a slower Nova is only reported as slow.
+const CLOUD_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Returns this controller's clock, its contact with the other members and its view of the hosts.
 pub async fn collect<E: Environment>(
@@ -25,11 +28,12 @@ pub async fn collect<E: Environment>(
     let mut others: Vec<Peer> =
         raft.voters.into_iter().chain(raft.learners).filter(|peer| peer.id != raft.id).collect();
     others.sort();
-    let members = join_all(others.iter().map(|peer| contact(node, peer))).await;
+    let (members, cloud) = join(join_all(others.iter().map(|peer| contact(node, peer))), cloud(node)).await;
     Ok(pb::ExamineReply {
         controller: raft.id.0,
         received_ms: received.0,
         members,
+        cloud,
         knows_boot: Some(node.controller.knows_boot()),
         hosts: hosts::reports(node),
         answered_ms: node.clock.wall().0,
@@ -42,4 +46,19 @@ async fn contact<E: Environment>(node: &Node<E>, peer: &Peer) -> pb::Contact {
         Err(error) => Kind::Silent(error.to_string()),
     };
     pb::Contact { controller: peer.id.0, kind: Some(kind) }
+}
+
+async fn cloud<E: Environment>(node: &Node<E>) -> Option<pb::CloudContact> {
+    node.controller.replica().read(|state| state.segments().any(|segment| segment.platform.is_nova())).then_some(())?;
+    let Some(nova) = &node.nova else {
+        let failure = Some("its configuration has no [openstack] section".into());
+        return Some(pb::CloudContact { failure, ..pb::CloudContact::default() });
+    };
+    let mut contact = pb::CloudContact { unverified: nova.is_unverified(), ..pb::CloudContact::default() };
+    match nova.compute_services(CLOUD_TIMEOUT).await {
+        Some(Ok(services)) => (contact.answered, contact.compute_services) = (true, services),
+        Some(Err(why)) => contact.failure = Some(why),
+        None => {}
+    }
+    Some(contact)
 }

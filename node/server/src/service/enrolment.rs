@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use quorumfence_drivers::fencing::with_port;
-use quorumfence_machine::{Change, Device, Enrolment, HostId, Level, Rejected, RequestId};
+use quorumfence_machine::{Change, Device, Enrolment, HostId, Label, Level, Rejected, RequestId, SegmentId};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_proto::{convert, pb};
 
@@ -20,7 +20,7 @@ use self::edit::Edit;
 pub use self::edit::differences;
 use self::verify::{Draft, resolve};
 use super::mutation::{propose, request_id};
-use super::{Caller, Error, Node, hosts};
+use super::{Caller, Error, Node, compute_names, hosts};
 use crate::production::probes::{Probe, ProbeError};
 
 /// Time for one attempt at a new probe.
@@ -42,7 +42,8 @@ pub async fn enrol<E: Environment>(
     if let Some(first) = first_reply(node, id).await? {
         return Ok(first);
     }
-    let edit = checked(node, request).await?;
+    let (edit, naming) = checked(node, request).await?;
+    let host = edit.host.clone();
     // The checks take seconds, so the merge uses what the host has now; this controller merges one change at a time.
     let _guard = if current(node, &edit.host).is_some() {
         let guard = node.settings_lock.lock().await;
@@ -51,7 +52,11 @@ pub async fn enrol<E: Environment>(
     } else {
         None
     };
-    propose(node, by, mutation.as_ref(), merged(node, edit)?).await
+    let reply = propose(node, by.clone(), mutation.as_ref(), merged(node, edit)?).await?;
+    if let Some((segment, label)) = naming {
+        compute_names::store(node, by, host, segment, label).await?;
+    }
+    Ok(reply)
 }
 
 /// Returns the answer to a request that is being retried. Checked again, it would fail on what it has removed.
@@ -64,7 +69,7 @@ async fn first_reply<E: Environment>(node: &Node<E>, id: RequestId) -> Result<Op
 
 /// Tests an enrolment's devices and probes and returns the change. The caller has passed a read barrier.
 pub(super) async fn change<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Change, Error> {
-    merged(node, checked(node, request).await?)
+    merged(node, checked(node, request).await?.0)
 }
 
 /// Describes what a change does to a host that is enrolled already, for a dry run. Its event names no addresses.
@@ -82,17 +87,22 @@ fn merged<E: Environment>(node: &Node<E>, edit: Edit) -> Result<Change, Error> {
     Ok(Change::HostEnrol { host: edit.host, enrolment })
 }
 
-/// Checks a request, sends its new probes and logs in to its devices.
-async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) -> Result<Edit, Error> {
+/// Checks a request, sends its new probes and logs in to its devices. Also returns the label that names the host's
+/// compute service, if that changes.
+async fn checked<E: Environment>(
+    node: &Node<E>,
+    request: pb::HostEnrolRequest,
+) -> Result<(Edit, Option<(SegmentId, Label)>), Error> {
     let mut edit = Edit::of(&request)?;
-    let probes = node.controller.replica().read(|state| {
+    let (segment, probes) = node.controller.replica().read(|state| {
         let host = hosts::known(state, &edit.host)?;
         let segment = edit.applied_to(host.enrolment.as_ref())?.segment;
         if state.segment(&segment).is_none() {
             return Err(Error::Rejected(Rejected::UnknownSegment(segment)));
         }
-        edit.new_probes(host.enrolment.as_ref())
+        Ok((segment, edit.new_probes(host.enrolment.as_ref())?))
     })?;
+    let label = compute_names::label_for(node, &edit.host, &segment, request.compute_name.as_deref()).await?;
     if request.levels.iter().map(|level| level.devices.len()).sum::<usize>() > DEVICES_MAX {
         return Err(Error::InvalidArgument(format!("a host has at most {DEVICES_MAX} fencing devices")));
     }
@@ -107,7 +117,7 @@ async fn checked<E: Environment>(node: &Node<E>, request: pb::HostEnrolRequest) 
         }
         edit.levels.push(Level { devices });
     }
-    Ok(edit)
+    Ok((edit, label.map(|label| (segment, label))))
 }
 
 /// Refuses probes that get no answer: they would not protect the host from a power-off.

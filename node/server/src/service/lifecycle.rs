@@ -93,6 +93,18 @@ pub async fn release<E: Environment>(
     propose_with_reason(node, by, request.mutation.as_ref(), Change::HostRelease { host }).await
 }
 
+/// Puts a host into a segment, with what Masakari's clients keep about it.
+pub async fn place<E: Environment>(
+    node: &Node<E>,
+    caller: &Caller,
+    request: pb::HostPlaceRequest,
+) -> Result<pb::MutationReply, Error> {
+    let by = caller.authorize_change()?;
+    let (host, segment) = (convert::name(request.host, "host")?, convert::name(request.segment, "segment")?);
+    let change = Change::HostPlace { host, segment, label: convert::label(request.label)?, is_there: false };
+    propose(node, by, request.mutation.as_ref(), change).await
+}
+
 /// Reserves a host for recoveries, or ends the reservation.
 pub async fn reserve<E: Environment>(
     node: &Node<E>,

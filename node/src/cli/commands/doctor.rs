@@ -4,6 +4,7 @@
 
 mod capacity;
 mod clocks;
+mod cloud;
 mod collect;
 mod controllers;
 mod devices;
@@ -103,6 +104,8 @@ struct ControllerObservation {
     clock: Clock,
     /// Whether it could read its boot id; release 0.1.0 does not say.
     knows_boot: Option<bool>,
+    /// Whether it can use OpenStack, if a segment needs that.
+    cloud: Option<pb::CloudContact>,
     /// How long each other member takes to answer it, or why it does not.
     members: BTreeMap<ControllerId, Result<Millis, String>>,
     hosts: BTreeMap<HostId, HostObservation>,
@@ -269,7 +272,7 @@ impl ClusterView {
 
 impl Diagnosis {
     fn of(cluster: &ClusterView) -> Self {
-        let checks = vec![
+        let mut checks = vec![
             clocks::check(cluster),
             controllers::check(cluster),
             hosts::check(cluster),
@@ -280,6 +283,7 @@ impl Diagnosis {
             capacity::check(cluster),
             probes::check(cluster),
         ];
+        checks.extend(cloud::check(cluster));
         let is_safe = checks.iter().flat_map(|check| &check.findings).all(|finding| finding.grade < Severity::Stop);
         let ids: Vec<ControllerId> = cluster.members.iter().map(|member| member.id).collect();
         let controllers = ids.iter().map(|from| {

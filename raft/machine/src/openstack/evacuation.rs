@@ -30,16 +30,44 @@ pub struct NovaInstance {
     /// Whether its opt-in depends on image or aggregate tags that could not be read.
     #[serde(default)]
     pub tags_unread: bool,
+    /// The state that it gets back on its new host. Nova starts it there first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
 }
 
-/// `tags_unread` is hashed only when set, so that older releases compute the same digest.
+/// A state that Nova does not keep in an evacuation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Restore {
+    /// It was paused.
+    Paused,
+    /// It was suspended.
+    Suspended,
+    /// It was in ERROR, and its guest ran.
+    Error,
+    /// It was in ERROR, and its guest did not run.
+    ErrorStopped,
+}
+
+/// `tags_unread` and `restore` are hashed only when set, so that older releases compute the same digest.
 impl Hash for NovaInstance {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        let Self { id, name, state, has_local_disk, group, last_migration, harmless_to, priority, tags_unread } = self;
+        let Self {
+            id,
+            name,
+            state,
+            has_local_disk,
+            group,
+            last_migration,
+            harmless_to,
+            priority,
+            tags_unread,
+            restore,
+        } = self;
         (id, name, state, has_local_disk, group, last_migration, harmless_to, priority).hash(hasher);
         if *tags_unread {
             tags_unread.hash(hasher);
         }
+        restore.iter().for_each(|restore| restore.hash(hasher));
     }
 }
 
@@ -172,13 +200,13 @@ impl fmt::Display for Stay {
             Self::Refused(Refusal::PermitEnded) => {
                 f.pad("its owner no longer gives up its disk on the dead host; it is tried again")
             }
-            Self::Refused(refusal) => write!(f, "Nova refuses to move it, {refusal}; it is tried again"),
+            Self::Refused(refusal) => write!(f, "Nova refuses to move it, {}; it is tried again", refusal.of_nova()),
             Self::Unclear => f.pad("it was on its way to another host and may run there; look before you evacuate it"),
             Self::NoAnswer => f.pad("Nova does not take the call, and does not say why; it is tried again"),
             Self::OptedOut => f.pad("its metadata says quorumfence:policy=ignore"),
             Self::NotOptedIn => f.pad("no tag asks to move it, and its segment does not evacuate all instances"),
             Self::Broken => f.pad("it is in ERROR, and it did not run or its segment ignores such instances"),
-            Self::Paused => f.pad("it was paused, suspended or in rescue, and elsewhere it would boot and run"),
+            Self::Paused => f.pad("it was in rescue, or paused or suspended in a segment without restore_states"),
             Self::Resized => f.pad("its resize is not confirmed, and the host that it came from holds a copy"),
             Self::Shelved => f.pad("it is shelved, so it did not run"),
             Self::NoReservedHost => f.pad("no reserved host can take it; 'quorumfence host reserve' names one"),

@@ -5,6 +5,8 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
+use crate::Version;
+
 /// The rules of a segment whose instances are Nova's.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -32,6 +34,12 @@ pub struct Rules {
     pub restart_metadata_key: String,
     /// How often in an hour an instance is restarted before it is moved too.
     pub max_restart_attempts: u32,
+    /// Whether paused and suspended instances are evacuated too, and they and those in ERROR get their state back.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub restore_states: bool,
+    /// Whether a disk that the new host cannot reach is recreated from its image, for every instance.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub rebuild_local_disks: bool,
 }
 
 impl Default for Rules {
@@ -48,13 +56,32 @@ impl Default for Rules {
             process_all_instances: false,
             restart_metadata_key: "HA_Enabled".into(),
             max_restart_attempts: 3,
+            restore_states: false,
+            rebuild_local_disks: false,
         }
     }
 }
 
 impl Rules {
+    /// Returns the rules that match Masakari's default configuration, as far as a cluster version has them.
+    pub fn of_masakari(version: Version) -> Self {
+        let restore_states = version >= Version::REPLACES_MASAKARI;
+        Self {
+            ignore_instances_in_error_state: !restore_states,
+            disable_stopped_compute: true,
+            restart_instances: true,
+            restore_states,
+            ..Self::default()
+        }
+    }
+
+    /// Returns whether release 0.1.0 lacks one of the rules that are on.
+    pub(crate) fn has_newer_rules(&self) -> bool {
+        self.restore_states || self.rebuild_local_disks
+    }
+
     /// Returns the name and value of every rule.
-    pub fn named(&self) -> [(&'static str, String); 11] {
+    pub fn named(&self) -> [(&'static str, String); 13] {
         [
             ("evacuate_all_instances", self.evacuate_all_instances.to_string()),
             ("metadata_key", self.metadata_key.clone()),
@@ -67,6 +94,8 @@ impl Rules {
             ("process_all_instances", self.process_all_instances.to_string()),
             ("restart_metadata_key", self.restart_metadata_key.clone()),
             ("max_restart_attempts", self.max_restart_attempts.to_string()),
+            ("restore_states", self.restore_states.to_string()),
+            ("rebuild_local_disks", self.rebuild_local_disks.to_string()),
         ]
     }
 

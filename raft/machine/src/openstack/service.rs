@@ -5,7 +5,7 @@ use std::hash::{Hash, Hasher};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ClusterTime, HostId, LogIndex, Millis, Outcome};
+use crate::{Added, ClusterTime, HostId, LogIndex, Millis, Outcome};
 
 /// Whether a host takes instances, and the pending update of its compute service.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -22,13 +22,29 @@ pub struct Availability {
     pub quiet_from: ClusterTime,
     /// The intent of that call, if it is the only one in flight.
     pub caller: Option<LogIndex>,
+    /// Whether it was fenced and is not back in service.
+    #[serde(default, skip_serializing_if = "Added::is_unset")]
+    pub downtime: Added<Downtime>,
+}
+
+/// How far a Nova host is from its fence to its return to service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+pub enum Downtime {
+    /// It is in service.
+    #[default]
+    None,
+    /// It was fenced. The Masakari API shows it as `on_maintenance`.
+    Failed,
+    /// An operator has ended that, so it returns to Nova whatever its segment's rule says.
+    Repaired,
 }
 
 /// The default value is not hashed, so that older releases compute the same digest.
 impl Hash for Availability {
     fn hash<H: Hasher>(&self, state: &mut H) {
         if *self != Self::default() {
-            (&self.reserve, self.is_stopped, self.returns, &self.errand, self.quiet_from, self.caller).hash(state);
+            (&self.reserve, self.is_stopped, self.returns, &self.errand, self.quiet_from, self.caller, &self.downtime)
+                .hash(state);
         }
     }
 }

@@ -135,20 +135,20 @@ impl fmt::Display for Reason {
             Self::Parked { instances, why } => write!(f, "{instances} instance(s) parked: {why}"),
             Self::WaitsForNova { why: Outcome::Observed(()) } => f.write_str("waiting for Nova to list its instances"),
             Self::WaitsForNova { why: Outcome::Refused(refusal) } => {
-                write!(f, "Nova refuses to list the host's instances: {refusal}; see the leader's log")
+                write!(f, "Nova refuses to list the host's instances: {}; see the leader's log", refusal.of_nova())
             }
             Self::WaitsForNova { why: Outcome::Unknown(doubt) } => {
-                write!(f, "listing its instances in Nova failed: {doubt}; it is asked again")
+                write!(f, "listing its instances in Nova failed: {}; it is asked again", doubt.of_nova())
             }
             Self::WaitsForService { why: Outcome::Observed(state) } => write!(f, "its compute service {state}"),
             Self::WaitsForService { why: Outcome::Refused(Refusal::PermitEnded) } => {
                 f.write_str("its compute service could not be read, so nothing was changed; it is asked again")
             }
             Self::WaitsForService { why: Outcome::Refused(refusal) } => {
-                write!(f, "Nova does not change its compute service: {refusal}; see the leader's log")
+                write!(f, "Nova does not change its compute service: {}; see the leader's log", refusal.of_nova())
             }
             Self::WaitsForService { why: Outcome::Unknown(doubt) } => {
-                write!(f, "Nova did not confirm the change of its compute service: {doubt}; it is asked again")
+                write!(f, "Nova did not confirm the change of its compute service: {}; it is asked again", doubt.of_nova())
             }
             Self::InstancesMove { instances } => {
                 write!(f, "{instances} instance(s) are on their way, or wait for Nova")

@@ -30,6 +30,7 @@ pub(super) fn apply(state: &mut State, at: LogIndex, command: &Command) -> Appli
         }
         Err(rejected) => (Err(rejected), Vec::new()),
     };
+    notification::record_failure(state, at, command.wall, &events);
     record_events(state, at, command, &events);
     if let Some(request) = command.request {
         state.requests.insert(request, StoredReply { request, at, reply: reply.clone() });

@@ -150,6 +150,7 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
     if reason.is_none() {
         certificates::check_heard(state, name)?;
     }
+    let returns = if reason.is_none() { service::repaired(state, at, name) } else { None };
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;
     if let (Some(_), None, HostState::Fencing { token }) = (reason, &host.maintenance, host.state)
         && !pauses_fences
@@ -171,9 +172,9 @@ pub(super) fn set_maintenance(state: &mut State, at: LogIndex, name: &HostId, re
             }
             Event::MaintenanceEnded { host: name.clone() }
         }
-        (Some(_), Some(_)) | (None, None) => return Ok((Reply::Done, Vec::new())),
+        (Some(_), Some(_)) | (None, None) => return Ok((Reply::Done, Vec::from_iter(returns))),
     };
-    Ok((Reply::Done, vec![event]))
+    Ok((Reply::Done, std::iter::once(event).chain(returns).collect()))
 }
 
 /// A report of another boot than the admitted one means that the admitted boot is over (rule 40 in

@@ -37,6 +37,7 @@ pub(super) fn create(state: &mut State, segment: &Segment) -> Effect {
     }
     let segment = location::inherited(state, segment.clone())?;
     check(&segment)?;
+    check_api_name(state, &segment.id, &segment.label)?;
     state.segments.insert(segment.id.clone(), segment.clone());
     Ok((Reply::Done, vec![Event::SegmentCreated { segment: segment.id.clone() }]))
 }
@@ -109,12 +110,35 @@ pub(super) fn change_placement(
 }
 
 fn check_label(label: &Label) -> Result<(), Rejected> {
-    let bytes = label.kind.len() + label.text.len();
+    let bytes = label.kind.len() + label.text.len() + label.alias.name.as_ref().map_or(0, String::len);
     if bytes > LABEL_BYTES_MAX {
         let why = format!("{bytes} bytes are to be written on it, and {LABEL_BYTES_MAX} fit");
         return Err(Rejected::Invalid(why));
     }
     Ok(())
+}
+
+/// Refuses a name that another segment has in the Masakari API.
+fn check_api_name(state: &State, id: &SegmentId, label: &Label) -> Result<(), Rejected> {
+    let name = label.alias.name.as_deref().unwrap_or(id.as_str());
+    let other = state.segments.values().find(|other| other.id != *id && other.api_name() == name);
+    other.map_or(Ok(()), |other| Err(Rejected::SegmentExists(other.id.clone())))
+}
+
+impl State {
+    /// Refuses a compute service that is another host's: fencing the one would evacuate the other.
+    pub fn check_compute_name(&self, host: &HostId, name: &str) -> Result<(), Rejected> {
+        let compute: HostId =
+            name.to_ascii_lowercase().parse().map_err(|error| Rejected::Invalid(format!("{error}")))?;
+        match self
+            .hosts
+            .values()
+            .find(|other| other.id != *host && (other.id == compute || other.compute_id() == compute))
+        {
+            Some(other) => Err(Rejected::Conflict(format!("compute service {name} belongs to host {}", other.id))),
+            None => Ok(()),
+        }
+    }
 }
 
 pub(super) fn switch(state: &mut State, wall: crate::WallMillis, id: &SegmentId, evacuation_enabled: bool) -> Effect {
@@ -125,6 +149,7 @@ pub(super) fn switch(state: &mut State, wall: crate::WallMillis, id: &SegmentId,
 
 pub(super) fn change(state: &mut State, id: &SegmentId, evacuation_enabled: Option<bool>, label: &Label) -> Effect {
     check_label(label)?;
+    check_api_name(state, id, label)?;
     let segment = state.segments.get_mut(id).ok_or_else(|| Rejected::UnknownSegment(id.clone()))?;
     segment.evacuation_enabled = evacuation_enabled.unwrap_or(segment.evacuation_enabled);
     if evacuation_enabled.is_some() && segment.policy.location.is_some() {
@@ -161,6 +186,7 @@ pub(super) fn delete(state: &mut State, id: &SegmentId) -> Effect {
 
 pub(super) fn place(state: &mut State, name: &HostId, segment: &SegmentId, label: &Label, is_there: bool) -> Effect {
     check_label(label)?;
+    label.alias.name.iter().try_for_each(|alias| state.check_compute_name(name, alias))?;
     if !state.segments.contains(segment) {
         return Err(Rejected::UnknownSegment(segment.clone()));
     }
@@ -170,6 +196,16 @@ pub(super) fn place(state: &mut State, name: &HostId, segment: &SegmentId, label
     }
     if is_there && host.enrolment.is_none() {
         return Err(Rejected::Conflict(format!("host {name} has left segment {segment} meanwhile")));
+    }
+    if host.label.alias.name != label.alias.name
+        && state
+            .evacuations
+            .values()
+            .any(|row| row.host == *name && row.evacuees.values().any(|one| one.intent().is_some()))
+    {
+        return Err(Rejected::Conflict(format!(
+            "Nova is moving servers of host {name}, so it keeps its compute service for now"
+        )));
     }
     change_platform(state, name, segment)?;
     let host = state.hosts.get_mut(name).ok_or_else(|| Rejected::UnknownHost(name.clone()))?;

@@ -18,6 +18,7 @@ mod limits;
 mod lists;
 mod location;
 mod login;
+mod masakari;
 mod migrated;
 mod moved;
 mod notification;

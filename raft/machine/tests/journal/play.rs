@@ -205,6 +205,7 @@ fn task(work: &Work) -> String {
                 is_retry,
                 not_before,
                 intent,
+                ..
             } = work;
             let intent = intent.map_or(String::new(), |intent| format!(", intent {intent}"));
             format!(

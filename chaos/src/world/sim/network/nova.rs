@@ -76,6 +76,15 @@ impl SimNova {
 }
 
 impl Evacuator for SimNova {
+    /// The simulated cloud has no paused or suspended servers, so its surveys never ask for this.
+    async fn restore(&self, _: &EvacuateWork, _: Duration) -> Outcome<bool> {
+        Outcome::Refused(quorumfence_machine::Refusal::Unsupported)
+    }
+
+    fn slack(&self) -> Duration {
+        Duration::ZERO
+    }
+
     async fn take_down(&self, work: &SurveyWork, leave: &SendDeadline, deadline: Duration) -> Outcome<()> {
         let host = work.host.clone();
         match self.order("take down", (leave, deadline), move |nova| nova.take_down(&host)).await {

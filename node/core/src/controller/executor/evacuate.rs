@@ -13,28 +13,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{CallOutcome, Consent, Disks, EvacuationStatus, Evacuator, SendDeadline};
+use quorumfence_drivers::order::{CallOutcome, Disks, EvacuationStatus, Evacuator, SendDeadline};
 use quorumfence_machine::{
     Actor, Change, Ending, EvacuateWork, HostId, LogIndex, Millis, NovaInstance, Outcome, Refusal, Reply, SurveyWork,
     TagsWork, Version,
 };
 use quorumfence_raft::{Clock, Runtime};
 
+use super::cloud::Cloud;
 use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
 
-/// Timeout for all calls of a survey. A host has hundreds of instances at most.
-const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
-
-/// Time for the tags of one instance: its own, its image's and its aggregates'.
-const TAGS_DEADLINE: Duration = Duration::from_secs(30);
-
-/// Timeout for one poll.
-pub(super) const POLL_DEADLINE: Duration = Duration::from_secs(10);
-
-/// Timeout for fetching Nova's fault message, which delays the result.
-const FAULT_DEADLINE: Duration = Duration::from_secs(2);
+/// Time for giving a moved instance its earlier state back. A guest may take a minute to shut down.
+const RESTORE_TIME: Duration = Duration::from_secs(180);
 
 /// Nova has this long to take a call, or half the intent's life where that is shorter.
 const CALL_DEADLINE: Millis = Millis(10_000);
@@ -75,16 +67,16 @@ impl Intent {
 /// Forces the host's compute service down, unless the host is back, and lists its instances.
 pub(crate) async fn survey<E: Environment>(shared: Arc<Shared<E>>, work: SurveyWork) {
     log::wait_for_cluster_time(&shared, work.not_before).await;
-    let (settled, instances) = match nova(&shared, &work.host) {
+    let (settled, instances) = match Cloud::of(&shared, &work.host) {
         Some(nova) if work.takes_down => {
-            let Some((intent, taken)) = take_down(&shared, nova, &work).await else { return };
+            let Some((intent, taken)) = take_down(&shared, &nova, &work).await else { return };
             match taken {
-                Outcome::Observed(()) => (Some(intent), nova.survey(&work, SURVEY_DEADLINE).await),
+                Outcome::Observed(()) => (Some(intent), nova.survey(&work).await),
                 Outcome::Refused(refusal) => (Some(intent), Outcome::Refused(refusal)),
                 Outcome::Unknown(doubt) => (None, Outcome::Unknown(doubt)),
             }
         }
-        Some(nova) => (None, nova.survey(&work, SURVEY_DEADLINE).await),
+        Some(nova) => (None, nova.survey(&work).await),
         None => (None, Outcome::Refused(Refusal::Unsupported)),
     };
     let instances = for_version(shared.replica.version(), instances);
@@ -111,8 +103,8 @@ fn for_version(version: Version, mut instances: Outcome<Vec<NovaInstance>>) -> O
 pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: TagsWork) {
     log::wait_for_cluster_time(&shared, work.not_before).await;
     let rules = shared.replica.read(|state| state.segment_of(&work.host).map(|segment| segment.rules.clone()));
-    let takes_part = match nova(&shared, &work.host).zip(rules) {
-        Some((nova, rules)) => nova.takes_part(&work, &rules, TAGS_DEADLINE).await,
+    let takes_part = match Cloud::of(&shared, &work.host).zip(rules) {
+        Some((nova, rules)) => nova.takes_part(&work, &rules).await,
         None => Outcome::Refused(Refusal::Unsupported),
     };
     let TagsWork { token, instance, host, .. } = work;
@@ -123,7 +115,7 @@ pub(crate) async fn read_tags<E: Environment>(shared: Arc<Shared<E>>, work: Tags
 /// Returns the intent's index and the call's outcome; `None` if no call was made.
 async fn take_down<E: Environment>(
     shared: &Shared<E>,
-    nova: &E::Evacuator,
+    nova: &Cloud<'_, E>,
     work: &SurveyWork,
 ) -> Option<(LogIndex, Outcome<()>)> {
     let of_life = |life| Change::EvacuationIntent { token: work.token, instance: None, life };
@@ -136,7 +128,8 @@ async fn take_down<E: Environment>(
 
 /// Carries out one evacuation, or reads back what became of one.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWork) {
-    let nova = nova(&shared, &work.host);
+    let cloud = Cloud::of(&shared, &work.host);
+    let nova = cloud.as_ref();
     let EvacuateWork { token, instance, .. } = work;
     let (intent, outcome, is_settled) = match (work.intent, nova) {
         (Some(intent), _) => (intent, follow(&shared, nova, &work).await.map(Outcome::Observed), false),
@@ -169,31 +162,42 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: EvacuateWo
     };
     let Some(outcome) = outcome else { return };
     if let (Some(nova), Outcome::Observed(Ending::NoHost(_) | Ending::Failed(_) | Ending::Unclear)) = (nova, &outcome)
-        && let Outcome::Observed(Some(fault)) = nova.fault(&work, FAULT_DEADLINE).await
+        && let Outcome::Observed(Some(fault)) = nova.fault(&work).await
     {
         tracing::warn!(host = %work.host, %instance, %token, ?fault, "an evacuation failed; see Nova's last fault");
+    }
+    if let (Some(nova), Outcome::Observed(Ending::On(_)), Some(wanted)) = (nova, &outcome, work.restore)
+        && !restore(&shared, nova, &work).await
+    {
+        tracing::warn!(host = %work.host, %instance, %token, ?wanted, "the instance was moved, but did not get its state back");
     }
     tracing::info!(host = %work.host, %instance, %token, ?outcome, "an evacuation ended");
     let result = Change::EvacuationResult { token, instance, intent, outcome, is_settled };
     log::report_result(&shared, result).await;
 }
 
+/// Returns whether a moved instance got its earlier state back in time.
+async fn restore<E: Environment>(shared: &Shared<E>, nova: &Cloud<'_, E>, work: &EvacuateWork) -> bool {
+    let began = shared.clock.now();
+    while Duration::from(shared.clock.now() - began) < RESTORE_TIME + nova.slack() {
+        match nova.restore(work).await {
+            Outcome::Observed(true) => return true,
+            Outcome::Refused(_) => break,
+            Outcome::Observed(false) | Outcome::Unknown(_) => E::Runtime::sleep(POLL_INTERVAL).await,
+        }
+    }
+    false
+}
+
 /// Returns whether the host's compute service reports again, in which case its guests may be running.
-async fn service_is_reporting<E: Environment>(nova: &E::Evacuator, host: &HostId) -> Outcome<bool> {
-    let before = nova.last_heartbeat(host, POLL_DEADLINE).await;
+async fn service_is_reporting<E: Environment>(nova: &Cloud<'_, E>, host: &HostId) -> Outcome<bool> {
+    let before = nova.last_heartbeat(host).await;
     E::Runtime::sleep(SERVICE_REPORT_WAIT).await;
-    match (before, nova.last_heartbeat(host, POLL_DEADLINE).await) {
+    match (before, nova.last_heartbeat(host).await) {
         (Outcome::Observed(before), Outcome::Observed(after)) => Outcome::Observed(before != after),
         (Outcome::Refused(refusal), _) | (_, Outcome::Refused(refusal)) => Outcome::Refused(refusal),
         (Outcome::Unknown(doubt), _) | (_, Outcome::Unknown(doubt)) => Outcome::Unknown(doubt),
     }
-}
-
-pub(super) fn nova<'a, E: Environment>(shared: &'a Shared<E>, host: &HostId) -> Option<&'a E::Evacuator> {
-    if shared.nova.is_none() {
-        tracing::error!(%host, "cannot recover this Nova host's instances: this leader's configuration has no [openstack] section");
-    }
-    shared.nova.as_deref()
 }
 
 /// Commits the intent that `of_life` makes.
@@ -203,8 +207,11 @@ pub(super) async fn request_intent<E: Environment>(
     of_life: impl FnOnce(Millis) -> Change,
 ) -> Option<Intent> {
     let asked = shared.clock.now();
-    let life = shared.replica.read(|state| state.settings().permit_life);
-    let deadline = CALL_DEADLINE.min(Millis(life.0 / 2));
+    let (usual, longest) = shared.replica.read(|state| (state.settings().permit_life, state.intent_life_max()));
+    // A slow Nova gets more time, half for the readings before the call and half for the call.
+    let slack = shared.nova.as_ref().map_or(Millis::ZERO, |nova| Millis(nova.slack().as_secs() * 1000));
+    let life = longest.min(usual + slack.times(2));
+    let deadline = CALL_DEADLINE.min(Millis(usual.0 / 2)) + Millis((life - usual).0 / 2);
     let intent = of_life(life);
     match shared.replica.propose(Actor::Controller(shared.replica.id()), None, intent.clone()).await {
         Ok((_, Reply::Permit(at))) => Some(Intent { at, until: asked + (life - deadline), deadline }),
@@ -222,12 +229,12 @@ pub(super) async fn request_intent<E: Environment>(
 /// Calls Nova once, unless the intent ends first. A move already in progress, from any caller, counts as accepted.
 async fn call<E: Environment>(
     shared: &Shared<E>,
-    nova: &E::Evacuator,
+    nova: &Cloud<'_, E>,
     work: &EvacuateWork,
     intent: &Intent,
 ) -> CallOutcome {
     let disks = loop {
-        match nova.poll(work, POLL_DEADLINE).await {
+        match nova.poll(work).await {
             Outcome::Observed(EvacuationStatus::Untouched(Disks::WantedBack)) => {
                 return CallOutcome::Refused(Refusal::PermitEnded);
             }
@@ -257,7 +264,7 @@ async fn call<E: Environment>(
 /// Polls until the evacuation's outcome is known or a timeout passes; `None` if it is no longer in the state.
 async fn follow<E: Environment>(
     shared: &Shared<E>,
-    nova: Option<&E::Evacuator>,
+    nova: Option<&Cloud<'_, E>>,
     work: &EvacuateWork,
 ) -> Option<Ending> {
     let mut failed_at = None;
@@ -267,7 +274,7 @@ async fn follow<E: Environment>(
         // Read the time first: a call that the poll does not show had not arrived by then.
         let now = shared.replica.cluster_time().unwrap_or_default();
         let seen = match nova {
-            Some(nova) => nova.poll(work, POLL_DEADLINE).await,
+            Some(nova) => nova.poll(work).await,
             None => Outcome::Refused(Refusal::Unsupported),
         };
         let pause = match seen {
@@ -311,6 +318,7 @@ mod tests {
             harmless_to: 0,
             priority: 500,
             tags_unread: true,
+            restore: None,
         };
         for version in [Version(2), Version(3)] {
             let instances = for_version(version, Outcome::Observed(vec![unread.clone()]));

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorumfence_drivers::order::{CallOutcome, Condition, Restarter, SendDeadline};
+use quorumfence_drivers::order::{CallOutcome, Condition, SendDeadline};
 use quorumfence_machine::{Change, LogIndex, Outcome, RestartStep, RestartWork};
 use quorumfence_raft::{Clock, Runtime};
 
-use super::evacuate::{POLL_DEADLINE, POLL_INTERVAL, REFUSED_PAUSE, nova, request_intent};
+use super::cloud::Cloud;
+use super::evacuate::{POLL_INTERVAL, REFUSED_PAUSE, request_intent};
 use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
@@ -17,14 +18,14 @@ const POLL_MAX_AGE: Duration = Duration::from_secs(20);
 
 /// Polls an instance, and takes the step that is due.
 pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWork) {
-    let Some(nova) = nova(&shared, &work.host) else { return E::Runtime::sleep(REFUSED_PAUSE).await };
+    let Some(nova) = Cloud::of(&shared, &work.host) else { return E::Runtime::sleep(REFUSED_PAUSE).await };
     // Checked first: if it is due, a call that the poll does not show can no longer arrive.
     let is_due = shared.replica.cluster_time().is_some_and(|now| now >= work.restart.not_before);
-    let (clock, polled_at) = (shared.clock.clone(), shared.clock.now());
-    let is_fresh = SendDeadline::new(move || Duration::from(clock.now() - polled_at) < POLL_MAX_AGE);
-    let step = match nova.condition(&work, POLL_DEADLINE).await {
+    let (clock, polled_at, max_age) = (shared.clock.clone(), shared.clock.now(), POLL_MAX_AGE + nova.slack());
+    let is_fresh = SendDeadline::new(move || Duration::from(clock.now() - polled_at) < max_age);
+    let step = match nova.condition(&work).await {
         Outcome::Observed(Condition::Untouched { mark }) if work.restart.mark.is_none() => RestartStep::Mark(mark),
-        Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, nova, &work, is_fresh).await,
+        Outcome::Observed(Condition::Untouched { .. }) if is_due => return call(&shared, &nova, &work, is_fresh).await,
         Outcome::Observed(Condition::Runs { mark }) => RestartStep::Runs(mark),
         Outcome::Observed(Condition::Ended(ending)) => RestartStep::End(ending),
         Outcome::Observed(Condition::Untouched { .. } | Condition::Busy) | Outcome::Unknown(_) => {
@@ -36,7 +37,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: RestartWor
 }
 
 /// Calls Nova once, under an intent. The next poll shows the outcome, unless the call certainly had no effect.
-async fn call<E: Environment>(shared: &Shared<E>, nova: &E::Evacuator, work: &RestartWork, is_fresh: SendDeadline) {
+async fn call<E: Environment>(shared: &Shared<E>, nova: &Cloud<'_, E>, work: &RestartWork, is_fresh: SendDeadline) {
     let of_life = |life| change(work, work.restart.last_step, RestartStep::Intent(life));
     let Some(intent) = request_intent(shared, &work.host, of_life).await else { return };
     let (in_time, replica, host) = (intent.send_deadline(shared), shared.replica.clone(), work.host.clone());

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use quorumfence_drivers::order::{ComputeServices, SendDeadline};
+use quorumfence_drivers::order::SendDeadline;
 use quorumfence_machine::{Change, Host, Outcome, Refusal, ServiceStep, ServiceWork};
 
-use super::evacuate::{nova, request_intent};
+use super::cloud::Cloud;
+use super::evacuate::request_intent;
 use super::log;
 use crate::controller::Shared;
 use crate::environment::Environment;
@@ -27,7 +28,7 @@ pub(crate) async fn run<E: Environment>(shared: Arc<Shared<E>>, work: ServiceWor
         sends.fetch_or(lasts, Ordering::SeqCst);
         lasts
     });
-    let outcome = match nova(&shared, &work.host) {
+    let outcome = match Cloud::of(&shared, &work.host) {
         Some(nova) => match nova.reconcile(&work, &send_deadline, intent.deadline.into()).await {
             // Nothing was sent, so nothing can arrive late: a slow login must not delay the next update for minutes.
             Outcome::Unknown(_) if !was_sent.load(Ordering::SeqCst) => Outcome::Refused(Refusal::PermitEnded),

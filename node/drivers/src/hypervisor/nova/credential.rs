@@ -7,12 +7,13 @@ use super::session::Error;
 use crate::secret::Secret;
 
 /// Every request that a controller sends to Nova, relative to its catalog URL. `*` matches one path segment.
-const RULES: [(&str, &str); 11] = [
+const RULES: [(&str, &str); 12] = [
     ("GET", "/os-services"),
     ("PUT", "/os-services/*"),
     ("GET", "/servers/detail"),
     ("GET", "/servers/*"),
     ("GET", "/servers/*/os-instance-actions"),
+    ("GET", "/servers/*/os-volume_attachments"),
     ("POST", "/servers/*/action"),
     ("GET", "/os-migrations"),
     ("GET", "/os-server-groups"),

@@ -24,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 pub const TPM_STAYS: &str = "Nova evacuates no server with a vTPM";
 
 /// What a server loses whose owner gave up its disks.
-pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach is recreated and its data is lost, by metadata quorumfence:local-disk=rebuild";
+pub const DISKS_GIVEN_UP: &str = "a disk that its new host does not reach is recreated and its data is lost, by metadata quorumfence:local-disk=rebuild or the segment's rebuild_local_disks";
 
 /// The result of the diagnostics.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -79,8 +79,8 @@ impl Found {
     }
 
     /// Returns whether it is one of [`Diagnostics::giving_up_disks`].
-    pub fn gives_up_disks(&self) -> bool {
-        tags::gives_up_disks(&self.0)
+    pub fn gives_up_disks(&self, rules: &Rules) -> bool {
+        tags::gives_up_disks(&self.0, rules.rebuild_local_disks)
     }
 }
 
@@ -95,16 +95,34 @@ pub struct Explanation {
     pub priority_by: String,
 }
 
-/// Why a server could not be read.
+/// Why a request to OpenStack failed.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
 pub struct LookupError(#[from] Error);
 
 impl Nova {
+    /// Lists the hosts of all compute services, as Nova writes them; `None` if it does not answer in time.
+    pub async fn compute_services(&self, deadline: Duration) -> Option<Result<Vec<String>, String>> {
+        let listed = timeout(deadline, self.session.get::<Services>("/os-services?binary=nova-compute")).await.ok()?;
+        Some(
+            listed
+                .map(|listed| listed.services.into_iter().map(|row| row.host).collect())
+                .map_err(|error| error.with_causes()),
+        )
+    }
+
+    /// Returns whether the configuration turns the verification of certificates off.
+    pub fn is_unverified(&self) -> bool {
+        self.session.cloud().is_ok_and(|cloud| cloud.tls.is_unverified)
+    }
+
     /// Reads one server; `None` where Nova has no such one.
     pub async fn find(&self, id: InstanceId) -> Result<Option<Found>, LookupError> {
         match self.session.get::<OneServer>(&format!("/servers/{id}")).await {
-            Ok(OneServer { server }) => Ok(Some(Found(server))),
+            Ok(OneServer { mut server }) => {
+                self.read_root_disks(std::slice::from_mut(&mut server)).await?;
+                Ok(Some(Found(server)))
+            }
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error.into()),
         }
@@ -146,11 +164,16 @@ impl Nova {
         let evacuations = self.session.get::<Migrations>("/os-migrations?migration_type=evacuation&limit=1");
         run_check(&mut access_checks, "list evacuations", evacuations).await;
         let groups = self.session.get::<Groups>("/os-server-groups?all_projects=True&limit=1");
+        // A recovery reads each server's own groups if this list fails, as it does while a cell is down.
+        let groups =
+            async { groups.await.map(drop).or_else(|error| if error.is_server_error() { Ok(()) } else { Err(error) }) };
         run_check(&mut access_checks, "list server groups", groups).await;
         run_check(&mut access_checks, "take a compute service for down", self.check_force_down()).await;
         run_check(&mut access_checks, "evacuate a server", self.check_evacuate()).await;
         access_checks.extend(self.optional_checks().await);
 
+        // If they cannot be read, the servers are shown as staying.
+        drop(timeout(TIMEOUT + self.session.meter.slack(), self.read_root_disks(&mut servers)).await);
         servers.sort_by(|one, other| one.host.cmp(&other.host));
         if rules.ask_images_and_aggregates {
             // Host by host, as in a recovery: each has its own timeout for images.
@@ -176,10 +199,11 @@ impl Nova {
             name: service.host,
         });
         // An id that is no UUID is in no list of instances either.
-        let those = |is: fn(&Server) -> bool| {
+        let those = |is: &dyn Fn(&Server) -> bool| {
             servers.iter().filter(|server| is(server)).filter_map(|server| server.id.parse().ok()).collect()
         };
-        let (with_tpm, giving_up_disks) = (those(Server::has_tpm), those(tags::gives_up_disks));
+        let (with_tpm, giving_up_disks) =
+            (those(&Server::has_tpm), those(&|server| tags::gives_up_disks(server, rules.rebuild_local_disks)));
         Diagnostics { user: Some(user), access_checks, hosts: hosts.collect(), with_tpm, giving_up_disks }
     }
 

@@ -44,9 +44,10 @@ struct User {
 }
 
 #[derive(Serialize)]
-struct CredentialLogin {
-    id: String,
-    secret: String,
+#[serde(untagged)]
+enum CredentialLogin {
+    Id { id: String, secret: String },
+    Name { name: String, user: Reference, secret: String },
 }
 
 #[derive(Serialize)]
@@ -72,11 +73,17 @@ enum Domain {
 impl LoginRequest {
     pub(super) fn of(login: &Login) -> Self {
         let text = |secret: &crate::secret::Secret| String::from_utf8_lossy(secret.expose()).into_owned();
+        let by = |credential| Identity {
+            methods: ["application_credential"],
+            password: None,
+            application_credential: Some(credential),
+        };
         let (identity, scope) = match login {
             Login::Credential { id, secret } => {
-                let credential = CredentialLogin { id: id.clone(), secret: text(secret) };
-                let methods = ["application_credential"];
-                (Identity { methods, password: None, application_credential: Some(credential) }, None)
+                (by(CredentialLogin::Id { id: id.clone(), secret: text(secret) }), None)
+            }
+            Login::NamedCredential { name, user, secret } => {
+                (by(CredentialLogin::Name { name: name.clone(), user: user.into(), secret: text(secret) }), None)
             }
             Login::Password { user, password, project } => {
                 let login = PasswordLogin { user: User { who: user.into(), password: text(password) } };
@@ -139,6 +146,8 @@ pub(super) struct TokenBody {
 pub(super) struct CatalogEntry {
     #[serde(rename = "type")]
     pub(super) kind: String,
+    #[serde(default)]
+    pub(super) name: String,
     pub(super) endpoints: Vec<Endpoint>,
 }
 
@@ -148,23 +157,6 @@ pub(super) struct Endpoint {
     pub(super) region: Option<String>,
     pub(super) interface: String,
     pub(super) url: String,
-}
-
-#[derive(Deserialize)]
-pub(super) struct Versioned {
-    pub(super) version: VersionBody,
-}
-
-#[derive(Deserialize)]
-pub(super) struct VersionBody {
-    pub(super) version: String,
-}
-
-impl VersionBody {
-    pub(super) fn newest(&self) -> Option<(u32, u32)> {
-        let (major, minor) = self.version.split_once('.')?;
-        Some((major.parse().ok()?, minor.parse().ok()?))
-    }
 }
 
 /// An error body of Nova or Keystone. Its top-level key differs from error to error.
@@ -265,6 +257,15 @@ pub(super) struct Server {
     pub(super) task_state: Option<String>,
     #[serde(rename = "OS-EXT-STS:power_state")]
     pub(super) power_state: Option<u32>,
+    #[serde(rename = "OS-EXT-SRV-ATTR:root_device_name")]
+    pub(super) root_device: Option<String>,
+    #[serde(default, rename = "os-extended-volumes:volumes_attached")]
+    pub(super) volumes: Vec<IgnoredAny>,
+    /// Only where a single server is read, from microversion 2.71 on.
+    pub(super) server_groups: Option<Vec<String>>,
+    /// Whether it names an image although its root disk is a volume, if that was read.
+    #[serde(skip)]
+    pub(super) boots_from_volume: bool,
     /// Its last fault; present only in ERROR.
     #[serde(default)]
     pub(super) fault: Option<Fault>,

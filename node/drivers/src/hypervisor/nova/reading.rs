@@ -1,6 +1,6 @@
 //! Classification of Nova's server and migration states. Pure functions.
 
-use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Rules};
+use quorumfence_machine::{Ending, EvacuateWork, HostId, InstanceId, NovaInstance, NovaState, Restore, Rules};
 
 use super::messages::{Fault, Image, Migration, Server};
 use super::tags;
@@ -19,22 +19,29 @@ pub(super) fn instance<'a>(
     let first_moving = moving.iter().map(|migration| migration.id).min();
     let before = ended.iter().map(|migration| migration.id).filter(|id| first_moving.is_none_or(|moving| *id < moving));
     let excluded = tags::exclusion(server, rules).value;
+    let restore =
+        match server.vm_state.as_deref().filter(|_| rules.restore_states && state(server) == NovaState::Paused) {
+            Some("paused") => Some(Restore::Paused),
+            Some("suspended") => Some(Restore::Suspended),
+            _ => None,
+        };
+    let own = if restore.is_some() { NovaState::Running } else { state(server) };
     Some(NovaInstance {
         id: server.id.parse::<InstanceId>().ok()?,
         name: server.name.clone(),
         // No tag hides that it may run elsewhere: the return of its host depends on that.
-        state: excluded.filter(|_| !server.is_migrating()).unwrap_or_else(|| state(server)),
-        has_local_disk: server.has_local_disk() && !tags::gives_up_disks(server),
+        state: excluded.filter(|_| !server.is_migrating()).unwrap_or(own),
+        has_local_disk: server.has_local_disk() && !tags::gives_up_disks(server, rules.rebuild_local_disks),
         group: group.cloned(),
         last_migration: before.max().unwrap_or(0),
         harmless_to: 0,
         priority: tags::priority(&server.metadata, rules).value,
         tags_unread: server.tags_unread,
+        restore,
     })
 }
 
-/// Classifies a server. Its state is never reset to make Nova move it. A lock does not block an evacuation, and is
-/// preserved.
+/// Classifies a server. A lock does not block an evacuation, and is preserved.
 pub(super) fn state(server: &Server) -> NovaState {
     match server.vm_state.as_deref() {
         _ if server.is_migrating() => NovaState::Moving,
@@ -52,7 +59,6 @@ pub(super) fn state(server: &Server) -> NovaState {
 /// Classifies a server in ERROR that was running. The usual cause is a failed migration, which can leave the guest
 /// anywhere, so it is moved only if its last migration is known to have left it here.
 pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migration], rules: &Rules) -> NovaState {
-    let lacked_a_host = |row: &Migration| row.kind == "evacuation" && row.status == "error" && row.leaves(host);
     let left_it_here = |row: &Migration| match row.status.as_str() {
         "done" | "completed" | "confirmed" => {
             row.dest_compute.as_deref().is_some_and(|target| target.eq_ignore_ascii_case(host.as_str()))
@@ -61,7 +67,7 @@ pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migr
         _ => false,
     };
     let last = migrations.iter().max_by_key(|row| row.id);
-    if last.is_some_and(lacked_a_host) && !may_run_elsewhere(server, host, 0, migrations) {
+    if lacked_a_host(host, migrations) && !may_run_elsewhere(server, host, 0, migrations) {
         // Its only fault is that no host had room.
         return NovaState::Running;
     }
@@ -70,6 +76,12 @@ pub(super) fn state_of_broken(server: &Server, host: &HostId, migrations: &[Migr
         Some(_) | None if rules.ignore_instances_in_error_state => NovaState::Broken,
         Some(_) | None => NovaState::Running,
     }
+}
+
+/// Returns whether the last migration is an evacuation from this host for which no other had room.
+pub(super) fn lacked_a_host(host: &HostId, migrations: &[Migration]) -> bool {
+    let last = migrations.iter().max_by_key(|row| row.id);
+    last.is_some_and(|row| row.kind == "evacuation" && row.status == "error" && row.leaves(host))
 }
 
 impl Migration {
@@ -95,7 +107,8 @@ impl Server {
 
     /// Returns whether a disk of it was made on its host: from an image, or as a flavor's second one.
     pub(super) fn has_local_disk(&self) -> bool {
-        !matches!(&self.image, Image::None(none) if none.is_empty()) || self.flavor.ephemeral > 0
+        let is_on_volume = self.boots_from_volume || matches!(&self.image, Image::None(none) if none.is_empty());
+        !is_on_volume || self.flavor.ephemeral > 0
     }
 
     pub(super) fn has_tpm(&self) -> bool {
@@ -182,7 +195,7 @@ pub(super) fn judge(work: &EvacuateWork, server: &Server, migrations: &[Migratio
         Some(last) => EvacuationStatus::Ended(Ending::NoHost(last)),
         None if work.was_stopped && server.is_broken() => EvacuationStatus::Ended(Ending::NoHost(work.last_migration)),
         None if work.takes_disk || !server.has_local_disk() => EvacuationStatus::Untouched(Disks::Kept),
-        None if tags::gives_up_disks(server) => EvacuationStatus::Untouched(Disks::GivenUp),
+        None if tags::gives_up_disks(server, work.rebuilds_disks) => EvacuationStatus::Untouched(Disks::GivenUp),
         None => EvacuationStatus::Untouched(Disks::WantedBack),
     }
 }

@@ -3,6 +3,10 @@
 //! A token is used until Nova rejects it. One new login follows, with the current `clouds.yaml`. A refused login backs
 //! off, because Keystone may lock the account.
 
+mod discovery;
+mod error;
+mod transport;
+
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
@@ -10,24 +14,21 @@ use http_body_util::Full;
 use hyper::body::Bytes;
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode, Uri};
-use quorumfence_machine::{Doubt, Outcome, Refusal, Token};
+use quorumfence_machine::Token;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, OnceCell};
 use tokio::time::Instant;
 
-use super::clouds::Cloud;
+use self::discovery::Api;
+pub(super) use self::error::Error;
+use self::transport::{parse, send};
+use super::clouds::{Cloud, Selector};
 use super::credential::{CredentialRequest, CredentialResponse};
-use super::messages::{CatalogEntry, ErrorBody, LoginRequest, TokenBody, TokenEnvelope, TokenInfo, Versioned};
+use super::messages::{CatalogEntry, LoginRequest, TokenBody, TokenEnvelope, TokenInfo};
 use super::traffic::Meter;
-use crate::http::{self, HttpClient};
+use crate::http::HttpClient;
 use crate::order::SendDeadline;
-
-/// The preferred microversion. From 2.95 on an evacuated instance stays stopped.
-const PREFERRED_VERSION: (u32, u32) = (2, 94);
-
-/// The first microversion that paginates migrations.
-const VERSION_MIN: (u32, u32) = (2, 59);
 
 /// A refused login is not tried again for this long.
 const LOGIN_PAUSE: Duration = Duration::from_secs(60);
@@ -41,85 +42,8 @@ const MOVED_AFTER: Duration = Duration::from_secs(120);
 /// 4xx statuses that do not mean a bad login.
 const BUSY: [StatusCode; 2] = [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS];
 
-/// Longest error message that is quoted from Nova.
-const EXPLANATION_MAX: usize = 300;
-
 /// Loads the cloud's configuration for each login.
 pub type Source = Box<dyn Fn() -> Result<Cloud, Box<dyn std::error::Error + Send + Sync>> + Send + Sync>;
-
-/// Why a request failed.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Error {
-    #[error("the Keystone login failed, so the request was not sent")]
-    Login(#[source] Box<Error>),
-    #[error("the cloud's configuration cannot be loaded")]
-    Source(#[source] Box<dyn std::error::Error + Send + Sync>),
-    #[error("the cloud's CA file (cacert) cannot be read")]
-    Authorities(#[source] std::io::Error),
-    #[error("{0} does not answer")]
-    Unreachable(String, #[source] http::Error),
-    #[error("{url} answers {status}: {}", why.message)]
-    Status { url: String, status: StatusCode, why: ErrorBody },
-    #[error("the response from {url} cannot be parsed")]
-    Garbled { url: String, source: serde_json::Error },
-    #[error("Keystone refused the login a moment ago; it is tried again in a minute")]
-    LoginPause,
-    #[error(
-        "the catalog has no compute endpoint for this region and interface, or several regions; write region_name into clouds.yaml"
-    )]
-    Catalog,
-    #[error("Nova speaks API versions up to {0}, and 2.59 is needed")]
-    TooOld(String),
-    #[error("Nova's list exceeds the page limit")]
-    Endless,
-    #[error("the cell of the host is down")]
-    CellDown,
-    #[error("two lists of the host's servers differ")]
-    Unsteady,
-    #[error("Nova has {0} compute services of that name; the host's name must match exactly one")]
-    NoSuchHost(usize),
-}
-
-impl Error {
-    /// Maps the error to an outcome. Only an explicit rejection is a refusal.
-    pub(super) fn outcome<T>(&self) -> Outcome<T> {
-        match self {
-            Self::Unreachable(..) => Outcome::Unknown(Doubt::Unreachable),
-            Self::CellDown => Outcome::Unknown(Doubt::Unreachable),
-            Self::Unsteady => Outcome::Unknown(Doubt::Busy),
-            Self::Garbled { .. } | Self::Endless => Outcome::Unknown(Doubt::Garbled),
-            Self::Login(error) => error.outcome(),
-            Self::LoginPause | Self::Source(_) | Self::Authorities(_) => Outcome::Refused(Refusal::Credentials),
-            Self::Catalog | Self::TooOld(_) | Self::NoSuchHost(_) => Outcome::Refused(Refusal::Unsupported),
-            Self::Status { status, .. } => match *status {
-                StatusCode::UNAUTHORIZED => Outcome::Refused(Refusal::Credentials),
-                StatusCode::FORBIDDEN => Outcome::Refused(Refusal::Privilege),
-                StatusCode::NOT_FOUND | StatusCode::NOT_ACCEPTABLE => Outcome::Refused(Refusal::Unsupported),
-                StatusCode::BAD_REQUEST | StatusCode::CONFLICT => Outcome::Refused(Refusal::Hypervisor),
-                _ => Outcome::Unknown(Doubt::Busy),
-            },
-        }
-    }
-
-    /// Formats the error and its causes on one line.
-    pub(super) fn with_causes(&self) -> String {
-        let causes = std::iter::successors(std::error::Error::source(self), |&cause| cause.source());
-        causes.fold(self.to_string(), |text, cause| format!("{text}: {cause}"))
-    }
-
-    /// Returns whether Nova knows no such thing.
-    pub(super) fn is_not_found(&self) -> bool {
-        matches!(self, Self::Status { status: StatusCode::NOT_FOUND, why, .. } if why.name == "itemNotFound")
-    }
-
-    /// Returns whether the request may have been read. What was not sent does not arrive later either.
-    pub(super) fn was_sent(&self) -> bool {
-        !matches!(
-            self,
-            Self::Login(_) | Self::Unreachable(_, http::Error::Address | http::Error::Connect(_) | http::Error::Late)
-        )
-    }
-}
 
 /// An authenticated client of Nova.
 pub(super) struct Session {
@@ -140,8 +64,10 @@ struct Authenticated {
     token: HeaderValue,
     keystone: String,
     endpoint: String,
+    catalog: Vec<CatalogEntry>,
+    selector: Selector,
     /// Negotiated before the first Nova request, so that tokens can be validated while Nova is down.
-    version: OnceCell<HeaderValue>,
+    api: OnceCell<Api>,
     /// Whether this endpoint returned its version under an earlier login.
     is_known: bool,
     /// Since when requests to Nova have gone unanswered.
@@ -157,7 +83,7 @@ enum Recipient {
 
 impl Authenticated {
     fn has_answered(&self) -> bool {
-        self.is_known || self.version.initialized()
+        self.is_known || self.api.initialized()
     }
 
     /// Records a request to Nova. Returns true periodically while none is answered: the endpoint may be wrong.
@@ -191,9 +117,9 @@ impl Authenticated {
         version: Option<&'static str>,
         body: Bytes,
     ) -> Result<Request<Full<Bytes>>, Error> {
-        let settled = || self.version.get().expect("a pass for Nova has its version").clone();
-        let version = version.map_or_else(settled, HeaderValue::from_static);
-        let request = Request::builder().method(method).uri(format!("{}{path}", self.endpoint));
+        let api = self.api.get().expect("it is negotiated before the first request to Nova");
+        let version = version.map_or_else(|| api.version.clone(), HeaderValue::from_static);
+        let request = Request::builder().method(method).uri(format!("{}{path}", api.url));
         let request = request.header("X-Auth-Token", &self.token).header("OpenStack-API-Version", version);
         request.header(CONTENT_TYPE, "application/json").body(Full::new(body)).map_err(|_| Error::Catalog)
     }
@@ -216,6 +142,11 @@ fn request_id(token: Token) -> HeaderValue {
 impl Session {
     pub(super) fn new(source: Source) -> Self {
         Self { source, login_state: Mutex::default(), meter: Meter::default() }
+    }
+
+    /// Reads the cloud's configuration.
+    pub(super) fn cloud(&self) -> Result<Cloud, Error> {
+        (self.source)().map_err(Error::Source)
     }
 
     /// Sends a GET request.
@@ -297,8 +228,44 @@ impl Session {
     /// Returns the path of Nova's URL.
     pub(super) async fn path_of_nova(&self) -> Result<String, Error> {
         let authenticated = self.authenticated_for(Recipient::Nova, None).await?;
-        let url: Uri = authenticated.endpoint.parse().map_err(|_| Error::Catalog)?;
+        let url: Uri = authenticated.api.get().ok_or(Error::Catalog)?.url.parse().map_err(|_| Error::Catalog)?;
         Ok(url.path().trim_end_matches('/').into())
+    }
+
+    /// Returns Keystone's URL.
+    pub(super) async fn keystone_url(&self) -> Result<String, Error> {
+        Ok(self.authenticated(None).await?.keystone.clone())
+    }
+
+    /// Returns the region of the Nova in use.
+    pub(super) async fn region(&self) -> Result<Option<String>, Error> {
+        let login = self.authenticated(None).await?;
+        let mut endpoints = login.catalog.iter().flat_map(|entry| &entry.endpoints);
+        let of_nova = endpoints.find(|row| discovery::normalised(&row.url) == login.endpoint);
+        Ok(login.selector.region.clone().or_else(|| of_nova?.region.clone()))
+    }
+
+    /// Returns the catalog's URL of another service, in Nova's region and interface.
+    pub(super) async fn endpoint_of(&self, kind: &'static str) -> Result<String, Error> {
+        let login = self.authenticated(None).await?;
+        let wanted = Selector { service_type: Some(kind.into()), service_name: None, ..login.selector.clone() };
+        discovery::endpoint(&login.catalog, &wanted).ok_or(Error::NoService(kind))
+    }
+
+    /// Sends a request to another service than Nova.
+    pub(super) async fn call<T: DeserializeOwned>(
+        &self,
+        method: Method,
+        url: &str,
+        body: Option<&serde_json::Value>,
+    ) -> Result<T, Error> {
+        let answer = self.send_authenticated(Recipient::Keystone, |authenticated| {
+            let request = Request::builder().method(&method).uri(url).header("X-Auth-Token", &authenticated.token);
+            let request =
+                request.header(CONTENT_TYPE, "application/json").body(Full::new(body.map(encode).unwrap_or_default()));
+            request.map_err(|_| Error::Unreachable(url.into(), crate::http::Error::Address))
+        });
+        parse(url, answer.await?.body())
     }
 
     /// A request with a rejected token had no effect, so it is retried once with a new token.
@@ -309,7 +276,7 @@ impl Session {
     ) -> Result<Response<Bytes>, Error> {
         let authenticated = self.authenticated_for(recipient, None).await?;
         let answer = authenticated.send(recipient, &self.meter, request(&authenticated)?).await;
-        if !matches!(answer, Err(Error::Status { status: StatusCode::UNAUTHORIZED, .. })) {
+        if !answer.as_ref().is_err_and(Error::is_unauthorized) {
             return answer;
         }
         let authenticated = self.authenticated_for(recipient, Some(&authenticated)).await?;
@@ -334,13 +301,20 @@ impl Session {
                     ),
                 }
             }
-            authenticated
-                .version
-                .get_or_try_init(|| version(&authenticated.http_client, &self.meter, &authenticated.endpoint))
-                .await
-                .map_err(unsent)?;
+            match self.negotiate(&authenticated).await {
+                // The token may have expired before its first use with Nova.
+                Err(error) if error.is_unauthorized() && stale.is_none() => {
+                    authenticated = self.authenticated(Some(&authenticated)).await.map_err(unsent)?;
+                    self.negotiate(&authenticated).await.map_err(unsent)?;
+                }
+                negotiated => negotiated.map_err(unsent)?,
+            }
         }
         Ok(authenticated)
+    }
+
+    async fn negotiate(&self, login: &Authenticated) -> Result<(), Error> {
+        login.api.get_or_try_init(|| discovery::negotiate(login, &self.meter)).await.map(drop)
     }
 
     /// Returns the current login, or a new one if that is `stale`. Concurrent callers share one login.
@@ -365,116 +339,24 @@ impl Session {
     }
 
     async fn login(&self, old: Option<&Authenticated>) -> Result<Authenticated, Error> {
-        let cloud = (self.source)().map_err(Error::Source)?;
-        let http_client = HttpClient::new(cloud.authorities.as_deref()).map_err(Error::Authorities)?;
+        let cloud = self.cloud()?;
+        let http_client = cloud.tls.client().map_err(Error::Authorities)?;
         let url = format!("{}/auth/tokens", cloud.auth_url);
         let request = Request::post(&url).header(CONTENT_TYPE, "application/json");
         let request = request.body(Full::new(encode(&LoginRequest::of(&cloud.login))));
         let answer = send(&http_client, &self.meter, request.map_err(|_| Error::Catalog)?).await?;
         let mut token = answer.headers().get("X-Subject-Token").cloned().ok_or(Error::Catalog)?;
         token.set_sensitive(true);
-        let endpoint = match cloud.compute {
-            Some(endpoint) => endpoint,
-            None => {
-                let TokenEnvelope::<TokenBody> { token } = parse(&url, answer.body())?;
-                let (region, interface) = (cloud.region.as_deref(), cloud.interface.as_deref());
-                compute_endpoint(&token.catalog, region, interface).ok_or(Error::Catalog)?
-            }
-        };
-        let endpoint = endpoint.trim_end_matches('/').to_string();
+        let TokenEnvelope { token: TokenBody { catalog } } = parse(&url, answer.body())?;
+        let Cloud { auth_url: keystone, selector, compute, .. } = cloud;
+        let endpoint = compute.or_else(|| discovery::endpoint(&catalog, &selector)).ok_or(Error::Catalog)?;
+        let endpoint = discovery::normalised(&endpoint);
         let is_known = old.is_some_and(|old| old.endpoint == endpoint && old.has_answered());
-        let (version, sought) = Default::default();
-        Ok(Authenticated { http_client, token, keystone: cloud.auth_url, endpoint, version, is_known, sought })
+        let (api, sought) = Default::default();
+        Ok(Authenticated { http_client, token, keystone, endpoint, catalog, selector, api, is_known, sought })
     }
-}
-
-async fn send(
-    http_client: &HttpClient,
-    meter: &Meter,
-    request: Request<Full<Bytes>>,
-) -> Result<Response<Bytes>, Error> {
-    let url = request.uri().to_string();
-    let under_way = meter.begin(&request);
-    let answer = http_client.send(request).await.map_err(|error| Error::Unreachable(url.clone(), error))?;
-    under_way.answered(answer.status().as_u16());
-    if answer.status().is_success() {
-        return Ok(answer);
-    }
-    let mut why = ErrorBody::of(answer.body());
-    why.message = why.message.chars().take(EXPLANATION_MAX).collect();
-    Err(Error::Status { url, status: answer.status(), why })
-}
-
-/// Negotiates the microversion, which needs no token.
-async fn version(http_client: &HttpClient, meter: &Meter, endpoint: &str) -> Result<HeaderValue, Error> {
-    // Older catalogs name the project behind the version.
-    let root = endpoint.find("/v2.1").map_or(endpoint, |at| &endpoint[..at + 5]);
-    let url = format!("{root}/");
-    let request = Request::get(&url).body(Full::default()).map_err(|_| Error::Catalog)?;
-    let Versioned { version } = parse(&url, send(http_client, meter, request).await?.body())?;
-    let newest = version.newest().ok_or_else(|| Error::TooOld(version.version.clone()))?;
-    if newest < VERSION_MIN {
-        return Err(Error::TooOld(version.version));
-    }
-    let (major, minor) = newest.min(PREFERRED_VERSION);
-    HeaderValue::try_from(format!("compute {major}.{minor}")).map_err(|_| Error::Catalog)
 }
 
 fn encode(body: &impl Serialize) -> Bytes {
     serde_json::to_vec(body).expect("its keys are words, and no value fails").into()
-}
-
-fn parse<T: DeserializeOwned>(url: &str, body: &Bytes) -> Result<T, Error> {
-    serde_json::from_slice(body).map_err(|source| Error::Garbled { url: url.into(), source })
-}
-
-/// Returns Nova's URL: the wanted interface's, or the internal one's before the public one's. Of several regions one must be named.
-fn compute_endpoint(catalog: &[CatalogEntry], region: Option<&str>, interface: Option<&str>) -> Option<String> {
-    let endpoints = catalog.iter().filter(|entry| entry.kind == "compute").flat_map(|entry| &entry.endpoints);
-    let endpoints: Vec<_> =
-        endpoints.filter(|endpoint| region.is_none_or(|region| endpoint.region.as_deref() == Some(region))).collect();
-    let first = endpoints.first()?.region.as_deref();
-    if endpoints.iter().any(|endpoint| endpoint.region.as_deref() != first) {
-        return None;
-    }
-    let wanted = interface.map_or_else(|| vec!["internal", "public"], |interface| vec![interface]);
-    let mut found = wanted.iter().filter_map(|wanted| endpoints.iter().find(|row| row.interface == *wanted));
-    found.next().map(|endpoint| endpoint.url.clone())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::super::messages::Endpoint;
-    use super::*;
-
-    fn catalog(endpoints: &[(&str, &str, &str)]) -> Vec<CatalogEntry> {
-        let endpoint = |(region, interface, url): &(&str, &str, &str)| Endpoint {
-            region: Some((*region).into()),
-            interface: (*interface).into(),
-            url: (*url).into(),
-        };
-        let other = CatalogEntry { kind: "image".into(), endpoints: vec![endpoint(&("one", "internal", "glance"))] };
-        vec![other, CatalogEntry { kind: "compute".into(), endpoints: endpoints.iter().map(endpoint).collect() }]
-    }
-
-    #[test]
-    fn the_internal_endpoint_of_the_one_region_is_taken_unless_another_is_named() {
-        let one = catalog(&[("one", "public", "p"), ("one", "internal", "i"), ("one", "admin", "a")]);
-        let two = catalog(&[("one", "public", "p"), ("two", "public", "q")]);
-        assert_eq!(compute_endpoint(&one, None, None).as_deref(), Some("i"));
-        assert_eq!(compute_endpoint(&one, Some("one"), Some("public")).as_deref(), Some("p"));
-        assert_eq!(compute_endpoint(&one, Some("two"), None), None);
-        assert_eq!(compute_endpoint(&two, None, None), None, "it could be either");
-        assert_eq!(compute_endpoint(&two, Some("two"), None).as_deref(), Some("q"));
-    }
-
-    #[test]
-    fn only_an_answer_that_says_no_is_a_refusal() {
-        let outcome = |status| Error::Status { url: String::new(), status, why: ErrorBody::default() }.outcome::<()>();
-        assert_eq!(outcome(StatusCode::UNAUTHORIZED), Outcome::Refused(Refusal::Credentials));
-        assert_eq!(outcome(StatusCode::CONFLICT), Outcome::Refused(Refusal::Hypervisor));
-        for unclear in [StatusCode::INTERNAL_SERVER_ERROR, StatusCode::GATEWAY_TIMEOUT, StatusCode::TOO_MANY_REQUESTS] {
-            assert_eq!(outcome(unclear), Outcome::Unknown(Doubt::Busy), "{unclear}");
-        }
-    }
 }

@@ -75,9 +75,11 @@ impl Nova {
             return None;
         }
         let (listed, mut read_error) = (self.session.get::<Aggregates>("/os-aggregates"), None);
+        let slack = self.session.meter.slack();
         let aggregates =
-            in_time("the list of aggregates", listed, Instant::now() + AGGREGATES_TIMEOUT, &mut read_error).await;
-        let (until, mut images) = (Instant::now() + IMAGES_TIMEOUT, BTreeMap::new());
+            in_time("the list of aggregates", listed, Instant::now() + AGGREGATES_TIMEOUT + slack / 4, &mut read_error)
+                .await;
+        let (until, mut images) = (Instant::now() + IMAGES_TIMEOUT + slack / 2, BTreeMap::new());
         for server in open {
             let mut said = Ok(None);
             if let Image::Some { id } = &server.image {
@@ -206,9 +208,11 @@ pub(super) fn restarts(metadata: &Tags, rules: &Rules) -> bool {
 /// Returns whether a server has a local disk that its owner would rather lose than have the server stay off (rule 33 in
 /// deploy/docs/safety.md).
 ///
-/// Data is at stake, so only the exact value counts, and only on the server: flavors and images have other owners.
-pub(super) fn gives_up_disks(server: &Server) -> bool {
-    server.has_local_disk() && server.metadata.get("quorumfence:local-disk").is_some_and(|word| word == "rebuild")
+/// Data is at stake, so only the exact value counts, and only on the server: flavors and images have other owners. Where
+/// the segment gives up all disks, any other value keeps them.
+pub(super) fn gives_up_disks(server: &Server, by_segment: bool) -> bool {
+    server.has_local_disk()
+        && server.metadata.get("quorumfence:local-disk").map_or(by_segment, |word| word == "rebuild")
 }
 
 /// Parses one tag. Its value comes from a tenant, and ends up on an operator's terminal.
@@ -257,7 +261,7 @@ mod tests {
     #[test]
     fn disks_are_given_up_by_the_owners_very_word_alone() {
         let gives_up = |metadata: &[(&str, &str)], flavor: &[(&str, &str)]| {
-            gives_up_disks(&Server { image: Image::Some { id: "155d900f".into() }, ..tagged(metadata, flavor) })
+            gives_up_disks(&Server { image: Image::Some { id: "155d900f".into() }, ..tagged(metadata, flavor) }, false)
         };
         let tag = |word| [("quorumfence:local-disk", word)];
         assert!(gives_up(&tag("rebuild"), &[]));
@@ -266,7 +270,11 @@ mod tests {
             assert!(!gives_up(&tag(word), &[]), "{word}");
         }
         let on_a_volume = Server { image: Image::None(String::new()), ..tagged(&tag("rebuild"), &[]) };
-        assert!(!gives_up_disks(&on_a_volume), "it has none to lose");
+        assert!(!gives_up_disks(&on_a_volume, true), "it has none to lose");
+        let in_segment = |tags: &[_]| {
+            gives_up_disks(&Server { image: Image::Some { id: "155d900f".into() }, ..tagged(tags, &[]) }, true)
+        };
+        assert_eq!([in_segment(&[]), in_segment(&tag("keep"))], [true, false]);
     }
 
     #[test]

@@ -1,3 +1,5 @@
+use std::collections::BTreeMap;
+
 use quorumfence_machine::{ClusterTime, LogIndex, Token};
 
 use super::messages::{Fault, Flavor, Image};
@@ -7,6 +9,7 @@ use crate::order::Disks;
 const ID: &str = "0781c0b5-ff22-4c6d-9eba-f47c28ff4c49";
 
 mod consent;
+mod endpoints;
 mod sharing;
 mod troubles;
 
@@ -23,6 +26,8 @@ fn work() -> EvacuateWork {
         harmless_to: 0,
         takes_disk: false,
         was_stopped: false,
+        restore: None,
+        rebuilds_disks: false,
         is_retry: false,
         not_before: ClusterTime(0),
         intent: None,
@@ -43,6 +48,10 @@ pub(super) fn server(host: &str, vm_state: &str, task_state: Option<&str>) -> Se
         fault: None,
         tenant_id: String::new(),
         surroundings: None,
+        root_device: None,
+        volumes: Vec::new(),
+        server_groups: None,
+        boots_from_volume: false,
         tags_unread: false,
     }
 }

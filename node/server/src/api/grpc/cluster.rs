@@ -76,6 +76,7 @@ rpcs! {
         location_list(ReadRequest) -> LocationListReply = segments::list_locations;
         segment_place(SegmentPlaceRequest) -> MutationReply = segments::set_placement;
         segment_recover(SegmentRecoverRequest) -> MutationReply = segments::set_recovery;
+        host_place(HostPlaceRequest) -> MutationReply = lifecycle::place;
         host_reserve(HostReserveRequest) -> MutationReply = lifecycle::reserve;
         segment_delete(SegmentDeleteRequest) -> MutationReply = segments::delete;
         segment_list(ReadRequest) -> SegmentListReply = segments::list;

@@ -38,20 +38,48 @@ pub(super) fn read<T: DeserializeOwned>(body: Result<Bytes, BytesRejection>) -> 
         let why = if is_too_large { "Request is too large.".into() } else { error.body_text() };
         Fault::new(status, why)
     })?;
+    if body.is_empty() {
+        return Err(Fault::bad("None is not of type 'object'"));
+    }
     let mut text = serde_json::Deserializer::from_slice(&body);
     let read = serde_path_to_error::deserialize(&mut text).map_err(|error| {
         if !error.inner().is_data() {
             return Fault::bad("Malformed request body");
         }
         let path = error.path().to_string();
-        let field = path.rsplit('.').next().unwrap_or_default();
         // Line and column are of no use to a user who sees only fields.
         let why = error.inner().to_string();
-        let why = why.split(" at line ").next().unwrap_or_default();
-        if field.is_empty() { Fault::bad(why) } else { Fault::invalid(field, why) }
+        invalid(path.trim_matches('.'), why.rsplit_once(" at line ").map_or(&why, |(why, _)| why))
     })?;
     text.end().map_err(|_| Fault::bad("Malformed request body"))?;
     Ok(read)
+}
+
+/// Rewords serde's complaint about the field at `path` as Masakari's validator does, since scripts match on its phrases.
+fn invalid(path: &str, why: &str) -> Fault {
+    let mut fields = path.rsplit('.').filter(|field| !field.is_empty());
+    let quoted: Vec<&str> = why.split('`').skip(1).step_by(2).collect();
+    let why = match (why.split('`').next().unwrap_or_default(), quoted.as_slice()) {
+        ("unknown field ", [name, ..]) => {
+            fields.next();
+            format!("Additional properties are not allowed ('{name}' was unexpected)")
+        }
+        ("missing field ", [name]) => format!("'{name}' is a required property"),
+        ("unknown variant ", [name, known @ ..]) => {
+            format!("Value: {name}. '{name}' is not one of ['{}']", known.join("', '"))
+        }
+        _ => match why.strip_prefix("invalid type: ").and_then(|rest| rest.rsplit_once(", expected ")) {
+            Some((found, expected)) => {
+                let found = if found == "null" { "None" } else { quoted.first().copied().unwrap_or(found) };
+                format!(
+                    "Value: {found}. {found} is not of type '{}'",
+                    if expected == "a string" { "string" } else { "object" }
+                )
+            }
+            None => why.into(),
+        },
+    };
+    fields.next().map_or_else(|| Fault::bad(&why), |field| Fault::invalid(field, &why))
 }
 
 /// A boolean, which may be sent as a string.
@@ -84,9 +112,11 @@ impl<'de> Deserialize<'de> for Flag {
         }
         match RawFlag::deserialize(deserializer)? {
             RawFlag::Flag(flag) => Ok(Self(flag)),
-            RawFlag::Word(word) => {
-                Self::of(&word).ok_or_else(|| D::Error::custom(format!("'{word}' is neither true nor false")))
-            }
+            RawFlag::Word(word) => Self::of(&word).ok_or_else(|| {
+                D::Error::custom(format!(
+                    "Value: {word}. '{word}' is not one of [True, 'True', 'yes', False, 'False', 'no']"
+                ))
+            }),
         }
     }
 }
@@ -94,6 +124,11 @@ impl<'de> Deserialize<'de> for Flag {
 /// Deserializes null as an empty string. With `default`, an absent field is `None`.
 pub(super) fn nullable<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
     Option::<String>::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
+}
+
+/// Refuses null. With `default`, an absent field is `None`.
+pub(super) fn not_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    String::deserialize(deserializer).map(Some)
 }
 
 /// Refuses an update without fields.
@@ -112,7 +147,13 @@ pub(super) fn check_name(text: &str, field: &str) -> Result<(), Fault> {
     if (1..=NAME_LETTERS_MAX).contains(&letters) && !text.contains(char::is_control) && text.trim() == text {
         return Ok(());
     }
-    Err(Fault::invalid(field, "It has 1 to 255 printable characters, and does not start or end with a space."))
+    Err(match letters {
+        0 => Fault::invalid(field, "Value: . '' is too short"),
+        1..=NAME_LETTERS_MAX => Fault::bad(format!(
+            "An invalid '{field}' value was provided. The name must be: printable characters. Can not start or end with whitespace."
+        )),
+        _ => Fault::invalid(field, format!("Value: {text}. '{text}' is too long")),
+    })
 }
 
 /// Checks a text of several lines.

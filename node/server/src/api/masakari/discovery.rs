@@ -99,12 +99,14 @@ struct MediaType {
 }
 
 impl Version {
-    /// Links use the client's address for this API, and the scheme of a TLS proxy in front of it.
+    /// Links use the address at which the client sees this API, as a proxy in front of it reports that.
     fn seen_by(headers: &HeaderMap) -> Self {
-        let text = |name| headers.get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-        let host = text(HOST).unwrap_or("localhost");
-        let is_secured = text(HeaderName::from_static("x-forwarded-proto")) == Some("https");
-        let scheme = if is_secured { "https" } else { "http" };
+        // Each further proxy appends its own value.
+        let text = |name: &str| Some(headers.get(name)?.to_str().ok()?.split(',').next()?.trim());
+        let host = text("x-forwarded-host").or_else(|| text(HOST.as_str())).unwrap_or("localhost");
+        let scheme = if text("x-forwarded-proto") == Some("https") { "https" } else { "http" };
+        let prefix = text("x-forwarded-prefix").unwrap_or_default().split('/').filter(|part| !part.is_empty());
+        let host = prefix.fold(host.to_string(), |url, part| format!("{url}/{part}"));
         Self {
             id: "v1.0",
             status: "CURRENT",

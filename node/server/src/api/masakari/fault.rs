@@ -1,7 +1,7 @@
 //! Faults: error responses in Masakari's format, and their mapping from service errors.
 
 use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
-use axum::http::{HeaderValue, StatusCode};
+use axum::http::{HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use quorumfence_machine::Rejected;
 use quorumfence_raft::ProposeError;
@@ -39,6 +39,30 @@ impl Fault {
     /// A field has an invalid value.
     pub(super) fn invalid(field: &str, why: impl std::fmt::Display) -> Self {
         masakari::invalid_field(field, why).into()
+    }
+
+    /// Puts Masakari's phrase for a caller without the right role before a refusal. `path` is below the version.
+    pub(super) fn by_policy(self, method: &Method, path: &str) -> Self {
+        if self.status != StatusCode::FORBIDDEN {
+            return self;
+        }
+        let parts = Vec::from_iter(path.split('/').filter(|part| !part.is_empty()));
+        let resource =
+            parts.iter().step_by(2).next_back().map_or("", |name| if *name == "hosts" { "os-hosts" } else { name });
+        let action = match *method {
+            Method::POST => "create",
+            Method::PUT => "update",
+            Method::DELETE => "delete",
+            _ if parts.len() % 2 == 0 => "detail",
+            _ => "index",
+        };
+        Self {
+            message: format!(
+                "Policy doesn't allow os_masakari_api:{resource}:{action} to be performed. {}",
+                self.message
+            ),
+            ..self
+        }
     }
 
     /// Returns the JSON key by which clients distinguish faults.

@@ -13,13 +13,13 @@ use quorumfence_node_core::environment::Environment;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::body::{self, Flag, Json, check_change, check_text, nullable, required};
+use super::body::{self, Flag, Json, check_change, check_text, not_null, required};
 use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp};
 use super::{AppState, schema, segments};
 use crate::service::Caller;
 use crate::service::masakari::hosts::{self, SegmentHost};
-use crate::service::masakari::ids::{ObjectId, ObjectKind};
+use crate::service::masakari::ids::ObjectId;
 
 /// Longest `type` of a host.
 const TYPE_BYTES_MAX: usize = 255;
@@ -46,12 +46,12 @@ pub(super) struct View {
 
 impl View {
     fn of(cluster: ClusterId, segment: &segments::View, member: SegmentHost) -> Self {
-        let object_id = ObjectId::of(cluster, ObjectKind::Host, member.id.as_str());
-        let Label { kind, text, made, changed } = member.label;
+        let object_id = ObjectId::of_host(cluster, &member.id, &member.label);
+        let Label { kind, text, made, changed, .. } = member.label;
         Self {
             stamp: Stamp::new(&object_id, segments::known(made), changed),
             uuid: object_id.uuid,
-            name: member.id.into(),
+            name: member.name,
             failover_segment_id: segment.uuid.clone(),
             failover_segment: segment.clone(),
             kind,
@@ -95,14 +95,14 @@ struct Envelope {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "HostFields", extend("minProperties" = 1))]
 pub(super) struct Fields {
-    /// A host whose agent has joined the cluster.
+    /// The name of a compute service. Its host's agent has joined the cluster under that name or its short form.
     #[schemars(with = "schema::Name", default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
-    #[serde(default, rename = "type", deserialize_with = "nullable")]
-    #[schemars(length(max = TYPE_BYTES_MAX), pattern("^[A-Za-z0-9]*$"))]
+    #[serde(default, rename = "type", deserialize_with = "not_null")]
+    #[schemars(with = "String", skip_serializing_if = "Option::is_none", length(max = TYPE_BYTES_MAX), pattern("^[A-Za-z0-9]*$"))]
     kind: Option<String>,
-    #[serde(default, deserialize_with = "nullable")]
-    #[schemars(with = "Option<schema::Text>")]
+    #[serde(default, deserialize_with = "not_null")]
+    #[schemars(with = "schema::Text", skip_serializing_if = "Option::is_none")]
     control_attributes: Option<String>,
     /// Whether it is kept free for the instances of a host that dies.
     #[schemars(with = "Flag", default, skip_serializing_if = "Option::is_none")]
@@ -116,8 +116,9 @@ impl Fields {
         let Envelope { host: fields } = body::read(body)?;
         let is_type =
             |kind: &String| kind.len() <= TYPE_BYTES_MAX && kind.bytes().all(|byte| byte.is_ascii_alphanumeric());
-        if !fields.kind.as_ref().is_none_or(is_type) {
-            return Err(Fault::invalid("type", "It has at most 255 letters and digits."));
+        if let Some(kind) = fields.kind.as_ref().filter(|kind| !is_type(kind)) {
+            let why = if kind.len() > TYPE_BYTES_MAX { "is too long" } else { "does not match '^[a-zA-Z0-9]*$'" };
+            return Err(Fault::invalid("type", format!("Value: {kind}. '{kind}' {why}")));
         }
         fields.control_attributes.iter().try_for_each(|text| check_text(text, "control_attributes"))?;
         Ok(fields)
@@ -178,7 +179,7 @@ pub(super) async fn create<E: Environment>(
         kind: required(fields.kind, "type")?,
         text: required(fields.control_attributes, "control_attributes")?,
         made: app.wall(),
-        changed: None,
+        ..Label::default()
     };
     let new = hosts::NewHost {
         name,

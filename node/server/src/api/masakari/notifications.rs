@@ -25,7 +25,6 @@ use super::listing::{Cell, ListQuery, Row, Stamp, format_time};
 use super::workflow::{self, Step};
 use super::{AppState, schema};
 use crate::service::Caller;
-use crate::service::masakari::ids::{ObjectId, ObjectKind};
 use crate::service::masakari::notifications::{self, NotificationState, object_id};
 
 /// Masakari's limit on the length of a host name.
@@ -50,7 +49,9 @@ fn status(report: &NotificationState) -> &'static str {
 
 fn message(report: &NotificationState) -> String {
     match (&report.row.settled, &report.row.restart) {
-        (Some(settled), _) => settled.finding.to_string(),
+        (Some(settled), _) => {
+            report.remedy.iter().fold(settled.finding.to_string(), |text, remedy| format!("{text}; {remedy}"))
+        }
         (None, Some(restart)) => format!("the leader sees to instance {}", restart.instance),
         (None, None) => {
             format!("controllers look at the host; 'quorumfence explain host {}' says more", report.row.notice.host)
@@ -105,16 +106,15 @@ impl View {
         let (status, message) = (status(&report), message(&report));
         let Notification { at, notice, wall, settled, .. } = report.row;
         let object_id = object_id(cluster, at);
-        let segment = report.segment.map(|id| ObjectId::of(cluster, ObjectKind::Segment, id.as_str()).uuid);
         Self {
             stamp: Stamp::new(&object_id, Some(wall), settled.map(|settled| settled.wall)),
             notification_uuid: object_id.uuid,
             generated_time: format_time(notice.generated),
-            source_host_uuid: ObjectId::of(cluster, ObjectKind::Host, notice.host.as_str()).uuid,
+            source_host_uuid: report.host_id.uuid,
             kind: notifications::type_name(notice.kind),
             payload: notice.details,
             status,
-            failover_segment_uuid: segment,
+            failover_segment_uuid: report.segment_id.map(|id| id.uuid),
             message,
             recovery_workflow_details: None,
         }
@@ -184,7 +184,7 @@ pub(super) async fn list<E: Environment>(
     let mut rows: Vec<View> = reports.into_iter().map(|report| View::of(app.cluster(), report)).collect();
     rows.retain(|row| {
         wanted.passes("status", row.status)
-            && wanted.passes("type", row.kind)
+            && wanted.filter("type").is_none_or(|kind| payload::usual_name(kind) == row.kind)
             && wanted.passes("source_host_uuid", &row.source_host_uuid)
     });
     wanted.page("notifications", rows)

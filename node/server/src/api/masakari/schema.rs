@@ -34,8 +34,16 @@ kinds! {
     Name = {
         "type": "string",
         "maxLength": NAME_BYTES_MAX,
-        "pattern": "^[a-z0-9][a-z0-9_.-]*$",
+        "pattern": "^[A-Za-z0-9][A-Za-z0-9_.-]*$",
         "examples": ["compute01"],
+    },
+    SegmentName = {
+        "description": "Printable, without a space at either end.",
+        "type": "string",
+        "minLength": 1,
+        "maxLength": 255,
+        "pattern": r"^[^\s\x00-\x1f\x7f-\x9f]([^\x00-\x1f\x7f-\x9f]*[^\s\x00-\x1f\x7f-\x9f])?$",
+        "examples": ["Rack 7"],
     },
     GivenMoment = {
         "description": "Without an offset it is in UTC.",

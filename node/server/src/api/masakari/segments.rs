@@ -8,7 +8,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use quorumfence_machine::{ClusterId, Label, RecoveryMethod, Segment, SegmentId, WallMillis};
+use quorumfence_machine::{ClusterId, Label, RecoveryMethod, Segment, WallMillis};
 use quorumfence_node_core::environment::Environment;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use super::fault::Fault;
 use super::listing::{Cell, ListQuery, Row, Stamp};
 use super::{AppState, schema};
 use crate::service::Caller;
-use crate::service::masakari::ids::{ObjectId, ObjectKind};
+use crate::service::masakari::ids::ObjectId;
 use crate::service::masakari::segments;
 
 /// A segment as clients see it.
@@ -30,7 +30,7 @@ pub(super) struct View {
     stamp: Stamp,
     #[schemars(with = "schema::Uuid")]
     pub(super) uuid: String,
-    #[schemars(with = "schema::Name")]
+    #[schemars(with = "schema::SegmentName")]
     name: String,
     service_type: String,
     description: Option<String>,
@@ -41,16 +41,16 @@ pub(super) struct View {
 
 impl View {
     pub(super) fn of(cluster: ClusterId, segment: &Segment) -> Self {
-        let object_id = ObjectId::of(cluster, ObjectKind::Segment, segment.id.as_str());
-        let Label { kind, text, made, changed } = segment.label.clone();
+        let object_id = ObjectId::of_segment(cluster, segment);
+        let Label { kind, text, made, changed, .. } = segment.label.clone();
         Self {
             stamp: Stamp::new(&object_id, known(made), changed),
             uuid: object_id.uuid,
-            name: segment.id.as_str().into(),
+            name: segment.api_name().into(),
             service_type: kind,
             description: Some(text).filter(|text| !text.is_empty()),
             recovery_method: segment.method.name(),
-            enabled: segment.evacuation_enabled,
+            enabled: segment.is_enabled(),
         }
     }
 }
@@ -92,7 +92,7 @@ struct Envelope {
 #[serde(deny_unknown_fields)]
 #[schemars(rename = "SegmentFields", extend("minProperties" = 1))]
 pub(super) struct Fields {
-    #[schemars(with = "schema::Name", default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "schema::SegmentName", default, skip_serializing_if = "Option::is_none")]
     name: Option<String>,
     #[schemars(with = "schema::Method", default, skip_serializing_if = "Option::is_none")]
     recovery_method: Option<String>,
@@ -102,7 +102,7 @@ pub(super) struct Fields {
     #[serde(default, deserialize_with = "nullable")]
     #[schemars(with = "Option<schema::Text>")]
     description: Option<String>,
-    /// From microversion 1.2 on. Where it is false, the instances of a dead host are left alone.
+    /// From microversion 1.2 on. Where it is false, a dead host is not fenced and its instances are left alone.
     #[schemars(with = "Flag", default, skip_serializing_if = "Option::is_none")]
     enabled: Option<Flag>,
 }
@@ -113,6 +113,7 @@ impl Fields {
         if fields.enabled.is_some() && version < Microversion::SWITCHES_SEGMENTS {
             return Err(Fault::bad("Additional properties are not allowed ('enabled' was unexpected)"));
         }
+        fields.name.iter().try_for_each(|text| check_name(text, "name"))?;
         fields.service_type.iter().try_for_each(|text| check_name(text, "service_type"))?;
         fields.description.iter().try_for_each(|text| check_text(text, "description"))?;
         Ok(fields)
@@ -122,7 +123,7 @@ impl Fields {
         let known = |name: &str| {
             RecoveryMethod::named(name).ok_or_else(|| {
                 let all = RecoveryMethod::ALL.map(RecoveryMethod::name).join("', '");
-                Fault::invalid("recovery_method", format!("'{name}' is not one of ['{all}']"))
+                Fault::invalid("recovery_method", format!("Value: {name}. '{name}' is not one of ['{all}']"))
             })
         };
         self.recovery_method.as_deref().map(known).transpose()
@@ -175,16 +176,15 @@ pub(super) async fn create<E: Environment>(
     let method = fields.method()?;
     let name = required(fields.name, "name")?;
     let method = required(method, "recovery_method")?;
-    let id: SegmentId = name.parse().map_err(|error| Fault::invalid("name", error))?;
     let label = Label {
         kind: required(fields.service_type, "service_type")?,
         text: fields.description.unwrap_or_default(),
         made: app.wall(),
-        changed: None,
+        ..Label::default()
     };
     let Flag(evacuation_enabled) = fields.enabled.unwrap_or(Flag(true));
-    let segment = Segment { id, evacuation_enabled, method, label, platform: app.platform, ..Segment::default() };
-    let segment = segments::create(&app.node, &caller, segment).await?;
+    let segment = Segment { evacuation_enabled, method, label, platform: app.platform, ..Segment::default() };
+    let segment = segments::create(&app.node, &caller, &name, segment).await?;
     Ok(respond(app.cluster(), StatusCode::CREATED, &segment))
 }
 

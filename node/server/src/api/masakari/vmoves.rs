@@ -46,9 +46,11 @@ fn vmoves(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<In
         (None, Some(evacuee)) => evacuee.instance.name.clone(),
         (None, None) => String::new(),
     };
+    let in_nova =
+        |id: &quorumfence_machine::HostId| state.host(id).map_or(id.as_str(), |host| host.compute_name()).to_string();
     let waiting = |id: &InstanceId| VMove {
         name: name(id),
-        source: host.to_string(),
+        source: in_nova(host),
         target: None,
         began: None,
         ended: None,
@@ -89,7 +91,7 @@ fn vmoves(state: &quorumfence_machine::State, row: &Notification) -> BTreeMap<In
             (vmove.began, vmove.status) = (Some(record.wall), "ongoing");
         } else if let Event::InstanceEvacuated { instance, to, .. } = &record.event {
             let vmove = vmoves.entry(*instance).or_insert_with(|| waiting(instance));
-            (vmove.target, vmove.ended, vmove.message) = (Some(to.to_string()), Some(record.wall), None);
+            (vmove.target, vmove.ended, vmove.message) = (Some(in_nova(to)), Some(record.wall), None);
             vmove.status = "succeeded";
         } else if let Event::InstanceStays { instance, why: Stay::NotOptedIn, .. } = &record.event {
             // Masakari has no vmove for an instance that did not opt in.

@@ -1,17 +1,22 @@
 //! Hosts of a failover segment: those that are enrolled in it.
 
-use quorumfence_machine::{Actor, Change, Host, HostId, Label, Rejected, Reserve, Segment, ServiceStep};
+use quorumfence_machine::{
+    Actor, Change, Downtime, Host, HostId, InstanceId, Label, Rejected, Reserve, Segment, ServiceStep,
+};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::Clock;
 
-use super::ids::{ObjectId, ObjectKind};
-use super::{commit, invalid_field, read, segments};
+use super::ids::ObjectId;
+use super::{commit, in_use, invalid_field, read, segments};
+use crate::service::compute_names::Names;
 use crate::service::{Caller, Error, Node};
 
 /// The part of a host's record that Masakari's clients see; the rest is large.
 #[derive(Debug, Clone)]
 pub(crate) struct SegmentHost {
     pub(crate) id: HostId,
+    /// The name of its compute service.
+    pub(crate) name: String,
     pub(crate) label: Label,
     pub(crate) on_maintenance: bool,
     pub(crate) reserved: bool,
@@ -22,7 +27,8 @@ impl From<&Host> for SegmentHost {
         Self {
             id: host.id.clone(),
             label: host.label.clone(),
-            on_maintenance: host.maintenance.is_some(),
+            name: host.compute_name().into(),
+            on_maintenance: host.maintenance.is_some() || *host.service.downtime == Downtime::Failed,
             reserved: host.service.reserve == Reserve::Reserved,
         }
     }
@@ -67,10 +73,11 @@ pub(crate) async fn show<E: Environment>(
     uuid: &str,
 ) -> Result<(Segment, SegmentHost), Error> {
     let (segment, hosts) = list(node, caller, segment_uuid).await?;
-    let matches =
-        |host: &SegmentHost| ObjectId::of(node.description.cluster, ObjectKind::Host, host.id.as_str()).is(uuid);
-    let unknown =
-        || Error::NotFound(format!("Host '{uuid}' under failover_segment '{segment_uuid}' could not be found."));
+    let matches = |host: &SegmentHost| ObjectId::of_host(node.description.cluster, &host.id, &host.label).is(uuid);
+    let unknown = || match uuid.parse::<InstanceId>() {
+        Ok(_) => Error::NotFound(format!("Host '{uuid}' under failover_segment '{segment_uuid}' could not be found.")),
+        Err(_) => Error::NotFound(format!("No host with id {uuid}.")),
+    };
     Ok((segment, hosts.into_iter().find(matches).ok_or_else(unknown)?))
 }
 
@@ -82,14 +89,21 @@ pub(crate) async fn create<E: Environment>(
     new: NewHost,
 ) -> Result<(Segment, SegmentHost), Error> {
     let by = caller.authorize_change()?;
-    let NewHost { name, label, reserved, on_maintenance } = new;
+    let NewHost { name, mut label, reserved, on_maintenance } = new;
     let segment = segments::show(node, caller, segment_uuid).await?;
-    let unknown = || Error::InvalidArgument(format!("Compute service with name {name} could not be found."));
-    let host: HostId = name.to_ascii_lowercase().parse().map_err(|_| unknown())?;
-    let known = read(node, |state| state.host(&host).map(|row| row.segment().cloned())).await?;
-    if let Some(other) = known.ok_or_else(unknown)? {
+    let unknown =
+        |why: &str| Error::InvalidArgument(format!("Compute service with name {name} could not be found. {why}"));
+    let names = Names::read(node, &segment.id).await;
+    let found = read(node, |state| {
+        let host = super::host_named(state, &name).or_else(|| state.host(&names.agent_of(&name)?));
+        host.map(|host| (host.id.clone(), host.segment().cloned()))
+    });
+    let (host, known) =
+        found.await?.ok_or_else(|| unknown("No agent has joined under this name or its short form."))?;
+    if let Some(other) = known {
         return Err(Error::AlreadyExists(format!("Host with name {name} already exists. It is in segment {other}.")));
     }
+    label.alias.name = names.alias_of(&host, None).map_err(|why| unknown(&why))?;
     // Before it is placed, so that a request that is cut off can be repeated.
     if on_maintenance == Some(true) {
         set_maintenance(node, &by, &host, true).await?;
@@ -114,8 +128,9 @@ pub(crate) async fn update<E: Environment>(
     fields: Update,
 ) -> Result<(Segment, SegmentHost), Error> {
     let by = caller.authorize_change()?;
-    let (segment, SegmentHost { id, label, on_maintenance, reserved }) = show(node, caller, segment_uuid, uuid).await?;
-    if fields.name.is_some_and(|name| !name.eq_ignore_ascii_case(id.as_str())) {
+    let (segment, SegmentHost { id, name, label, on_maintenance, reserved }) =
+        show(node, caller, segment_uuid, uuid).await?;
+    if fields.name.is_some_and(|given| !given.eq_ignore_ascii_case(&name) && !given.eq_ignore_ascii_case(id.as_str())) {
         return Err(invalid_field("name", "A host keeps the name that its agent's certificate has."));
     }
     if fields.reserved == Some(!reserved) {
@@ -147,7 +162,7 @@ pub(crate) async fn delete<E: Environment>(
 ) -> Result<(), Error> {
     let by = caller.authorize_change()?;
     let (_, SegmentHost { id: host, .. }) = show(node, caller, segment_uuid, uuid).await?;
-    commit(node, &by, Change::HostRelease { host }).await?;
+    commit(node, &by, Change::HostRelease { host }).await.map_err(|error| in_use(&format!("Host {uuid}"), error))?;
     Ok(())
 }
 

@@ -1,9 +1,9 @@
 //! Masakari ids: UUIDs and numbers for objects that the cluster knows by name.
 //!
 //! They are derived from the cluster id and the name, so all controllers agree, also on objects created outside this
-//! API. An object that is deleted and recreated under its name gets the same ids.
+//! API. An object that is deleted and recreated under its name gets the same ids. An imported one keeps Masakari's.
 
-use quorumfence_machine::{ClusterId, RequestId};
+use quorumfence_machine::{ClusterId, HostId, Label, RequestId, Segment};
 use sha2::{Digest, Sha256};
 
 /// The kinds of objects that have a UUID.
@@ -41,6 +41,18 @@ impl ObjectId {
         uuid[6] = uuid[6] & 0x0f | 0x80;
         uuid[8] = uuid[8] & 0x3f | 0x80;
         Self { uuid: RequestId(uuid).into(), number: u64::from_be_bytes(number) >> 11 }
+    }
+
+    pub(crate) fn of_segment(cluster: ClusterId, segment: &Segment) -> Self {
+        Self::imported(&segment.label).unwrap_or_else(|| Self::of(cluster, ObjectKind::Segment, segment.id.as_str()))
+    }
+
+    pub(crate) fn of_host(cluster: ClusterId, host: &HostId, label: &Label) -> Self {
+        Self::imported(label).unwrap_or_else(|| Self::of(cluster, ObjectKind::Host, host.as_str()))
+    }
+
+    fn imported(label: &Label) -> Option<Self> {
+        label.alias.imported.map(|(uuid, number)| Self { uuid: uuid.into(), number })
     }
 
     /// Returns whether a path or a marker names this object. openstacksdk sends the number in place of the UUID.

@@ -5,7 +5,8 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Change, ClusterId, HostId, LogIndex, Notice, NoticeKind, Notification, Rejected, SegmentId, State, WallMillis,
+    Change, ClusterId, Downtime, Finding, Label, LogIndex, Notice, NoticeKind, Notification, Rejected, RestartEnding,
+    Segment, State, WallMillis,
 };
 use quorumfence_node_core::environment::Environment;
 
@@ -26,16 +27,50 @@ pub(crate) struct NewNotification {
 #[derive(Debug, Clone)]
 pub(crate) struct NotificationState {
     pub(crate) row: Notification,
-    pub(crate) segment: Option<SegmentId>,
+    pub(crate) host_id: ObjectId,
+    pub(crate) segment_id: Option<ObjectId>,
     /// Whether no quorum has voted the host dead yet.
     pub(crate) is_up: bool,
+    /// The setting under which an ignored one would have been acted on.
+    pub(crate) remedy: Option<String>,
 }
 
 impl NotificationState {
-    fn of(state: &State, row: &Notification) -> Self {
-        let host = state.host(&row.notice.host);
-        let segment = host.and_then(|host| host.segment().cloned());
-        Self { row: row.clone(), segment, is_up: host.is_some_and(|host| host.up_boot().is_some()) }
+    fn of(cluster: ClusterId, state: &State, row: &Notification) -> Self {
+        let (host, segment) = (state.host(&row.notice.host), state.segment_of(&row.notice.host));
+        Self {
+            row: row.clone(),
+            host_id: ObjectId::of_host(cluster, &row.notice.host, host.map_or(&Label::default(), |host| &host.label)),
+            segment_id: segment.map(|segment| ObjectId::of_segment(cluster, segment)),
+            is_up: host.is_some_and(|host| host.up_boot().is_some()),
+            remedy: segment.and_then(|segment| remedy(row, segment)),
+        }
+    }
+}
+
+fn remedy(row: &Notification, segment: &Segment) -> Option<String> {
+    let (id, rules, host) = (&segment.id, &segment.rules, &row.notice.host);
+    let rule = |flag| Some(format!("'quorumfence segment recovery {id} --{flag} true' changes that"));
+    match (row.settled.as_ref()?.finding, row.notice.kind) {
+        (Finding::NotActedOn, _) if !segment.platform.is_nova() => {
+            Some(format!("segment {id} is libvirt's, and only Nova segments act on them"))
+        }
+        (Finding::NotActedOn, NoticeKind::Process) if !rules.disable_stopped_compute => rule("disable-stopped-compute"),
+        (Finding::NotActedOn, NoticeKind::Instance) if !rules.restart_instances => rule("restart-instances"),
+        (Finding::NotActedOn, NoticeKind::Instance) => {
+            Some("no setting changes that, since only a crash causes a restart".into())
+        }
+        (Finding::Instance { ending: RestartEnding::NotOptedIn, .. }, _) => rule("process-all-instances"),
+        (Finding::EvacuationDisabled | Finding::Instance { ending: RestartEnding::Held, .. }, _)
+            if !segment.is_enabled() =>
+        {
+            Some(format!("setting enabled=true on segment {} changes that", segment.api_name()))
+        }
+        (Finding::Instance { ending: RestartEnding::Held, .. }, _) => {
+            Some("'quorumfence arm' and on_maintenance=false change that".into())
+        }
+        (Finding::Maintenance, _) => Some(format!("setting on_maintenance=false on host {host} changes that")),
+        _ => None,
     }
 }
 
@@ -56,7 +91,10 @@ pub(crate) fn type_name(kind: NoticeKind) -> &'static str {
 /// Lists the retained notifications.
 pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Result<Vec<NotificationState>, Error> {
     caller.authorize_notification_read()?;
-    read(node, |state| state.notifications().map(|row| NotificationState::of(state, row)).collect()).await
+    read(node, |state| {
+        state.notifications().map(|row| NotificationState::of(node.description.cluster, state, row)).collect()
+    })
+    .await
 }
 
 /// Returns a notification, with the `details` that are derived from the same state.
@@ -69,7 +107,7 @@ pub(crate) async fn show<E: Environment, T>(
     caller.authorize_notification_read()?;
     let found = read(node, |state| {
         let row = state.notifications().rev().find(|row| object_id(node.description.cluster, row.at).is(uuid))?;
-        Some((NotificationState::of(state, row), details(state, row)))
+        Some((NotificationState::of(node.description.cluster, state, row), details(state, row)))
     });
     found.await?.ok_or_else(|| Error::NotFound(format!("No notification with id {uuid}.")))
 }
@@ -84,17 +122,21 @@ pub(crate) async fn create<E: Environment>(
     let NewNotification { hostname, kind, generated, payload } = new;
     let subject = type_name(kind);
     let unknown = || Error::InvalidArgument(format!("Host with name {hostname} could not be found."));
-    let host: HostId = hostname.to_ascii_lowercase().parse().map_err(|_| unknown())?;
-    let in_maintenance = |state: &State| {
-        let row = state.host(&host).filter(|row| row.segment().is_some())?;
-        Some(row.maintenance.is_some())
+    // A failed host that is up again is watched, whether or not its flag was cleared.
+    let look_up = |state: &State| {
+        let row = super::host_named(state, &hostname).filter(|row| row.segment().is_some())?;
+        let is_handled = *row.service.downtime == Downtime::Failed && row.up_boot().is_none();
+        Some((row.id.clone(), row.maintenance.is_some() || is_handled))
     };
     // Only a refusal needs a linearizable read. A leader has every acknowledged change. A deposed leader at worst lets
     // a notification through, and the state machine judges it by the state in which it is applied.
     let replica = node.controller.replica();
     let leads = replica.leadership().borrow().lead_term.is_some();
-    let skips_barrier = leads && replica.read(in_maintenance) == Some(false);
-    if !skips_barrier && read(node, in_maintenance).await?.ok_or_else(unknown)? {
+    let (host, in_maintenance) = match replica.read(look_up).filter(|(_, in_maintenance)| leads && !in_maintenance) {
+        Some(found) => found,
+        None => read(node, look_up).await?.ok_or_else(unknown)?,
+    };
+    if in_maintenance {
         return Err(Error::FailedPrecondition(format!(
             "Notification received from host {hostname} of type '{subject}' is ignored as the host is already under maintenance."
         )));
@@ -111,7 +153,7 @@ pub(crate) async fn create<E: Environment>(
     // The entry that was answered first is the notification, however often it was proposed.
     let created = |state: &State| {
         let row = state.answered(&request).and_then(|answered| state.notification(&answered.at));
-        row.map(|row| NotificationState::of(state, row))
+        row.map(|row| NotificationState::of(node.description.cluster, state, row))
     };
     // Any state that contains the notification is fresh enough, and a leader's does.
     let report = match replica.read(created) {

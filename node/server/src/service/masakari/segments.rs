@@ -1,17 +1,18 @@
 //! Failover segments.
 
-use quorumfence_machine::{Change, Label, RecoveryMethod, Rejected, Segment, SegmentId};
+use quorumfence_machine::{
+    Change, Host, HostState, Label, RecoveryMethod, Rejected, Rules, Segment, SegmentId, Version,
+};
 use quorumfence_node_core::environment::Environment;
 use quorumfence_raft::Clock;
 
-use super::ids::{ObjectId, ObjectKind};
-use super::{commit, invalid_field, read};
+use super::ids::ObjectId;
+use super::{commit, in_use, read};
 use crate::service::{Caller, Error, Node};
 
 /// The fields of a segment to change.
 #[derive(Debug)]
 pub(crate) struct Update {
-    /// Accepted only if it is the current name.
     pub(crate) name: Option<String>,
     pub(crate) service_type: Option<String>,
     pub(crate) description: Option<String>,
@@ -27,31 +28,46 @@ pub(crate) async fn list<E: Environment>(node: &Node<E>, caller: &Caller) -> Res
 
 /// Returns the segment with a UUID.
 pub(crate) async fn show<E: Environment>(node: &Node<E>, caller: &Caller, uuid: &str) -> Result<Segment, Error> {
-    let matches =
-        |segment: &Segment| ObjectId::of(node.description.cluster, ObjectKind::Segment, segment.id.as_str()).is(uuid);
+    let matches = |segment: &Segment| ObjectId::of_segment(node.description.cluster, segment).is(uuid);
     let found = list(node, caller).await?.into_iter().find(matches);
     found.ok_or_else(|| Error::NotFound(format!("No failover segment with id {uuid}.")))
 }
 
-/// Creates a segment and returns it as stored.
+/// Creates a segment that behaves as Masakari's do, and returns it as stored. Its id is derived from `name`.
 pub(crate) async fn create<E: Environment>(
     node: &Node<E>,
     caller: &Caller,
+    name: &str,
     mut segment: Segment,
 ) -> Result<Segment, Error> {
     let by = caller.authorize_change()?;
-    // A controller that is not configured for the cloud yet follows the existing segments.
-    let known =
-        read(node, |state| state.segments().map(|segment| segment.platform).find(|platform| platform.is_nova()));
-    segment.platform = known.await?.unwrap_or(segment.platform);
+    let (is_taken, version) = read(node, |state| {
+        // A controller that is not configured for the cloud yet follows the existing segments.
+        let known = state.segments().map(|segment| segment.platform).find(|platform| platform.is_nova());
+        segment.platform = known.unwrap_or(segment.platform);
+        segment.id = SegmentId::for_api_name(name, |id| state.segment(id).is_some());
+        (state.segments().any(|segment| segment.api_name() == name), state.version())
+    })
+    .await?;
+    if is_taken {
+        return Err(exists(name));
+    }
+    segment.label.alias.name = (segment.id.as_str() != name).then(|| name.into());
+    segment.policy.enabled = segment.evacuation_enabled || version < Version::REPLACES_MASAKARI;
+    if segment.platform.is_nova() {
+        segment.rules = Rules::of_masakari(version);
+    }
     let id = segment.id.clone();
-    commit(node, &by, Change::SegmentCreate { segment }).await.map_err(|error| {
-        if let Error::Rejected(Rejected::SegmentExists(_)) = error {
-            return Error::AlreadyExists(format!("Failover segment with name {id} already exists."));
-        }
-        error
-    })?;
+    commit(node, &by, Change::SegmentCreate { segment }).await.map_err(|error| by_name(error, name))?;
     read_back(node, &id).await
+}
+
+fn exists(name: &str) -> Error {
+    Error::AlreadyExists(format!("Failover segment with name {name} already exists."))
+}
+
+fn by_name(error: Error, name: &str) -> Error {
+    if let Error::Rejected(Rejected::SegmentExists(_)) = error { exists(name) } else { error }
 }
 
 /// Commits the fields that differ and returns the segment as stored.
@@ -62,21 +78,26 @@ pub(crate) async fn update<E: Environment>(
     fields: Update,
 ) -> Result<Segment, Error> {
     let by = caller.authorize_change()?;
-    let Segment { id, evacuation_enabled, label, method: known, .. } = show(node, caller, uuid).await?;
-    if fields.name.is_some_and(|name| name != id.as_str()) {
-        return Err(invalid_field("name", "A segment keeps its name: hosts, settings and the history refer to it."));
-    }
-    let wanted = Label {
+    let Segment { id, evacuation_enabled, label, method: known, policy, .. } = show(node, caller, uuid).await?;
+    let mut wanted = Label {
         kind: fields.service_type.unwrap_or_else(|| label.kind.clone()),
         text: fields.description.unwrap_or_else(|| label.text.clone()),
         ..label.clone()
     };
+    if let Some(name) = &fields.name {
+        wanted.alias.name = (name != id.as_str()).then(|| name.clone());
+    }
     let switched = fields.enabled.filter(|enabled| *enabled != evacuation_enabled);
+    let has_policy = node.controller.replica().version() >= Version::REPLACES_MASAKARI;
+    let fences = fields.enabled.filter(|enabled| has_policy && *enabled != policy.enabled);
     let method = fields.method.filter(|method| *method != known);
-    if wanted != label || switched.is_some() || method.is_some() {
+    if wanted != label || switched.or(fences).is_some() || method.is_some() {
         let label = Label { changed: Some(node.clock.wall()), ..wanted };
         let change = Change::SegmentSet { segment: id.clone(), evacuation_enabled: switched, label };
-        commit(node, &by, change).await?;
+        commit(node, &by, change).await.map_err(|error| by_name(error, fields.name.as_deref().unwrap_or_default()))?;
+    }
+    if let Some(enabled) = fences {
+        commit(node, &by, Change::enable_segment(id.clone(), enabled)).await?;
     }
     if method.is_some() {
         commit(node, &by, Change::SegmentRecovery { segment: id.clone(), method, rules: None }).await?;
@@ -84,10 +105,25 @@ pub(crate) async fn update<E: Environment>(
     read_back(node, &id).await
 }
 
-/// Deletes a segment.
+/// Deletes a segment and takes its hosts out, which lose their fencing devices.
 pub(crate) async fn delete<E: Environment>(node: &Node<E>, caller: &Caller, uuid: &str) -> Result<(), Error> {
     let by = caller.authorize_change()?;
     let segment = show(node, caller, uuid).await?.id;
+    let in_use = |error| in_use(&format!("Failover segment ({uuid})"), error);
+    let is_in = |host: &&Host| host.segment() == Some(&segment);
+    let hosts: Vec<_> =
+        read(node, |state| state.hosts().filter(is_in).map(|host| (host.id.clone(), host.state)).collect()).await?;
+    if let Some((host, _)) =
+        hosts.iter().find(|(_, state)| matches!(state, HostState::Lost { .. } | HostState::Fencing { .. }))
+    {
+        return Err(in_use(Rejected::Conflict(format!("Host {host} has failed and is not fenced yet.")).into()));
+    }
+    // Fenced ones first: if one still needs the segment, the others stay in it.
+    let (fenced, others): (Vec<_>, Vec<_>) =
+        hosts.into_iter().partition(|(_, state)| matches!(state, HostState::Fenced { .. }));
+    for (host, _) in fenced.into_iter().chain(others) {
+        commit(node, &by, Change::HostRelease { host }).await.map_err(in_use)?;
+    }
     commit(node, &by, Change::SegmentDelete { segment }).await?;
     Ok(())
 }

@@ -82,6 +82,11 @@ impl Printed for Diagnosis {
 pub(super) async fn run(args: &Args, globals: &Globals) -> Result<(), Failure> {
     let openstack = cloud_of(&args.config)?;
     let platform = if args.shared_disks { Platform::NovaSharedDisks } else { openstack.platform() };
+    if openstack.nova().is_unverified() {
+        tracing::warn!(
+            "clouds.yaml turns the verification of certificates off, so a machine that poses as Keystone gets the password; set cacert instead"
+        );
+    }
     let found = {
         let _waiting = waiting("checking permissions in OpenStack");
         openstack.nova().examine(&args.selection.over(Rules::default())).await
@@ -223,6 +228,7 @@ mod tests {
             harmless_to: 0,
             priority: 500,
             tags_unread: false,
+            restore: None,
         }
     }
 

@@ -51,6 +51,9 @@ pub struct Args {
     #[command(flatten)]
     #[serde(flatten)]
     device: CommonArgs,
+    /// Nova: the name of the host's compute service. Needed only if it is neither the host's name nor that with a domain.
+    #[arg(long, value_name = "NAME")]
+    compute_name: Option<String>,
     /// Wait until the host is admitted, at most for --timeout.
     #[arg(long)]
     #[serde(skip)]
@@ -64,7 +67,11 @@ pub struct Args {
 }
 
 pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
-    let mut request = pb::HostEnrolRequest { levels: levels(&args)?, ..args.edit.request(&args.host) };
+    let mut request = pb::HostEnrolRequest {
+        levels: levels(&args)?,
+        compute_name: args.compute_name.clone(),
+        ..args.edit.request(&args.host)
+    };
     let mut client = globals.client()?.patient();
     if args.dry_run.is_wanted {
         return dry_run_report(&mut client, Wish::HostEnrol(request)).await?.print(globals.output);

@@ -65,14 +65,14 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
         let message = format!("server {id} is not on a host that can be monitored, so it would not be recovered");
         return Err(Failure::new(Exit::NotFound, message));
     };
-    let segment = segment_of(client, &host).await?;
+    let (host, segment) = segment_of(client, &host).await?;
     let explained = timeout(client.limit(), nova.explain(&found, &segment.rules)).await;
     let Explanation { instance, part_by, priority_by } = explained.map_err(late)?.map_err(failed)?;
     let switched_off = (!segment.evacuation_enabled).then(|| Parking::EvacuationDisabled.to_string());
     let left = Evacuee::would_stay(&instance, segment.platform).map(|why| why.to_string());
     Ok(RecoveryForecast {
         stays: switched_off.or(left).or_else(|| found.has_tpm().then(|| TPM_STAYS.into())),
-        gives_up_disks: found.gives_up_disks(),
+        gives_up_disks: found.gives_up_disks(&segment.rules),
         name: instance.name,
         host,
         segment: segment.id,
@@ -83,12 +83,18 @@ async fn forecast(nova: &Nova, client: &mut Client, id: InstanceId) -> Result<Re
     })
 }
 
-async fn segment_of(client: &mut Client, name: &HostId) -> Result<Segment, Failure> {
-    let request = pb::HostRequest { host: name.to_string(), local: false };
-    let reply = client.read(request, |mut client, request| async move { client.host_show(request).await }).await?;
-    let host: Host = from_proto(required_field(required_field(reply.host)?.host)?)?;
+/// Returns the host that has a compute service, and its segment.
+async fn segment_of(client: &mut Client, name: &HostId) -> Result<(HostId, Segment), Failure> {
+    let request = pb::ReadRequest { local: false };
+    let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
+    let hosts = reply.hosts.into_iter().map(|report| from_proto(required_field(report.host)?));
+    let host = hosts.collect::<Result<Vec<Host>, _>>()?.into_iter().find(|host| host.compute_id() == *name);
     let mut segments = segment::listed(client, false).await?.into_iter();
-    segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova()).ok_or_else(|| {
+    let found = host.and_then(|host| {
+        let segment = segments.find(|row| host.segment() == Some(&row.id) && row.platform.is_nova())?;
+        Some((host.id, segment))
+    });
+    found.ok_or_else(|| {
         let message =
             format!("its host {name} is in no segment of Nova, so it would not be evacuated; enrol it in one");
         Failure::new(Exit::NotFound, message)

@@ -1,7 +1,7 @@
 //! `quorumfence segment recovery`
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId};
+use quorumfence_machine::{Change, RecoveryMethod, Rejected, Rules, Segment, SegmentId, Version};
 use quorumfence_node_client::output::facts;
 use quorumfence_node_client::view::print_change;
 use quorumfence_node_client::view::segment::RecoveryRulesView;
@@ -10,6 +10,7 @@ use quorumfence_proto::pb;
 use serde::Serialize;
 
 use super::super::super::Globals;
+use super::super::status;
 use crate::cli::dry_run::{DryRun, print_dry_run};
 use crate::cli::request_id::RequestIdArgs;
 
@@ -68,6 +69,12 @@ pub(in super::super) struct Selection {
     /// Nova: do not evacuate servers in ERROR, even those that were running.
     #[arg(long, value_name = "BOOL")]
     ignore_instances_in_error_state: Option<bool>,
+    /// Nova: evacuate paused and suspended servers too, and give them and those in ERROR their state back.
+    #[arg(long, value_name = "BOOL")]
+    restore_states: Option<bool>,
+    /// Nova: evacuate servers with local disks too. Their disks are recreated from the image, and the data is lost.
+    #[arg(long, value_name = "BOOL")]
+    rebuild_local_disks: Option<bool>,
 }
 
 impl Selection {
@@ -80,6 +87,8 @@ impl Selection {
             ignore_instances_in_error_state: self
                 .ignore_instances_in_error_state
                 .unwrap_or(rules.ignore_instances_in_error_state),
+            restore_states: self.restore_states.unwrap_or(rules.restore_states),
+            rebuild_local_disks: self.rebuild_local_disks.unwrap_or(rules.rebuild_local_disks),
             ..rules
         }
     }
@@ -110,8 +119,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     if method.is_none() && rules.is_none() && !args.request_id.is_wanted() {
         return show(known, globals);
     }
+    let change = Change::SegmentRecovery { segment: segment.clone(), method, rules: rules.clone() };
+    // A controller of release 0.1.0 would drop the newer rules instead of refusing them.
+    if change.since() >= Version::REPLACES_MASAKARI && status::cluster(&mut client).await?.version < change.since() {
+        return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(change.since())));
+    }
     if args.dry_run.is_wanted {
-        return print_dry_run(&mut client, globals, Change::SegmentRecovery { segment, method, rules }).await;
+        return print_dry_run(&mut client, globals, change).await;
     }
     let mutation = args.request_id.mutation_of(&mut client, "segment recovery", &args).await?;
     let method = method.map(|method| pb::RecoveryMethod::from(method).into());

@@ -10,6 +10,7 @@
 //! that may already run on another host is left to an operator.
 
 mod force_down;
+mod life;
 mod route;
 mod schedule;
 mod tags;
@@ -20,6 +21,7 @@ use std::hash::{Hash, Hasher};
 use serde::{Deserialize, Serialize};
 
 pub use self::force_down::ForceDownIntent;
+pub(in crate::state) use self::life::check_life;
 use self::route::Candidates;
 pub use self::route::Route;
 pub(in crate::state) use self::route::{ENABLE_FAILURES_MAX, replace};
@@ -370,13 +372,6 @@ pub(in crate::state) fn intend(
     let is_first = evacuee.not_before == ClusterTime::default();
     let begun = Event::EvacuationBegun { instance: id, host: row.host.clone(), token };
     Ok((Reply::Permit(at), is_first.then_some(begun).into_iter().collect()))
-}
-
-pub(in crate::state) fn check_life(state: &State, life: Millis) -> Result<(), Rejected> {
-    if life > state.settings().permit_life {
-        return Err(Rejected::Invalid("the intent asks for a longer life than the settings allow a permit".into()));
-    }
-    Ok(())
 }
 
 /// The result of one intent.

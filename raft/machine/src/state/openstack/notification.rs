@@ -11,10 +11,10 @@ use super::{restart, service};
 use crate::policy::{failure_timeout, silence_min};
 use crate::state::apply::Effect;
 use crate::state::indexed::Grouped;
-use crate::state::{Digest, Fence, Host, HostState, State, digest, recovery};
+use crate::state::{Digest, Fence, Host, HostState, Stage, State, digest, recovery};
 use crate::{
     ClusterTime, Event, Finding, HostId, InstanceId, LogIndex, Millis, Notice, NoticeKind, Rejected, Reply, Restart,
-    Token, Verdict, WallMillis,
+    Token, Verdict, Version, WallMillis,
 };
 
 /// Notifications that are kept once they are settled: one page of the Masakari API. The oldest go first, and those
@@ -120,6 +120,30 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
     Ok((Reply::Done, events))
 }
 
+/// Shows the proven failure of a Nova host as Masakari would: with a notification, unless a monitor has sent one, and
+/// as out of service.
+pub(in crate::state) fn record_failure(state: &mut State, at: LogIndex, wall: WallMillis, events: &[Event]) {
+    let fenced =
+        events.iter().find_map(|event| if let Event::HostFenced { host, .. } = event { Some(host) } else { None });
+    let Some(host) =
+        fenced.filter(|host| state.version() >= Version::REPLACES_MASAKARI && state.platform(host).is_nova())
+    else {
+        return;
+    };
+    service::failed(state, host);
+    if state.reported_dead().any(|reported| reported == host)
+        || state.host(host).is_some_and(|row| row.maintenance.is_some())
+    {
+        return;
+    }
+    let details = [("event", "STOPPED"), ("host_status", "NORMAL"), ("cluster_status", "OFFLINE")];
+    let details = details.map(|(key, value)| (key.into(), value.into())).into();
+    let (notice, clock) =
+        (Notice { host: host.clone(), kind: NoticeKind::HostStopped, generated: wall, details }, state.clock());
+    state.notifications.insert(at, Notification { at, notice, wall, clock, settled: None, restart: None });
+    forget_oldest(state, clock);
+}
+
 /// One open report per host failure or crash is enough, however many monitors there are. A crash after a reboot is new.
 fn repeats(row: &Notification, notice: &Notice, crashed: Option<InstanceId>) -> bool {
     let (earlier, later) = (row.notice.generated, notice.generated);
@@ -192,7 +216,8 @@ impl State {
         }
         let host = self.host(&row.notice.host).filter(|_| row.notice.kind == NoticeKind::HostStopped)?;
         let of_host = self.fences().filter(|fence| fence.host == host.id);
-        of_host.filter(|fence| fence.token.0 > row.at || Some(fence.token) == host.fence()).last()
+        let made_it = |fence: &Fence| matches!(fence.stage, Stage::Proven { at, .. } if at == row.at);
+        of_host.filter(|fence| fence.token.0 > row.at || Some(fence.token) == host.fence() || made_it(fence)).last()
     }
 
     /// Returns the hosts of which an open notification says that they stopped.
@@ -213,6 +238,7 @@ impl State {
                 let is_updated = self.host(&row.notice.host)?.service.errand.is_none();
                 return is_updated.then_some(Finding::NovaKnows).or(expired);
             }
+            NoticeKind::Process if service::needs_no_update(self, &row.notice) => return Some(Finding::NovaKnows),
             NoticeKind::Instance if row.restart.is_some() => return restart::finding(self, row, clock),
             NoticeKind::Process | NoticeKind::Instance => return Some(Finding::NotActedOn),
             NoticeKind::HostStopped => {}

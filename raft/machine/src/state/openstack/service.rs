@@ -11,8 +11,9 @@ use super::evacuation::{self, LATE_CALL};
 use crate::state::apply::Effect;
 use crate::state::{Host, State, reserve};
 use crate::{
-    ClusterTime, DesiredService, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome, Reason,
-    Rejected, Reply, Reserve, Segment, ServiceChange, ServiceState, ServiceStep, ServiceWork, Stay, Work,
+    ClusterTime, DesiredService, Downtime, Errand, Event, HostId, LogIndex, Millis, Notice, NoticeKind, Outcome,
+    Reason, Rejected, Reply, Reserve, Segment, ServiceChange, ServiceState, ServiceStep, ServiceWork, Stay, Version,
+    Work,
 };
 
 /// A readmitted host must stay up this long before it returns to Nova: a fault often recurs at once.
@@ -29,6 +30,17 @@ impl State {
 }
 
 impl Host {
+    /// Returns the name of its compute service.
+    pub fn compute_name(&self) -> &str {
+        self.label.alias.name.as_deref().unwrap_or(self.id.as_str())
+    }
+
+    /// The same in lower case, in which form the Nova driver takes it.
+    pub fn compute_id(&self) -> HostId {
+        let alias = self.label.alias.name.as_ref().and_then(|name| name.to_ascii_lowercase().parse().ok());
+        alias.unwrap_or_else(|| self.id.clone())
+    }
+
     /// Returns whether it is up and not in maintenance.
     pub(in crate::state) fn is_available(&self) -> bool {
         self.up_boot().is_some() && self.maintenance.is_none()
@@ -66,12 +78,19 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId)
     let Some(row) = state.evacuations.values().find(|row| row.host == *name) else { return events };
     let Some(Host { service, .. }) = state.hosts.get_mut(name) else { return events };
     let is_down = std::mem::take(&mut service.returns) || row.quiet_from != ClusterTime::default();
+    let is_wanted = is_wanted || *service.downtime == Downtime::Repaired;
+    if !is_down {
+        *service.downtime = Downtime::None;
+    }
     if !(is_wanted && is_down) {
         return events;
     }
     let news =
         if row.planned_at.is_none() || row.evacuees.values().any(|evacuee| evacuee.stays() == Some(Stay::Unclear)) {
             service.errand = None;
+            if *service.downtime == Downtime::Repaired {
+                *service.downtime = Downtime::Failed;
+            }
             ServiceChange::StaysDown
         } else {
             service.returns = true;
@@ -80,6 +99,30 @@ pub(in crate::state) fn admitted(state: &mut State, at: LogIndex, name: &HostId)
         };
     events.push(Event::ServiceChanged { host: name.clone(), news });
     events
+}
+
+/// Marks a host that was proven dead as out of service.
+pub(in crate::state) fn failed(state: &mut State, name: &HostId) {
+    state.hosts.get_mut(name).into_iter().for_each(|host| *host.service.downtime = Downtime::Failed);
+}
+
+/// Begins the return of a failed host because an operator says that it is repaired: now, or once it is admitted.
+pub(in crate::state) fn repaired(state: &mut State, at: LogIndex, name: &HostId) -> Option<Event> {
+    state.hosts.get(name).filter(|host| *host.service.downtime == Downtime::Failed)?;
+    let host = state.hosts.get_mut(name)?;
+    *host.service.downtime = Downtime::Repaired;
+    if host.up_boot().is_some() {
+        host.service.returns = true;
+        schedule_update(state, at, name);
+    }
+    Some(Event::ServiceChanged { host: name.clone(), news: ServiceChange::Returns })
+}
+
+/// Returns whether a report is about another process than `nova-compute`, in a segment that takes such reports.
+pub(in crate::state) fn needs_no_update(state: &State, notice: &Notice) -> bool {
+    state.version() >= Version::REPLACES_MASAKARI
+        && !is_of_compute(notice)
+        && state.segment_of(&notice.host).is_some_and(|segment| segment.rules.disable_stopped_compute)
 }
 
 /// Returns whether a report is about a `nova-compute` whose service has to be updated.
@@ -178,6 +221,9 @@ fn result(state: &mut State, name: &HostId, intent: LogIndex, outcome: &Outcome<
     if let Outcome::Observed(seen) = *outcome
         && ends(seen)
     {
+        if service.returns {
+            *service.downtime = Downtime::None;
+        }
         (service.errand, service.returns) = (None, false);
         return Ok((Reply::Done, vec![Event::ServiceChanged { host: name.clone(), news: ServiceChange::Told(seen) }]));
     }
@@ -195,7 +241,7 @@ pub(in crate::state) fn work(state: &State) -> impl Iterator<Item = Work> {
 fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     let service = &host.service;
     let errand = service.errand.as_ref().filter(|_| host.is_available())?;
-    if service.returns && host.life.quarantined_until.is_some() {
+    if service.returns && host.life.quarantined_until.is_some() && *service.downtime != Downtime::Repaired {
         return None;
     }
     let rules = &state.segment_of(&host.id).filter(|segment| segment.platform.is_nova())?.rules;
@@ -209,6 +255,7 @@ fn work_of(state: &State, host: &Host) -> Option<ServiceWork> {
     };
     let not_before =
         if errand.intent.is_some() { errand.not_before } else { errand.not_before.max(service.quiet_from) };
-    let returns = service.returns && rules.return_hosts && state.is_armed_for(&host.id);
+    let is_allowed = *service.downtime == Downtime::Repaired || (rules.return_hosts && state.is_armed_for(&host.id));
+    let returns = service.returns && is_allowed;
     Some(ServiceWork { host: host.id.clone(), errand: errand.since, returns, duty, not_before })
 }

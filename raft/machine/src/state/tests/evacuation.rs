@@ -41,6 +41,7 @@ pub(super) fn running(number: u8) -> NovaInstance {
         harmless_to: 0,
         priority: 500,
         tags_unread: false,
+        restore: None,
     }
 }
 

@@ -7,7 +7,7 @@ use crate::{
 };
 
 fn label(kind: &str) -> Label {
-    Label { kind: kind.into(), text: "rack 7".into(), made: WallMillis(5), changed: None }
+    Label { kind: kind.into(), text: "rack 7".into(), made: WallMillis(5), ..Label::default() }
 }
 
 fn rack() -> SegmentId {

@@ -68,7 +68,7 @@ pub(super) fn back(rig: &mut Rig, number: u8) -> Vec<String> {
     messages
 }
 
-fn taken_down(rig: &mut Rig, state: NovaState) {
+pub(super) fn taken_down(rig: &mut Rig, state: NovaState) {
     let token = rig.fence(1);
     rig.ok(Change::EvacuationIntent { token, instance: None, life: LIFE });
     let instances = Outcome::Observed(vec![NovaInstance { state, ..running(1) }]);

@@ -16,10 +16,19 @@ const VALUE_BYTES_MAX: usize = 255;
 pub(super) enum Subject {
     #[serde(rename = "COMPUTE_HOST")]
     Host,
-    #[serde(rename = "PROCESS")]
+    #[serde(rename = "PROCESS", alias = "COMPUTE_PROCESS")]
     Process,
-    #[serde(rename = "VM")]
+    #[serde(rename = "VM", alias = "COMPUTE_INSTANCE")]
     Instance,
+}
+
+/// Returns Masakari's name of a type for the one that a vendor's distribution uses.
+pub(super) fn usual_name(kind: &str) -> &str {
+    match kind {
+        "COMPUTE_INSTANCE" => "VM",
+        "COMPUTE_PROCESS" => "PROCESS",
+        other => other,
+    }
 }
 
 /// The allowed values of a field.
@@ -78,12 +87,21 @@ impl Subject {
 fn check(value: &str, allowed: &Value) -> Result<(), String> {
     let is_allowed = match allowed {
         Value::OneOf(values) => {
-            return if values.contains(&value) { Ok(()) } else { Err(format!("'{value}' is not one of {values:?}")) };
+            return if values.contains(&value) {
+                Ok(())
+            } else {
+                Err(format!("Value: {value}. '{value}' is not one of ['{}']", values.join("', '")))
+            };
         }
         Value::Uuid => value.parse::<InstanceId>().is_ok(),
         Value::Anything => (1..=VALUE_BYTES_MAX).contains(&value.len()),
     };
-    if is_allowed { Ok(()) } else { Err(format!("'{value}' cannot stand there")) }
+    let why = match allowed {
+        Value::Uuid => "is not a 'uuid'",
+        Value::OneOf(_) | Value::Anything if value.is_empty() => "is too short",
+        Value::OneOf(_) | Value::Anything => "is too long",
+    };
+    if is_allowed { Ok(()) } else { Err(format!("Value: {value}. '{value}' {why}")) }
 }
 
 #[cfg(test)]
@@ -114,7 +132,12 @@ mod tests {
     fn what_does_not_fit_its_type_is_refused_by_its_field() {
         type Payload = &'static [(&'static str, &'static str)];
         let table: [(Subject, Payload, &str, &str); 6] = [
-            (Subject::Host, &[("event", "stopped")], "event", "'stopped' is not one of [\"STARTED\", \"STOPPED\"]"),
+            (
+                Subject::Host,
+                &[("event", "stopped")],
+                "event",
+                "Value: stopped. 'stopped' is not one of ['STARTED', 'STOPPED']",
+            ),
             (Subject::Host, &[], "payload", "'event' is a required property"),
             (
                 Subject::Host,
@@ -123,8 +146,13 @@ mod tests {
                 "Additional properties are not allowed ('colour' was unexpected)",
             ),
             (Subject::Process, &[("event", "STOPPED")], "payload", "'process_name' is a required property"),
-            (Subject::Process, &[("event", "STOPPED"), ("process_name", "")], "process_name", "'' cannot stand there"),
-            (Subject::Instance, &[("instance_uuid", "vm1")], "instance_uuid", "'vm1' cannot stand there"),
+            (
+                Subject::Process,
+                &[("event", "STOPPED"), ("process_name", "")],
+                "process_name",
+                "Value: . '' is too short",
+            ),
+            (Subject::Instance, &[("instance_uuid", "vm1")], "instance_uuid", "Value: vm1. 'vm1' is not a 'uuid'"),
         ];
         for (subject, payload, field, why) in table {
             assert_eq!(notice(subject, payload), Err(Fault::invalid(field, why)));

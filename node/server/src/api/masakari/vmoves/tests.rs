@@ -118,6 +118,7 @@ fn a_server_that_nobody_asked_to_move_has_no_vmove() {
         harmless_to: 0,
         priority: 500,
         tags_unread: false,
+        restore: None,
     };
     let servers = (1..).zip([NovaState::Running, NovaState::NotOptedIn, NovaState::Paused]).map(server).collect();
     recovery.done(Change::EvacuationPlan {

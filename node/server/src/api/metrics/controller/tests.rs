@@ -280,6 +280,7 @@ fn what_nova_leaves_on_a_host_is_counted_until_that_is_back() {
                 harmless_to: 0,
                 priority: 500,
                 tags_unread: false,
+                restore: None,
             };
             (id, Evacuee::of(&instance, Platform::Nova))
         });

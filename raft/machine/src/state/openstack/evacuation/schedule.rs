@@ -41,6 +41,8 @@ pub(crate) fn work(state: &State) -> Vec<Work> {
             harmless_to: evacuee.instance.harmless_to,
             takes_disk: evacuee.instance.has_local_disk,
             was_stopped: evacuee.instance.state == NovaState::Stopped,
+            restore: evacuee.instance.restore,
+            rebuilds_disks: state.segment_of(&row.host).is_some_and(|segment| segment.rules.rebuild_local_disks),
             is_retry: evacuee.not_before != ClusterTime::default() || evacuee.told.is_some() || is_late,
             // What was begun is read back at once.
             not_before: if intent.is_some() { ClusterTime::default() } else { not_before },

@@ -1,0 +1,138 @@
+//! The cloud as executors call it: with each host under the name of its compute service, and with deadlines that grow
+//! while Nova is slow.
+
+use std::time::Duration;
+
+use quorumfence_drivers::order::{
+    CallOutcome, ComputeServices, Condition, Consent, EvacuationStatus, Evacuator, Restarter, SendDeadline,
+};
+use quorumfence_machine::{
+    DesiredService, Ending, EvacuateWork, Host, HostId, NovaInstance, Outcome, RestartWork, Rules, ServiceState,
+    ServiceWork, SurveyWork, TagsWork,
+};
+
+use crate::controller::Shared;
+use crate::environment::Environment;
+
+/// Timeout for all calls of a survey. A host has hundreds of instances at most.
+const SURVEY_DEADLINE: Duration = Duration::from_secs(60);
+
+/// Time for the tags of one instance: its own, its image's and its aggregates'.
+const TAGS_DEADLINE: Duration = Duration::from_secs(30);
+
+/// Timeout for one poll.
+const POLL_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Timeout for fetching Nova's fault message, which delays the result.
+const FAULT_DEADLINE: Duration = Duration::from_secs(2);
+
+pub(super) struct Cloud<'a, E: Environment> {
+    shared: &'a Shared<E>,
+    nova: &'a E::Evacuator,
+}
+
+impl<'a, E: Environment> Cloud<'a, E> {
+    /// Returns the cloud of a host; `None` if this controller has none configured.
+    pub(super) fn of(shared: &'a Shared<E>, host: &HostId) -> Option<Self> {
+        if shared.nova.is_none() {
+            tracing::error!(%host, "cannot recover this Nova host's instances: this leader's configuration has no [openstack] section");
+        }
+        Some(Self { shared, nova: shared.nova.as_deref()? })
+    }
+
+    pub(super) fn slack(&self) -> Duration {
+        self.nova.slack()
+    }
+
+    pub(super) async fn take_down(
+        &self,
+        work: &SurveyWork,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> Outcome<()> {
+        self.nova.take_down(&SurveyWork { host: self.name(&work.host), ..work.clone() }, send_deadline, deadline).await
+    }
+
+    /// It has several times as many calls as other operations.
+    pub(super) async fn survey(&self, work: &SurveyWork) -> Outcome<Vec<NovaInstance>> {
+        self.nova
+            .survey(&SurveyWork { host: self.name(&work.host), ..work.clone() }, SURVEY_DEADLINE + self.slack() * 4)
+            .await
+    }
+
+    pub(super) async fn takes_part(&self, work: &TagsWork, rules: &Rules) -> Outcome<bool> {
+        self.nova
+            .takes_part(&TagsWork { host: self.name(&work.host), ..work.clone() }, rules, TAGS_DEADLINE + self.slack())
+            .await
+    }
+
+    pub(super) async fn poll(&self, work: &EvacuateWork) -> Outcome<EvacuationStatus> {
+        let mut seen = self.nova.poll(&self.evacuation(work), self.poll_deadline()).await;
+        if let Outcome::Observed(EvacuationStatus::Ended(Ending::On(target))) = &mut seen {
+            let is_it = |host: &&Host| host.compute_name().eq_ignore_ascii_case(target.as_str());
+            let known = self.shared.replica.read(|state| state.hosts().find(is_it).map(|host| host.id.clone()));
+            known.into_iter().for_each(|host| *target = host);
+        }
+        seen
+    }
+
+    pub(super) async fn evacuate(
+        &self,
+        work: &EvacuateWork,
+        to: Option<&HostId>,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
+        self.nova.evacuate(&self.evacuation(work), to.map(|to| self.name(to)).as_ref(), send_deadline, deadline).await
+    }
+
+    pub(super) async fn restore(&self, work: &EvacuateWork) -> Outcome<bool> {
+        self.nova.restore(&self.evacuation(work), self.poll_deadline()).await
+    }
+
+    pub(super) async fn fault(&self, work: &EvacuateWork) -> Outcome<Option<String>> {
+        self.nova.fault(&self.evacuation(work), FAULT_DEADLINE).await
+    }
+
+    pub(super) async fn last_heartbeat(&self, host: &HostId) -> Outcome<String> {
+        self.nova.last_heartbeat(&self.name(host), self.poll_deadline()).await
+    }
+
+    pub(super) async fn reconcile(
+        &self,
+        work: &ServiceWork,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> Outcome<ServiceState> {
+        let mut work = ServiceWork { host: self.name(&work.host), ..work.clone() };
+        if let DesiredService::StandsIn { aggregates_of: Some(dead) } = &mut work.duty {
+            *dead = self.name(dead);
+        }
+        self.nova.reconcile(&work, send_deadline, deadline).await
+    }
+
+    pub(super) async fn condition(&self, work: &RestartWork) -> Outcome<Condition> {
+        self.nova.condition(&RestartWork { host: self.name(&work.host), ..work.clone() }, self.poll_deadline()).await
+    }
+
+    pub(super) async fn remedy(
+        &self,
+        work: &RestartWork,
+        send_deadline: &SendDeadline,
+        deadline: Duration,
+    ) -> CallOutcome {
+        self.nova.remedy(&RestartWork { host: self.name(&work.host), ..work.clone() }, send_deadline, deadline).await
+    }
+
+    fn poll_deadline(&self) -> Duration {
+        POLL_DEADLINE + self.slack()
+    }
+
+    fn evacuation(&self, work: &EvacuateWork) -> EvacuateWork {
+        EvacuateWork { host: self.name(&work.host), ..work.clone() }
+    }
+
+    fn name(&self, host: &HostId) -> HostId {
+        self.shared.replica.read(|state| state.host(host).map_or_else(|| host.clone(), Host::compute_id))
+    }
+}

@@ -1,0 +1,200 @@
+//! `quorumfence openstack import-masakari`
+
+mod conf;
+mod plan;
+
+use std::path::PathBuf;
+
+use quorumfence_drivers::hypervisor::nova::Nova;
+use quorumfence_drivers::input;
+use quorumfence_machine::{Change, Host, Platform, Rejected, ServiceStep, Version};
+use quorumfence_node_client::client::{Client, from_proto, mutation};
+use quorumfence_node_client::output::Printed;
+use quorumfence_node_client::output::progress::waiting;
+use quorumfence_node_client::view::required_field;
+use quorumfence_node_client::{Exit, Failure, output};
+use quorumfence_node_server::config::OpenStack;
+use quorumfence_proto::{convert, pb};
+use serde::Serialize;
+
+use self::conf::{Conf, Unmapped};
+use self::plan::{Known, Plan};
+use super::super::super::Globals;
+use super::super::{segment, status};
+use super::{REQUEST_TIME, within_time};
+use crate::cli::confirm::confirm_by_name;
+use crate::cli::dry_run::DryRun;
+
+/// Masakari's sample configuration, with all its comments, has 70 KB.
+const FILE_BYTES_MAX: u64 = 1 << 20;
+
+/// Arguments of `openstack import-masakari`.
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Masakari is only read. Run this again to add hosts whose agents have joined since, and to follow changed flags.\n\n\
+                        Example:\n  quorumfence openstack import-masakari --masakari-conf /etc/masakari/masakari.conf --dry-run"
+)]
+pub struct Args {
+    /// The configuration of masakari-engine. It gives the rules, and the login.
+    #[arg(long, value_name = "FILE")]
+    masakari_conf: PathBuf,
+    /// Masakari's URL, if it is not the one in the catalog.
+    #[arg(long, value_name = "URL")]
+    masakari_url: Option<String>,
+    /// A clouds.yaml or openrc file with an administrator's login, in place of the one in masakari.conf.
+    #[arg(long, value_name = "FILE")]
+    clouds: Option<PathBuf>,
+    /// The cloud's name in that file, if it has several.
+    #[arg(long, value_name = "NAME", requires = "clouds")]
+    cloud: Option<String>,
+    /// Every host reaches every server's disk, as on Ceph or NFS.
+    #[arg(long)]
+    shared_disks: bool,
+    #[command(flatten)]
+    dry_run: DryRun,
+}
+
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Report {
+    applied: bool,
+    steps: Vec<String>,
+    /// Segments and hosts that cannot be imported, with the reason.
+    left_out: Vec<String>,
+    /// The rules of new segments.
+    rules: String,
+    unmapped_options: Vec<Unmapped>,
+}
+
+impl Printed for Report {
+    const KIND: &'static str = "MasakariImport";
+}
+
+pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
+    let file = args.masakari_conf.display();
+    let unusable =
+        |why: String| Failure::new(Exit::Usage, format!("{file} cannot be used, so nothing was changed: {why}"));
+    let text =
+        input::argument_text(&args.masakari_conf, FILE_BYTES_MAX).map_err(|error| unusable(error.to_string()))?;
+    let conf = Conf::parse(&text).map_err(unusable)?;
+    let nova = match (&args.clouds, conf.login) {
+        (Some(clouds), _) => {
+            let openstack = OpenStack {
+                clouds: clouds.clone(),
+                cloud: args.cloud.clone().unwrap_or_default(),
+                shared_disks: false,
+            };
+            openstack.check().map(|()| openstack.nova()).map_err(|error| Failure::of(Exit::Usage, &error))?
+        }
+        (None, Ok(cloud)) => Nova::new(Box::new(move || Ok(cloud.clone()))),
+        (None, Err(why)) => return Err(unusable(format!("it has no usable login ({why}); name one with --clouds"))),
+    };
+    let mut client = globals.client()?;
+    let platform = if args.shared_disks { Platform::NovaSharedDisks } else { Platform::Nova };
+    let plan = {
+        let _waiting = waiting("reading Masakari's segments");
+        let failed = "Masakari's segments cannot be read, so nothing was changed";
+        let source = within_time(failed, nova.masakari_segments(args.masakari_url.as_deref())).await?;
+        Plan::of(&source, &known(&mut client, &nova).await?, &conf.rules, platform)
+    };
+    let steps = plan.steps.iter().map(|(text, _)| text.clone()).collect();
+    let mut report = Report {
+        applied: false,
+        steps,
+        left_out: plan.left_out,
+        rules: conf.rules.to_string(),
+        unmapped_options: conf.unmapped,
+    };
+    if !args.dry_run.is_wanted && !plan.steps.is_empty() {
+        confirm_by_name(globals, "import", &report.text())?;
+        for (text, change) in plan.steps {
+            let failed = |failure: Failure| Failure {
+                message: format!("cannot {text}: {}. Earlier steps stay; run this again to go on", failure.message),
+                ..failure
+            };
+            commit(&mut client, change).await.map_err(failed)?;
+        }
+        report.applied = true;
+    }
+    let left_out = report.left_out.len();
+    output::print(globals.output, &[report], |all| all.iter().map(Report::text).collect())?;
+    if left_out > 0 && !args.dry_run.is_wanted {
+        return Err(Failure::new(
+            Exit::Held,
+            format!("{left_out} segment(s) or host(s) were left out; fix that, and run this again"),
+        ));
+    }
+    Ok(())
+}
+
+async fn known(client: &mut Client, nova: &Nova) -> Result<Known, Failure> {
+    if status::cluster(client).await?.version < Version::REPLACES_MASAKARI {
+        return Err(Failure::of(Exit::Held, &Rejected::NeedsVersion(Version::REPLACES_MASAKARI)));
+    }
+    let services = nova.compute_services(REQUEST_TIME).await.unwrap_or_else(|| Err("no answer came in time".into()));
+    let services = services.map_err(|why| {
+        Failure::new(Exit::Failed, format!("Nova's compute services cannot be read, so nothing was changed: {why}"))
+    })?;
+    let request = pb::ReadRequest { local: false };
+    let reply = client.read(request, |mut client, request| async move { client.host_list(request).await }).await?;
+    let hosts = reply.hosts.into_iter().map(|report| from_proto::<_, Host>(required_field(report.host)?));
+    Ok(Known { hosts: hosts.collect::<Result<_, _>>()?, segments: segment::listed(client, false).await?, services })
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "a plan has these six kinds of step")]
+async fn commit(client: &mut Client, change: Change) -> Result<pb::MutationReply, Failure> {
+    macro_rules! send {
+        ($call:ident, $request:expr) => {
+            client.change($request, |mut client, request| async move { client.$call(request).await }).await
+        };
+    }
+    let reason = if let Change::HostMaintenance { .. } = change { plan::MAINTENANCE_REASON } else { "" };
+    let mutation = Some(mutation(reason));
+    match change {
+        Change::SegmentCreate { segment } => {
+            send!(segment_create, pb::SegmentCreateRequest { mutation, segment: Some(segment.into()) })
+        }
+        Change::SegmentRecovery { segment, method, .. } => {
+            let method = method.map(|method| pb::RecoveryMethod::from(method).into());
+            let recovery = Some(pb::SegmentRecovery { segment: segment.into(), method, rules: None });
+            send!(segment_recover, pb::SegmentRecoverRequest { mutation, recovery })
+        }
+        Change::Policy(change) => send!(policy_set, pb::PolicySetRequest { mutation, change: Some(change.into()) }),
+        Change::HostPlace { host, segment, label, .. } => {
+            let label = convert::label_message(label);
+            send!(host_place, pb::HostPlaceRequest { mutation, host: host.into(), segment: segment.into(), label })
+        }
+        Change::HostService { host, step } => {
+            send!(
+                host_reserve,
+                pb::HostReserveRequest { mutation, host: host.into(), end: step == ServiceStep::Unreserve }
+            )
+        }
+        Change::HostMaintenance { host, reason } => {
+            send!(host_maintenance, pb::HostMaintenanceRequest { mutation, host: host.into(), start: reason.is_some() })
+        }
+        other => unreachable!("no plan has the step '{other}'"),
+    }
+}
+
+impl Report {
+    fn text(&self) -> String {
+        let section = |title: &str, lines: &[String]| match lines {
+            [] => String::new(),
+            lines => format!("{title}\n  {}\n\n", lines.join("\n  ")),
+        };
+        let steps = match (self.steps.is_empty(), self.applied) {
+            (true, _) => "There is nothing to change.\n\n".into(),
+            (false, true) => section("Done:", &self.steps),
+            (false, false) => section("Plan:", &self.steps),
+        };
+        let unmapped = Vec::from_iter(self.unmapped_options.iter().map(|row| format!("{}: {}", row.option, row.why)));
+        format!(
+            "{steps}{}{}New segments recover with {}.\nA host is not fenced until 'quorumfence host enrol' gives it a fencing device. \
+             A server with a local disk stays down, unless its segment has rebuild_local_disks.\n",
+            section("Left out:", &self.left_out),
+            section("Options of masakari.conf that are not carried over:", &unmapped),
+            self.rules
+        )
+    }
+}

@@ -1,0 +1,150 @@
+//! The plan of an import: the changes that make the cluster's segments and hosts match Masakari's. Pure.
+
+use quorumfence_drivers::calendar::parse_time;
+use quorumfence_drivers::hypervisor::nova::masakari::{self, Row};
+use quorumfence_drivers::hypervisor::nova::names::counterpart;
+use quorumfence_machine::{
+    Added, Alias, Change, Host, Label, Platform, RecoveryMethod, Reserve, Rules, Segment, SegmentId, SegmentPolicy,
+    ServiceStep,
+};
+
+/// Marks the maintenance that an import began, which is the only kind that an import ends.
+pub(super) const MAINTENANCE_REASON: &str = "on_maintenance was set in Masakari";
+
+/// What exists before the import.
+pub(super) struct Known {
+    pub(super) segments: Vec<Segment>,
+    pub(super) hosts: Vec<Host>,
+    /// The hosts of Nova's compute services.
+    pub(super) services: Vec<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    /// Each with its description.
+    pub(super) steps: Vec<(String, Change)>,
+    pub(super) left_out: Vec<String>,
+}
+
+impl Plan {
+    pub(super) fn of(source: &[Row<masakari::Segment>], known: &Known, rules: &Rules, platform: Platform) -> Self {
+        let mut plan = Self::default();
+        for row in source {
+            let new = Segment { rules: rules.clone(), platform, ..Segment::default() };
+            match plan.segment(row, known, new) {
+                Ok(segment) => {
+                    for host in &row.fields.hosts {
+                        let why = plan.host(host, &segment, known).err();
+                        plan.left_out.extend(why.map(|why| format!("host {:?}: {why}", host.name)));
+                    }
+                }
+                Err(why) => plan.left_out.push(format!("segment {:?} and its hosts: {why}", row.name)),
+            }
+        }
+        plan
+    }
+
+    /// A segment that was imported before keeps its rules, which operators may have changed since.
+    fn segment(&mut self, row: &Row<masakari::Segment>, known: &Known, new: Segment) -> Result<SegmentId, String> {
+        let (fields, enabled) = (&row.fields, row.fields.enabled.unwrap_or(true));
+        let method = RecoveryMethod::named(&fields.recovery_method).ok_or("its recovery method is unknown")?;
+        let mut label = label(row, &fields.service_type, fields.description.as_deref().unwrap_or_default())?;
+        let state = if enabled { "enabled" } else { "disabled" };
+        if let Some(same) = known.segments.iter().find(|segment| segment.label.alias.imported == label.alias.imported) {
+            let id = same.id.clone();
+            if same.method != method {
+                let change = Change::SegmentRecovery { segment: id.clone(), method: Some(method), rules: None };
+                self.steps.push((format!("set the method of segment {id} to {method}"), change));
+            }
+            if same.is_enabled() != enabled {
+                self.steps.push((format!("mark segment {id} as {state}"), Change::enable_segment(id.clone(), enabled)));
+            }
+            return Ok(id);
+        }
+        if let Some(other) = known.segments.iter().find(|segment| segment.api_name() == row.name) {
+            return Err(format!("segment {} has that name and another UUID; delete it first", other.id));
+        }
+        let is_planned = |id: &SegmentId| {
+            self.steps.iter().any(|(_, step)| matches!(step, Change::SegmentCreate { segment } if segment.id == *id))
+        };
+        let id = SegmentId::for_api_name(&row.name, |id| {
+            is_planned(id) || known.segments.iter().any(|segment| segment.id == *id)
+        });
+        label.alias.name = (id.as_str() != row.name).then(|| row.name.clone());
+        let policy = Added(SegmentPolicy { enabled, ..SegmentPolicy::default() });
+        let segment = Segment { id: id.clone(), evacuation_enabled: enabled, method, label, policy, ..new };
+        let text = format!("create segment {id} for {:?} ({}, {method}, {state})", row.name, row.uuid);
+        self.steps.push((text, Change::SegmentCreate { segment }));
+        Ok(id)
+    }
+
+    fn host(&mut self, row: &Row<masakari::Host>, segment: &SegmentId, known: &Known) -> Result<(), String> {
+        let host = agent_of(&row.name, known)?;
+        if let Some(other) = host.segment().filter(|other| *other != segment) {
+            return Err(format!("it is in segment {other}; take it out with 'quorumfence host release {}'", host.id));
+        }
+        let (id, fields) = (&host.id, &row.fields);
+        // Before it is placed, so that it is never watched by mistake.
+        let is_ours = |reason: &str| reason == MAINTENANCE_REASON;
+        if host
+            .maintenance
+            .as_ref()
+            .map_or(fields.on_maintenance, |known| !fields.on_maintenance && is_ours(&known.reason))
+        {
+            let reason = fields.on_maintenance.then(|| MAINTENANCE_REASON.into());
+            let verb = if fields.on_maintenance { "begin" } else { "end" };
+            self.steps.push((
+                format!("{verb} the maintenance of host {id}"),
+                Change::HostMaintenance { host: id.clone(), reason },
+            ));
+        }
+        let mut label = label(row, &fields.kind, &fields.control_attributes)?;
+        label.alias.name = (id.as_str() != row.name).then(|| row.name.clone());
+        if host.label != label {
+            let text = format!(
+                "put host {id} into segment {segment} as compute service {} ({})",
+                row.name.escape_debug(),
+                row.uuid
+            );
+            self.steps
+                .push((text, Change::HostPlace { host: id.clone(), segment: segment.clone(), label, is_there: false }));
+        }
+        if fields.reserved != (host.service.reserve == Reserve::Reserved) {
+            let (verb, step) = if fields.reserved {
+                ("reserve", ServiceStep::Reserve)
+            } else {
+                ("stop reserving", ServiceStep::Unreserve)
+            };
+            self.steps.push((format!("{verb} host {id}"), Change::HostService { host: id.clone(), step }));
+        }
+        Ok(())
+    }
+}
+
+fn agent_of<'a>(name: &str, known: &'a Known) -> Result<&'a Host, &'static str> {
+    let services = Vec::from_iter(known.services.iter().map(String::as_str));
+    services
+        .iter()
+        .find(|service| service.eq_ignore_ascii_case(name))
+        .ok_or("Nova has no compute service of that name")?;
+    let agents = Vec::from_iter(known.hosts.iter().map(|host| host.id.as_str()));
+    let named = known.hosts.iter().find(|host| host.compute_name().eq_ignore_ascii_case(name));
+    let matched = || {
+        let agent = counterpart(name, &services, &agents)?;
+        known.hosts.iter().find(|host| host.id.as_str() == agent && host.label.alias.name.is_none())
+    };
+    named.or_else(matched).ok_or("no agent has joined that clearly is this host's; join one under this name")
+}
+
+fn label<T>(row: &Row<T>, kind: &str, text: &str) -> Result<Label, String> {
+    let time = |text: &Option<String>| text.as_deref().and_then(parse_time);
+    let uuid = row.uuid.parse().map_err(|_| format!("{:?} is no UUID", row.uuid))?;
+    let alias = Added(Alias { name: None, imported: Some((uuid, row.id)) });
+    Ok(Label {
+        kind: kind.into(),
+        text: text.into(),
+        made: time(&row.created_at).unwrap_or_default(),
+        changed: time(&row.updated_at),
+        alias,
+    })
+}
