@@ -107,7 +107,7 @@ fn the_cloud_of_a_controller_is_checked_with_its_configuration() {
     let auth = "{auth_url: 'http://192.0.2.1:5000', username: fencer, password: s3cret, project_name: service}";
     assert_eq!(check(&format!("clouds: {{north: {{auth: {auth}}}}}")).code, 0);
     let refused = check(&format!("clouds: {{nroth: {{auth: {auth}}}}}"));
-    let expected = "error: openstack.clouds is clouds.yaml, which does not describe the cloud\n  because: it has no cloud 'north'; \
+    let expected = "error: clouds.yaml does not describe the cloud\n  because: it has no cloud 'north'; \
                     available clouds: nroth\n";
     assert_eq!(refused, failed(2, expected));
 }

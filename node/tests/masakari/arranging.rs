@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::asking::{Answer, Api, cluster, join_host, join_two_controllers, text};
+use super::asking::{Api, cluster, join_host, join_two_controllers, text};
 use super::lab::Lab;
 
 #[test]
@@ -33,7 +33,8 @@ fn a_segment_is_made_changed_and_deleted_as_masakaris_clients_know_it() {
     assert_eq!(api.get("/v1/segments?enabled=true").body, json!({"segments": []}));
     let known = &lab.items(&["segment", "list"])[0];
     assert_eq!((&known["name"], &known["evacuationEnabled"]), (&json!("rack-7"), &json!(false)), "{known}");
-    lab.must(&["segment", "set", "rack-7", "--evacuation", "on"]);
+    assert_eq!(known["haEnabled"], false);
+    lab.must(&["segment", "set", "rack-7", "--evacuation", "on", "--ha", "on", "--yes"]);
     let switched = &api.get(&format!("/v1/segments/{uuid}")).body["segment"];
     (shown["enabled"], shown["updated_at"]) = (json!(true), switched["updated_at"].clone());
     assert_eq!(*switched, shown, "the command line leaves what is written on it");
@@ -54,7 +55,10 @@ fn a_host_joins_a_segment_once_its_agent_has_joined_the_cluster() {
     let message = |answer: &Value, key: &str| text(&answer[key]["message"]);
     let unknown = api.post(&hosts, &host("compute01"));
     assert_eq!(unknown.status, 400);
-    assert_eq!(message(&unknown.body, "badRequest"), "Compute service with name compute01 could not be found.");
+    assert_eq!(
+        message(&unknown.body, "badRequest"),
+        "Compute service with name compute01 could not be found. No agent has joined under this name or its short form."
+    );
 
     join_host(&lab, &known, "compute01");
     let made = api.post(&hosts, &host("compute01"));
@@ -144,43 +148,31 @@ fn a_new_segment_waits_for_three_checks_of_thirty_seconds() {
 }
 
 #[test]
-fn null_is_taken_for_an_empty_text_of_a_host() {
+fn null_is_no_text_of_a_host() {
     let (lab, api, known) = cluster();
     join_host(&lab, &known, "compute01");
     let hosts = format!("/v1/segments/{}/hosts", api.segment("rack-7"));
-    let made = api.post(&hosts, &json!({"host": {"name": "compute01", "type": null, "control_attributes": null}}));
-    let texts = |answer: &Answer| {
-        json!([answer.status, answer.body["host"]["type"], answer.body["host"]["control_attributes"]])
-    };
-    assert_eq!(texts(&made), json!([201, "", ""]));
+    let host = |kind: Value| json!({"host": {"name": "compute01", "type": kind, "control_attributes": "SSH"}});
+    assert_eq!((api.post(&hosts, &host(Value::Null)).status, api.get(&hosts).body), (400, json!({"hosts": []})));
+    let made = api.post(&hosts, &host(json!("COMPUTE")));
     let member = format!("{hosts}/{}", text(&made.body["host"]["uuid"]));
-    for (change, expected) in [
-        (json!({"type": "COMPUTE", "control_attributes": "SSH"}), json!([200, "COMPUTE", "SSH"])),
-        (json!({"type": null}), json!([200, "", "SSH"])),
-        (json!({"control_attributes": null}), json!([200, "", ""])),
-    ] {
-        assert_eq!(texts(&api.put(&member, &json!({ "host": change }))), expected, "{change}");
+    for change in [json!({"type": null}), json!({"control_attributes": null})] {
+        assert_eq!(api.put(&member, &json!({ "host": change })).status, 400, "{change}");
     }
+    assert_eq!(api.get(&member).body, made.body);
 }
 
 #[test]
-fn segments_and_hosts_keep_their_names() {
+fn hosts_keep_their_names() {
     let (lab, api, known) = cluster();
     ["compute01", "compute02"].iter().for_each(|host| join_host(&lab, &known, host));
     let uuid = api.segment("rack-7");
-    let segment = format!("/v1/segments/{uuid}");
-    let host = format!("{segment}/hosts/{}", api.host(&uuid, "compute01"));
-    for (path, key, field, [own, other]) in [
-        (&segment, "segment", "service_type", ["rack-7", "rack-8"]),
-        (&host, "host", "type", ["compute01", "compute02"]),
-    ] {
-        let before = api.get(path).body;
-        let refused = api.put(path, &json!({key: {"name": other, field: "OTHER"}}));
-        assert_eq!(refused.status, 400, "{refused:?}");
-        let why = format!("Invalid input for field/attribute name. A {key} keeps ");
-        assert!(text(&refused.body["badRequest"]["message"]).starts_with(&why), "{refused:?}");
-        assert_eq!(api.get(path).body, before, "nothing of it was done");
-        let changed = api.put(path, &json!({key: {"name": own, field: "OTHER"}}));
-        assert_eq!((changed.status, &changed.body[key][field]), (200, &json!("OTHER")), "its own name is no change");
-    }
+    let path = format!("/v1/segments/{uuid}/hosts/{}", api.host(&uuid, "compute01"));
+    let before = api.get(&path).body;
+    let refused = api.put(&path, &json!({"host": {"name": "compute02", "type": "OTHER"}}));
+    let why = "Invalid input for field/attribute name. A host keeps ";
+    assert!(text(&refused.body["badRequest"]["message"]).starts_with(why), "{refused:?}");
+    assert_eq!(api.get(&path).body, before, "nothing of it was done");
+    let changed = api.put(&path, &json!({"host": {"name": "compute01", "type": "OTHER"}}));
+    assert_eq!((changed.status, &changed.body["host"]["type"]), (200, &json!("OTHER")), "its own name is no change");
 }

@@ -53,7 +53,11 @@ fn a_host_that_lives_is_left_alone_and_one_that_died_is_recovered_once_that_is_p
     let member = format!("/v1/segments/{segment}/hosts/{host}");
     let in_use = api.ask("DELETE", &member, "");
     assert_eq!((in_use.status, api.get(&member).status), (409, 200), "{in_use:?}");
-    assert!(text(&in_use.body["conflictingRequest"]["message"]).starts_with("host compute01 is lost"), "{in_use:?}");
+    assert!(
+        text(&in_use.body["conflictingRequest"]["message"])
+            .contains("in-use to process notifications. host compute01 is lost"),
+        "{in_use:?}"
+    );
     lab.eventually(&["host", "confirm-dead", "compute01", "--reason", "I pulled the cable", "--yes"], |ran| {
         ran.code == 0
     });
@@ -130,7 +134,12 @@ fn what_nobody_acts_on_is_ignored_and_says_so() {
         let uuid = taken(&api, &notification);
         let settled = api.settled(&uuid);
         assert_eq!((&settled["status"], &settled["source_host_uuid"]), (&json!("ignored"), &json!(host)));
-        assert_eq!(settled["message"], json!("notifications of this type are only recorded"));
+        assert_eq!(
+            settled["message"],
+            json!(
+                "notifications of this type are only recorded; segment rack-7 is libvirt's, and only Nova segments act on them"
+            )
+        );
         assert_eq!(settled["payload"], notification["notification"]["payload"]);
         assert_eq!(api.get(&format!("/v1/notifications/{uuid}/vmoves")).status, 400);
     }

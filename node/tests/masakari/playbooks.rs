@@ -44,8 +44,8 @@ fn a_segment_has_any_name_masakaris_rules_and_one_switch() {
     for enabled in [false, true] {
         assert_eq!(api.put(&path, &json!({"segment": {"enabled": enabled}})).body["segment"]["enabled"], enabled);
         let listed = lab.items(&words("segment list"));
-        let segment = listed.as_array().unwrap().iter().find(|row| row["segment"] == "rack-7").unwrap();
-        assert_eq!(segment["enabled"], enabled, "it holds the fence too: {segment}");
+        let segment = listed.as_array().unwrap().iter().find(|row| row["name"] == "rack-7").unwrap();
+        assert_eq!(segment["haEnabled"], enabled, "it holds the fence too: {segment}");
     }
 
     api.host(&first, "cmp-1");

@@ -18,14 +18,14 @@ fn bad_requests_are_refused_in_masakaris_form() {
     let segment = |fields: Value| json!({ "segment": fields }).to_string();
     let rack = |method: &str| segment(json!({"name": "rack-7", "recovery_method": method, "service_type": "COMPUTE"}));
     let table: [(&str, &str, String, u16, &str, &str); 15] = [
-        ("POST", "/v1/segments", "".into(), 400, "badRequest", "Malformed request body"),
+        ("POST", "/v1/segments", "".into(), 400, "badRequest", "None is not of type 'object'"),
         ("POST", "/v1/segments", "{\"segment\": {}} {}".into(), 400, "badRequest", "Malformed request body"),
         ("POST", "/v1/segments", segment(json!({})), 400, "badRequest", "'name' is a required property"),
         ("PUT", "/v1/segments/1", segment(json!({})), 400, "badRequest", "does not have enough properties"),
-        ("POST", "/v1/segments", "{}".into(), 400, "badRequest", "missing field `segment`"),
+        ("POST", "/v1/segments", "{}".into(), 400, "badRequest", "'segment' is a required property"),
         ("POST", "/v1/segments", rack("AUTO"), 400, "badRequest", "'auto_priority', 'rh_priority']"),
         ("POST", "/v1/segments", rack("luck"), 400, "badRequest", "'luck' is not one of ['auto', 'reserved_host'"),
-        ("POST", "/v1/segments", segment(json!({"colour": 1})), 400, "badRequest", "unknown field `colour`"),
+        ("POST", "/v1/segments", segment(json!({"colour": 1})), 400, "badRequest", "'colour' was unexpected"),
         ("POST", "/v1/segments", segment(json!({"enabled": true})), 400, "badRequest", "'enabled' was unexpected"),
         ("POST", "/v1/segments", rack("auto").replace("rack-7", "rack\\u001b[2J"), 400, "badRequest", "name"),
         ("POST", "/v1/segments", "x".repeat(114_689), 413, "overLimit", "Request is too large."),
@@ -123,7 +123,7 @@ fn whoever_has_no_token_learns_the_versions_and_nothing_else() {
     assert_eq!(monitor.get("/v1/notifications").status, 200);
     assert_eq!(monitor.post("/v1/notifications", &stopped("compute01", 1)).status, 400, "nobody knows that host");
     let refused = monitor.get("/v1/segments");
-    let why = "The token of 'hosts' is a monitor's: it may send and read notifications.";
+    let why = "Policy doesn't allow os_masakari_api:segments:index to be performed. The token of 'hosts' is a monitor's: it may send and read notifications.";
     assert_eq!((refused.status, &refused.body["forbidden"]["message"]), (403, &json!(why)));
 }
 

@@ -3,7 +3,6 @@
 import sys
 
 import openstack
-from openstack import exceptions
 
 endpoint, token, host_name = sys.argv[1:]
 connection = openstack.connect(
@@ -35,12 +34,7 @@ notification = ha.create_notification(
 assert ha.get_notification(notification.id).status == "ignored", notification
 assert [found.id for found in ha.notifications(type="PROCESS")] == [notification.id]
 
-try:
-    ha.delete_segment(segment, ignore_missing=False)
-    raise AssertionError("a segment with a host was deleted")
-except exceptions.ConflictException as conflict:
-    assert "has 1 host(s)" in str(conflict), conflict
-ha.delete_host(host, segment, ignore_missing=False)
+# As in Masakari, a segment takes its hosts along.
 for found in ha.segments():
     ha.delete_segment(found, ignore_missing=False)
 assert list(ha.segments()) == []

@@ -19,7 +19,7 @@ const POLL_SECONDS: u64 = 2;
 
 /// Checks how much Nova was asked to have so many servers moved.
 fn check_requests(site: &Site, servers: usize, failed: SystemTime) {
-    let requests: Vec<String> = site.cloud.ask("requests");
+    let requests = site.cloud.ask::<Vec<String>>("requests").split_off(site.setup_requests);
     let count = |words: &str| requests.iter().filter(|request| request.contains(words)).count();
     let polls = usize::try_from(failed.elapsed().expect("time goes on").as_secs() / POLL_SECONDS).expect("it fits");
     // Where Nova is slow with the list of a host, each server has one of its own.

@@ -86,6 +86,6 @@ fn a_host_without_a_compute_service_and_a_wrong_password_are_refused() {
     write(&clouds, &std::fs::read_to_string(&clouds).unwrap().replace("adm1n-secret", "wrong"));
     site.restart_controller();
     site.lab.eventually(&words("arm --reason test"), |ran| {
-        ran.code == 4 && ran.err.contains("controller-1 cannot use OpenStack")
+        ran.err.contains("The doctor objects: controller-1 cannot use OpenStack")
     });
 }

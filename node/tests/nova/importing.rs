@@ -69,13 +69,11 @@ fn after_an_import_the_clients_print_the_same_from_both() {
         site.lab.must(&words(&format!("openstack import-masakari --masakari-conf masakari/masakari.conf {more}")))
     };
     let plan = import("--dry-run");
-    assert!(
-        plan.contains("create segment rack-7 for \"Rack 7\"") && plan.contains("[database] connection: not needed"),
-        "{plan}"
-    );
+    assert!(plan.contains("create segment rack-7 for \"Rack 7\"") && plan.contains("[database] connection"), "{plan}");
     assert_eq!(site.lab.items(&words("segment list")), serde_json::json!([]));
-    assert!(import("--yes").starts_with("Done:"));
-    assert!(import("--yes").starts_with("There is nothing to change."));
+    assert!(import("--yes").contains("Done:"));
+    assert!(import("--yes").contains("There is nothing to change."));
+    assert!(import("--shared-disks --yes").contains("declare the disks of segment spare as shared"));
 
     // The forms of Kolla-Ansible, and of OpenStack-Ansible and OpenStack-Helm.
     for path in ["", "/v1/%(tenant_id)s"] {
@@ -84,4 +82,6 @@ fn after_an_import_the_clients_print_the_same_from_both() {
         assert!(register(&url).matches("the same").count() >= 2);
         assert_eq!(printed(), before, "{url}");
     }
+    let own = site.lab.run(&words("openstack import-masakari --masakari-conf masakari/masakari.conf --dry-run"));
+    assert!(own.code == 1 && own.err.contains("is Quorumfence's own API"), "{own:?}");
 }

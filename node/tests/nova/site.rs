@@ -22,6 +22,8 @@ pub(crate) struct Site {
     controller: u32,
     agents: Vec<u32>,
     _bmcs: Vec<Bmc>,
+    /// How many requests Nova got from enrolments and the doctor.
+    pub(crate) setup_requests: usize,
 }
 
 impl Site {
@@ -71,7 +73,8 @@ impl Site {
         }
         lab.eventually(&["host", "list"], |ran| ran.out.matches(" up ").count() == hosts.len());
         lab.must(&["arm", "--reason", "tests", "--despite", "some hosts have no BMC"]);
-        Self { lab, cloud, known, controller, agents, _bmcs: bmcs }
+        let setup_requests = cloud.ask::<Vec<String>>("requests").len();
+        Self { lab, cloud, known, controller, agents, _bmcs: bmcs, setup_requests }
     }
 
     /// Lets one more controller join and vote, and returns its process. Masakari's clients stay with the first.

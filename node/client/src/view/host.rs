@@ -30,6 +30,9 @@ pub struct HostView {
     reserved: bool,
     /// The dead host for which it left the reserve.
     stands_in_for: Option<HostId>,
+    /// The name of its compute service in Nova, where that is not its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    compute_name: Option<String>,
     /// Whether a monitor last reported its nova-compute as stopped.
     compute_stopped: bool,
     agent_joined: bool,
@@ -141,6 +144,7 @@ impl HostView {
             fence,
             maintenance: host.maintenance.map(|maintenance| maintenance.reason),
             reserved: host.service.reserve == Reserve::Reserved,
+            compute_name: host.label.alias.name.clone(),
             stands_in_for: match host.service.reserve {
                 Reserve::StandsIn(dead) => Some(dead),
                 Reserve::No | Reserve::Reserved => None,
@@ -322,6 +326,7 @@ pub fn host_facts(host: &HostView) -> String {
         lines.push((kind, dash(probes.next())));
         lines.extend(probes.map(|description| (kind, description)));
     }
+    lines.extend(host.compute_name.clone().map(|name| ("compute service", name)));
     lines.extend(host.reserved.then(|| ("reserve", "kept free for the instances of a host that dies".into())));
     lines.extend(host.stands_in_for.as_ref().map(|dead| ("reserve", format!("stands in for {dead}"))));
     lines.extend(

@@ -170,7 +170,7 @@ fn host_lines(status: &StatusView) -> Vec<(&'static str, String)> {
     }
     if let Some(first) = status.segments_off.first() {
         lines.push(("note", format!("HA is OFF for segment {}: no host is fenced there", named(&status.segments_off))));
-        lines.push(("", format!("'quorumfence segment set {first} --ha on' switches it on.")));
+        lines.push(("", format!("'quorumfence segment set {first} --ha on --evacuation on' switches it on.")));
     }
     lines
 }

@@ -26,10 +26,10 @@ pub struct OpenStack {
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The file cannot be read, or others can read it.
-    #[error("openstack.clouds cannot be read")]
+    #[error("the cloud's configuration cannot be read")]
     File(#[from] file::Error),
     /// It does not describe the cloud.
-    #[error("openstack.clouds is {}, which does not describe the cloud", path.display())]
+    #[error("{} does not describe the cloud", path.display())]
     Cloud {
         /// The file.
         path: PathBuf,

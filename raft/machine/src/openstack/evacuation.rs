@@ -206,7 +206,7 @@ impl fmt::Display for Stay {
             Self::OptedOut => f.pad("its metadata says quorumfence:policy=ignore"),
             Self::NotOptedIn => f.pad("no tag asks to move it, and its segment does not evacuate all instances"),
             Self::Broken => f.pad("it is in ERROR, and it did not run or its segment ignores such instances"),
-            Self::Paused => f.pad("it was in rescue, or paused or suspended in a segment without restore_states"),
+            Self::Paused => f.pad("it was paused, suspended or in rescue; the rule restore_states moves the first two"),
             Self::Resized => f.pad("its resize is not confirmed, and the host that it came from holds a copy"),
             Self::Shelved => f.pad("it is shelved, so it did not run"),
             Self::NoReservedHost => f.pad("no reserved host can take it; 'quorumfence host reserve' names one"),

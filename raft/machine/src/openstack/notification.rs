@@ -93,8 +93,11 @@ impl fmt::Display for Finding {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Recovered { started } => write!(f, "the host was proven dead; {started} instance(s) run elsewhere"),
+            Self::Parked { parked: 0 } => {
+                f.write_str("the host was proven dead; Nova has not listed its instances, so they may be off")
+            }
             Self::Parked { parked } => {
-                write!(f, "the host was proven dead; {parked} instance(s) found no place, and are tried again")
+                write!(f, "the host was proven dead; {parked} instance(s) have not been recovered")
             }
             Self::HostLives => f.write_str("a quorum sees the host alive, so nothing is recovered"),
             Self::Maintenance => f.write_str("the host is in maintenance, so nothing is recovered"),

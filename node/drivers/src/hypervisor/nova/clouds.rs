@@ -120,6 +120,9 @@ pub enum Error {
         /// What is missing.
         key: &'static str,
     },
+    /// The file is empty, or of another kind.
+    #[error("it has neither the 'clouds:' of a clouds.yaml nor the OS_ variables of an openrc file")]
+    NoCloud,
     /// The file has several clouds, and none is named.
     #[error("it has several clouds, so name one: {}", .0.join(", "))]
     Ambiguous(Vec<String>),
@@ -181,6 +184,7 @@ impl Cloud {
         let known =
             Vec::from_iter(std::collections::BTreeSet::from_iter(all.iter().flat_map(|clouds| clouds.keys().cloned())));
         let name = match (cloud, known.as_slice()) {
+            ("", []) => return Err(Error::NoCloud),
             ("", [only]) => only,
             ("", [_, _, ..]) => return Err(Error::Ambiguous(known)),
             _ => cloud,

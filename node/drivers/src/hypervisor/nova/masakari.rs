@@ -70,7 +70,16 @@ impl Nova {
             Some(url) => url.into(),
             None => self.session.endpoint_of(SERVICE_TYPE).await?,
         };
-        let root = format!("{}/v1", url.split_once("/v1").map_or(url.as_str(), |(root, _)| root).trim_end_matches('/'));
+        let base = url.split_once("/v1").map_or(url.as_str(), |(base, _)| base).trim_end_matches('/');
+        // The catalog may name this cluster already, and importing from it would hide what has changed in Masakari.
+        let described =
+            self.session.call::<serde_json::Value>(Method::GET, &format!("{base}/openapi.json"), None).await;
+        if described
+            .is_ok_and(|api| api["info"]["title"].as_str().is_some_and(|title| title.starts_with("Quorumfence")))
+        {
+            return Err(Error::NotMasakari(base.into()).into());
+        }
+        let root = format!("{base}/v1");
         let mut segments = self.masakari_list::<Segment>(&format!("{root}/segments")).await?;
         for segment in &mut segments {
             segment.fields.hosts = self.masakari_list(&format!("{root}/segments/{}/hosts", segment.uuid)).await?;

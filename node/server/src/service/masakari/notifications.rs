@@ -5,8 +5,8 @@
 use std::collections::BTreeMap;
 
 use quorumfence_machine::{
-    Change, ClusterId, Downtime, Finding, Label, LogIndex, Notice, NoticeKind, Notification, Rejected, RestartEnding,
-    Segment, State, WallMillis,
+    Change, ClusterId, Finding, Label, LogIndex, Notice, NoticeKind, Notification, Rejected, RestartEnding, Segment,
+    State, WallMillis,
 };
 use quorumfence_node_core::environment::Environment;
 
@@ -122,11 +122,9 @@ pub(crate) async fn create<E: Environment>(
     let NewNotification { hostname, kind, generated, payload } = new;
     let subject = type_name(kind);
     let unknown = || Error::InvalidArgument(format!("Host with name {hostname} could not be found."));
-    // A failed host that is up again is watched, whether or not its flag was cleared.
     let look_up = |state: &State| {
         let row = super::host_named(state, &hostname).filter(|row| row.segment().is_some())?;
-        let is_handled = *row.service.downtime == Downtime::Failed && row.up_boot().is_none();
-        Some((row.id.clone(), row.maintenance.is_some() || is_handled))
+        Some((row.id.clone(), row.maintenance.is_some()))
     };
     // Only a refusal needs a linearizable read. A leader has every acknowledged change. A deposed leader at worst lets
     // a notification through, and the state machine judges it by the state in which it is applied.

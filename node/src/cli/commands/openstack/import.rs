@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use quorumfence_drivers::hypervisor::nova::Nova;
 use quorumfence_drivers::input;
-use quorumfence_machine::{Change, Host, Platform, Rejected, ServiceStep, Version};
+use quorumfence_machine::{Change, Host, Platform, Rejected, Rules, ServiceStep, Version};
 use quorumfence_node_client::client::{Client, from_proto, mutation};
 use quorumfence_node_client::output::Printed;
 use quorumfence_node_client::output::progress::waiting;
@@ -22,7 +22,7 @@ use self::plan::{Known, Plan};
 use super::super::super::Globals;
 use super::super::{segment, status};
 use super::{REQUEST_TIME, within_time};
-use crate::cli::confirm::confirm_by_name;
+use crate::cli::confirm::{confirm_by_name, require_terminal_or_yes};
 use crate::cli::dry_run::DryRun;
 
 /// Masakari's sample configuration, with all its comments, has 70 KB.
@@ -61,6 +61,10 @@ struct Report {
     steps: Vec<String>,
     /// Segments and hosts that cannot be imported, with the reason.
     left_out: Vec<String>,
+    /// Differences that an import does not resolve.
+    notes: Vec<String>,
+    /// The command that shows which servers the imported rules would not move.
+    forecast: String,
     /// The rules of new segments.
     rules: String,
     unmapped_options: Vec<Unmapped>,
@@ -93,7 +97,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     let platform = if args.shared_disks { Platform::NovaSharedDisks } else { Platform::Nova };
     let plan = {
         let _waiting = waiting("reading Masakari's segments");
-        let failed = "Masakari's segments cannot be read, so nothing was changed";
+        let failed = "Masakari's segments cannot be read, so nothing was changed. If the login is refused, name an administrator's with --clouds";
         let source = within_time(failed, nova.masakari_segments(args.masakari_url.as_deref())).await?;
         Plan::of(&source, &known(&mut client, &nova).await?, &conf.rules, platform)
     };
@@ -102,10 +106,13 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         applied: false,
         steps,
         left_out: plan.left_out,
+        notes: plan.notes,
+        forecast: forecast(&conf.rules, args.shared_disks),
         rules: conf.rules.to_string(),
         unmapped_options: conf.unmapped,
     };
     if !args.dry_run.is_wanted && !plan.steps.is_empty() {
+        require_terminal_or_yes(globals, "--dry-run shows the plan.")?;
         confirm_by_name(globals, "import", &report.text())?;
         for (text, change) in plan.steps {
             let failed = |failure: Failure| Failure {
@@ -125,6 +132,16 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+fn forecast(rules: &Rules, shared_disks: bool) -> String {
+    format!(
+        "quorumfence doctor openstack --restore-states true --ignore-instances-in-error-state {} --evacuate-all-instances {} --metadata-key {:?}{}",
+        rules.ignore_instances_in_error_state,
+        rules.evacuate_all_instances,
+        rules.metadata_key,
+        if shared_disks { " --shared-disks" } else { "" }
+    )
 }
 
 async fn known(client: &mut Client, nova: &Nova) -> Result<Known, Failure> {
@@ -188,13 +205,18 @@ impl Report {
             (false, true) => section("Done:", &self.steps),
             (false, false) => section("Plan:", &self.steps),
         };
-        let unmapped = Vec::from_iter(self.unmapped_options.iter().map(|row| format!("{}: {}", row.option, row.why)));
+        let same_reason = self.unmapped_options.chunk_by(|one, next| one.why == next.why);
+        let line = |rows: &[Unmapped]| {
+            format!("{}: {}", Vec::from_iter(rows.iter().map(|row| row.option.as_str())).join(", "), rows[0].why)
+        };
         format!(
-            "{steps}{}{}New segments recover with {}.\nA host is not fenced until 'quorumfence host enrol' gives it a fencing device. \
-             A server with a local disk stays down, unless its segment has rebuild_local_disks.\n",
+            "{}{steps}{}{}New segments recover with {}.\nA host is not fenced until 'quorumfence host enrol' gives it a fencing device. \
+             To see which servers would stay down, run on a controller's machine:\n  {}\n",
+            section("Options of masakari.conf that are not carried over:", &Vec::from_iter(same_reason.map(line))),
+            section("Not the same as in Masakari:", &self.notes),
             section("Left out:", &self.left_out),
-            section("Options of masakari.conf that are not carried over:", &unmapped),
-            self.rules
+            self.rules,
+            self.forecast
         )
     }
 }

@@ -71,7 +71,7 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
     {
         let _waiting = waiting("asking Keystone");
         within_time(
-            "Keystone's catalog cannot be read, so nothing was changed",
+            "Keystone's catalog cannot be read, so nothing was changed; this needs a login with the role admin",
             nova.register(&mut wanted, region, false),
         )
         .await?;
@@ -88,7 +88,11 @@ pub(super) async fn run(args: Args, globals: &Globals) -> Result<(), Failure> {
         };
         vec![row.interface.into(), row.url.clone(), before.into()]
     };
-    let end = if args.dry_run.is_wanted { "Nothing was changed.\n" } else { "" };
+    let end = if args.dry_run.is_wanted {
+        "Nothing was changed.\n"
+    } else {
+        "The catalog has these URLs now. Check them with 'openstack segment list'.\n"
+    };
     let shown = Vec::from_iter(wanted.into_iter().map(Endpoint));
     output::print(globals.output, &shown, |all| {
         table(&["INTERFACE", "URL", "BEFORE"], all.iter().map(row).collect(), "") + end

@@ -100,7 +100,9 @@ pub(in crate::state) fn create(state: &mut State, at: LogIndex, wall: WallMillis
     }
     let crashed = restart::crashed(notice);
     let alike = state.notifications.group(&Group::by_content(notice));
-    if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed)) {
+    // A monitor's first report is no duplicate of the notification that a fence made.
+    let is_reported = |row: &Notification| !state.fence_behind(row).is_some_and(|fence| made(fence, row));
+    if alike.chain(state.open_notifications()).any(|row| repeats(row, notice, crashed) && is_reported(row)) {
         return Err(Rejected::Conflict(format!("the same was reported of host {host} a short time ago")));
     }
     let clock = state.cluster().ok_or(Rejected::NoCluster)?.clock;
@@ -142,6 +144,11 @@ pub(in crate::state) fn record_failure(state: &mut State, at: LogIndex, wall: Wa
         (Notice { host: host.clone(), kind: NoticeKind::HostStopped, generated: wall, details }, state.clock());
     state.notifications.insert(at, Notification { at, notice, wall, clock, settled: None, restart: None });
     forget_oldest(state, clock);
+}
+
+/// Returns whether the proof of a fence made a notification.
+fn made(fence: &Fence, row: &Notification) -> bool {
+    matches!(fence.stage, Stage::Proven { at, .. } if at == row.at)
 }
 
 /// One open report per host failure or crash is enough, however many monitors there are. A crash after a reboot is new.
@@ -216,8 +223,7 @@ impl State {
         }
         let host = self.host(&row.notice.host).filter(|_| row.notice.kind == NoticeKind::HostStopped)?;
         let of_host = self.fences().filter(|fence| fence.host == host.id);
-        let made_it = |fence: &Fence| matches!(fence.stage, Stage::Proven { at, .. } if at == row.at);
-        of_host.filter(|fence| fence.token.0 > row.at || Some(fence.token) == host.fence() || made_it(fence)).last()
+        of_host.filter(|fence| fence.token.0 > row.at || Some(fence.token) == host.fence() || made(fence, row)).last()
     }
 
     /// Returns the hosts of which an open notification says that they stopped.
@@ -252,7 +258,11 @@ impl State {
         }
         if let Some(fence) = self.fence_behind(row) {
             let moved = recovery::totals(self, fence);
-            return moved.map(|moved| moved.finding()).or(expired);
+            let is_unlisted = self.version() >= Version::REPLACES_MASAKARI
+                && self.evacuations.get(&fence.token).is_some_and(|row| row.planned_at.is_none());
+            return moved
+                .map(|moved| if is_unlisted { Finding::Parked { parked: 0 } } else { moved.finding() })
+                .or(expired);
         }
         match host.state {
             HostState::New => Some(Finding::NotWatched),

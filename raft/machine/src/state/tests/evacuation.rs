@@ -128,12 +128,12 @@ fn nova_is_asked_nothing_before_the_proof() {
 }
 
 #[test]
-fn an_intent_lives_no_longer_than_a_permit() {
+fn an_intent_outlives_a_permit_by_three_minutes_at_most() {
     let mut rig = cloud(Platform::Nova);
     let token = planned(&mut rig, 1, vec![running(1)]);
     let for_long = |life| Change::EvacuationIntent { token, instance: Some(instance(1)), life };
-    assert!(matches!(rig.refused(for_long(LIFE + Millis(1))), Rejected::Invalid(_)));
-    rig.ok(for_long(Millis(1)));
+    assert!(matches!(rig.refused(for_long(LIFE + Millis(180_001))), Rejected::Invalid(_)));
+    rig.ok(for_long(LIFE + Millis(180_000)));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use super::evacuation::cloud;
 use super::rig::{Rig, host};
 use super::service::{ENABLED, back, errand, taken_down, update};
-use crate::{Added, Alias, Change, Downtime, Label, NoticeKind, NovaState, Platform, Rejected, SegmentId};
+use crate::{Added, Alias, Change, Downtime, Finding, Label, NoticeKind, NovaState, Platform, Rejected, SegmentId};
 
 fn downtime(rig: &Rig) -> Downtime {
     *rig.state.host(&host(1)).unwrap().service.downtime
@@ -21,6 +21,18 @@ fn a_fence_shows_as_a_notification_and_clearing_the_flag_returns_the_host() {
     assert!(errand(&rig, 1).unwrap().returns);
     update(&mut rig, 1, ENABLED);
     assert_eq!(downtime(&rig), Downtime::None);
+}
+
+#[test]
+fn a_monitors_first_report_after_the_fence_is_taken_and_unlisted_servers_are_no_success() {
+    let mut rig = cloud(Platform::Nova);
+    rig.fence(1);
+    let own = rig.state.notifications().next().unwrap().clone();
+    let report = Change::NotificationCreate { notice: own.notice.clone() };
+    rig.ok(report.clone());
+    assert!(matches!(rig.refused(report), Rejected::Conflict(_)));
+    rig.ok(Change::Disarm { reason: "test".into() });
+    assert_eq!(rig.state.finding(&own, own.clock), Some(Finding::Parked { parked: 0 }));
 }
 
 #[test]

@@ -28,6 +28,7 @@ fn site(mut rig: Rig, method: RecoveryMethod) -> Rig {
     rig
 }
 
+/// Returns what the leader would propose, except for settling the notification of the fence.
 fn decided(rig: &Rig) -> Vec<Change> {
     let mut view = View::default();
     for row in rig.state.hosts() {
@@ -35,7 +36,9 @@ fn decided(rig: &Rig) -> Vec<Change> {
             view.heard(&row.id, boot, Millis(0), Millis(2500));
         });
     }
-    decide(&rig.state, &view, Millis(0)).changes
+    let mut changes = decide(&rig.state, &view, Millis(0)).changes;
+    changes.retain(|change| !matches!(change, Change::NotificationSettle { .. }));
+    changes
 }
 
 /// Commits what a leader decides.

@@ -57,7 +57,7 @@ fn marked(rig: &mut Rig) {
 
 /// Returns what came of the last report, or would if a leader looked now.
 fn ending(rig: &Rig) -> Option<RestartEnding> {
-    let row = rig.state.notifications().next_back().unwrap();
+    let row = rig.state.notifications().rfind(|row| row.notice.kind == NoticeKind::Instance).unwrap();
     let settled = row.settled.as_ref().map(|settled| settled.finding);
     let finding = settled.or_else(|| rig.state.finding(row, ClusterTime(rig.clock)))?;
     let Finding::Instance { ending, .. } = finding else { panic!("{finding}") };

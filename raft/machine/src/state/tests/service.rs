@@ -131,7 +131,7 @@ fn a_host_that_was_taken_down_returns_after_its_probation_and_is_asked_for_until
     let since = LogIndex(rig.index);
     let intent = |life| step(1, ServiceStep::Intent { errand: since, life });
     assert_eq!(rig.refused(intent(LIFE)), Rejected::Held(Reason::WaitsForPermits));
-    assert!(matches!(rig.refused(intent(LIFE + Millis(1))), Rejected::Invalid(_)));
+    assert!(matches!(rig.refused(intent(LIFE + Millis(180_001))), Rejected::Invalid(_)));
     rig.ok(step(1, ServiceStep::Unreserve));
     assert_eq!(rig.refused(intent(LIFE)), Rejected::NoParent(since), "it is another errand");
     assert_eq!(due(&rig, 1), Some((DesiredService::Works, true, 60_000)), "and the same probation");
@@ -240,7 +240,8 @@ fn other_reports_of_processes_are_not_acted_on() {
         rig.ok(change);
         assert_eq!(report(&mut rig, 1, process, "STOPPED"), NOTHING);
         let settled = rig.state.notifications().next_back().unwrap().settled.clone().unwrap();
-        assert_eq!((settled.finding, due(&rig, 1)), (Finding::NotActedOn, None));
+        let finding = if process == "sshd" { Finding::NovaKnows } else { Finding::NotActedOn };
+        assert_eq!((settled.finding, due(&rig, 1)), (finding, None));
     }
 }
 

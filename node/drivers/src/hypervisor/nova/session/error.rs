@@ -25,9 +25,13 @@ pub(in super::super) enum Error {
     Redirect { url: String, to: String },
     #[error("the catalog has no {0} endpoint for this region and interface")]
     NoService(&'static str),
+    #[error("{0} is Quorumfence's own API, and not Masakari's; name Masakari with --masakari-url")]
+    NotMasakari(String),
     #[error("the response from {url} cannot be parsed")]
     Garbled { url: String, source: serde_json::Error },
-    #[error("Keystone refused the login a moment ago; it is tried again in a minute")]
+    #[error(
+        "Keystone refused the login of clouds.yaml a moment ago; check the password, which is tried again in a minute"
+    )]
     LoginPause,
     #[error(
         "the catalog has no compute endpoint for this region and interface, or several regions; write region_name into clouds.yaml"
@@ -55,9 +59,12 @@ impl Error {
             Self::Garbled { .. } | Self::Endless => Outcome::Unknown(Doubt::Garbled),
             Self::Login(error) => error.outcome(),
             Self::LoginPause | Self::Source(_) | Self::Authorities(_) => Outcome::Refused(Refusal::Credentials),
-            Self::Catalog | Self::Redirect { .. } | Self::NoService(_) | Self::TooOld(_) | Self::NoSuchHost(_) => {
-                Outcome::Refused(Refusal::Unsupported)
-            }
+            Self::Catalog
+            | Self::Redirect { .. }
+            | Self::NoService(_)
+            | Self::NotMasakari(_)
+            | Self::TooOld(_)
+            | Self::NoSuchHost(_) => Outcome::Refused(Refusal::Unsupported),
             Self::Status { status, .. } => match *status {
                 StatusCode::UNAUTHORIZED => Outcome::Refused(Refusal::Credentials),
                 StatusCode::FORBIDDEN => Outcome::Refused(Refusal::Privilege),

@@ -1,11 +1,13 @@
 //! The plan of an import: the changes that make the cluster's segments and hosts match Masakari's. Pure.
 
+use std::collections::BTreeSet;
+
 use quorumfence_drivers::calendar::parse_time;
 use quorumfence_drivers::hypervisor::nova::masakari::{self, Row};
 use quorumfence_drivers::hypervisor::nova::names::counterpart;
 use quorumfence_machine::{
-    Added, Alias, Change, Host, Label, Platform, RecoveryMethod, Reserve, Rules, Segment, SegmentId, SegmentPolicy,
-    ServiceStep,
+    Added, Alias, Change, Host, Label, Platform, PolicyChange, RecoveryMethod, Reserve, Rules, Segment, SegmentId,
+    SegmentPatch, SegmentPolicy, ServiceStep,
 };
 
 /// Marks the maintenance that an import began, which is the only kind that an import ends.
@@ -24,6 +26,8 @@ pub(super) struct Plan {
     /// Each with its description.
     pub(super) steps: Vec<(String, Change)>,
     pub(super) left_out: Vec<String>,
+    /// Differences that an import does not resolve, with the command that does.
+    pub(super) notes: Vec<String>,
 }
 
 impl Plan {
@@ -41,6 +45,19 @@ impl Plan {
                 Err(why) => plan.left_out.push(format!("segment {:?} and its hosts: {why}", row.name)),
             }
         }
+        let hosts = source.iter().flat_map(|row| &row.fields.hosts).map(|row| &row.uuid);
+        let uuids: BTreeSet<&String> = source.iter().map(|row| &row.uuid).chain(hosts).collect();
+        let is_gone =
+            |label: &Label| label.alias.imported.is_some_and(|(uuid, _)| !uuids.contains(&String::from(uuid)));
+        for Host { id, .. } in known.hosts.iter().filter(|host| is_gone(&host.label)) {
+            plan.notes
+                .push(format!("host {id} is no longer in Masakari; 'quorumfence host release {id}' takes it out here"));
+        }
+        for Segment { id, .. } in known.segments.iter().filter(|segment| is_gone(&segment.label)) {
+            plan.notes.push(format!(
+                "segment {id} is no longer in Masakari; 'quorumfence segment delete {id}' deletes it here"
+            ));
+        }
         plan
     }
 
@@ -52,6 +69,18 @@ impl Plan {
         let state = if enabled { "enabled" } else { "disabled" };
         if let Some(same) = known.segments.iter().find(|segment| segment.label.alias.imported == label.alias.imported) {
             let id = same.id.clone();
+            if same.api_name() != row.name {
+                self.notes.push(format!(
+                    "segment {id} is {:?} here and {:?} in Masakari; rename it through the API",
+                    same.api_name(),
+                    row.name
+                ));
+            }
+            if new.platform == Platform::NovaSharedDisks && same.platform != new.platform {
+                let patch = SegmentPatch { platform: Some(new.platform), ..SegmentPatch::default() };
+                let change = Change::Policy(PolicyChange::Segment { segment: id.clone(), patch });
+                self.steps.push((format!("declare the disks of segment {id} as shared"), change));
+            }
             if same.method != method {
                 let change = Change::SegmentRecovery { segment: id.clone(), method: Some(method), rules: None };
                 self.steps.push((format!("set the method of segment {id} to {method}"), change));
@@ -100,7 +129,7 @@ impl Plan {
         }
         let mut label = label(row, &fields.kind, &fields.control_attributes)?;
         label.alias.name = (id.as_str() != row.name).then(|| row.name.clone());
-        if host.label != label {
+        if host.label != (Label { changed: host.label.changed, ..label.clone() }) {
             let text = format!(
                 "put host {id} into segment {segment} as compute service {} ({})",
                 row.name.escape_debug(),
@@ -133,7 +162,7 @@ fn agent_of<'a>(name: &str, known: &'a Known) -> Result<&'a Host, &'static str> 
         let agent = counterpart(name, &services, &agents)?;
         known.hosts.iter().find(|host| host.id.as_str() == agent && host.label.alias.name.is_none())
     };
-    named.or_else(matched).ok_or("no agent has joined that clearly is this host's; join one under this name")
+    named.or_else(matched).ok_or("no agent matches this name; join one under it, and run this again")
 }
 
 fn label<T>(row: &Row<T>, kind: &str, text: &str) -> Result<Label, String> {
