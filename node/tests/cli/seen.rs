@@ -22,7 +22,7 @@ const PAGE: &str = "tests/cli/seen.txt";
 const LIFE: &str = "tests/cli/seen_life.txt";
 
 /// Verbs whose success no page can show: the verb, why not, and the file and the test that show it instead.
-const ELSEWHERE: [(&str, &str, &str, &str); 17] = [
+const ELSEWHERE: [(&str, &str, &str, &str); 19] = [
     ("agent guard allow", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("agent guard install", LIBVIRT, "guests/guard", OLD_DEFINITION),
     ("instance forget", LIBVIRT, "guests/commands", "a_guest_is_set_stopped_started_exported_and_forgotten_by_name"),
@@ -44,6 +44,8 @@ const ELSEWHERE: [(&str, &str, &str, &str); 17] = [
     ("completions", "it is for a shell to read", "cli/manual", "a_shell_completes_what_the_binary_can_do"),
     ("doctor openstack", CLOUD, "nova/examining", CREDENTIAL),
     ("openstack bootstrap-credential", CLOUD, "nova/examining", CREDENTIAL),
+    ("openstack import-masakari", CLOUD, "nova/importing", "after_an_import_the_clients_print_the_same_from_both"),
+    ("openstack register", CLOUD, "nova/importing", "after_an_import_the_clients_print_the_same_from_both"),
     (
         "instance explain",
         CLOUD,

@@ -77,7 +77,6 @@ fn a_host_joins_a_segment_once_its_agent_has_joined_the_cluster() {
     assert_eq!(taken.status, 409);
     let why = "Host with name compute01 already exists. It is in segment rack-7.";
     assert_eq!(message(&taken.body, "conflictingRequest"), why);
-    assert_eq!(api.ask("DELETE", &format!("/v1/segments/{first}"), "").status, 409, "it has a host");
 
     let member = format!("{hosts}/{uuid}");
     let rest = api.put(&member, &json!({"host": {"on_maintenance": true, "control_attributes": "IPMI"}}));

@@ -1,9 +1,11 @@
 //! Tests of what Masakari's operators expect: failures that show, the way back, and OpenStack's names.
 
 use super::evacuation::cloud;
-use super::rig::{Rig, host};
+use super::rig::{Rig, boot, host};
 use super::service::{ENABLED, back, errand, taken_down, update};
-use crate::{Added, Alias, Change, Downtime, Finding, Label, NoticeKind, NovaState, Platform, Rejected, SegmentId};
+use crate::{
+    Added, Alias, Change, Downtime, Finding, Label, NoticeKind, NovaState, Platform, Rejected, SegmentId, Verdict,
+};
 
 fn downtime(rig: &Rig) -> Downtime {
     *rig.state.host(&host(1)).unwrap().service.downtime
@@ -31,7 +33,8 @@ fn a_monitors_first_report_after_the_fence_is_taken_and_unlisted_servers_are_no_
     let report = Change::NotificationCreate { notice: own.notice.clone() };
     rig.ok(report.clone());
     assert!(matches!(rig.refused(report), Rejected::Conflict(_)));
-    rig.ok(Change::Disarm { reason: "test".into() });
+    rig.report(1, 11, &[]);
+    rig.vote_all(1, Verdict::Alive { boot: boot(11) });
     assert_eq!(rig.state.finding(&own, own.clock), Some(Finding::Parked { parked: 0 }));
 }
 
