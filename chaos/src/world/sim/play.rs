@@ -391,7 +391,8 @@ fn is_settled(state: &State, stays_off: Option<&Dark>) -> bool {
         host.up_boot().is_some()
             && host.agent.iter().flat_map(|agent| agent.details.iter()).any(|all| !all.results.is_empty())
     };
-    let is_idle = state.hosts().all(|host| host.life.power.is_none() && !has_results(host));
+    let returns = |host: &Host| host.up_boot().is_some() && host.service.returns;
+    let is_idle = state.hosts().all(|host| host.life.power.is_none() && !has_results(host) && !returns(host));
     agreed
         && is_idle
         && !is_asked
